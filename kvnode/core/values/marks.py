@@ -10,7 +10,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Store, is_hole
@@ -19,9 +20,11 @@ from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_record
 
 MARK_BYTES = 16
 _pack = struct.Struct(">QQ").pack
+_mark_hash = blake2b(digest_size=MARK_BYTES, person=b"kvctl-register")
+"""Copied for each mark, because making a new hash object takes as long as hashing."""
 
 
-class Weight(NamedTuple):
+class Weight(Struct, frozen=True, gc=False):
     """What the tree and the counters need to know of a register."""
 
     mark: bytes
@@ -59,7 +62,9 @@ def mark_of(accepted: Ballot) -> bytes:
     """The mark of a register that accepted its value under this ballot."""
     if accepted == NO_BALLOT:
         return ABSENT
-    return blake2b(_pack(*accepted), digest_size=MARK_BYTES, person=b"kvctl-register").digest()
+    hashed = _mark_hash.copy()
+    hashed.update(_pack(*accepted))
+    return hashed.digest()
 
 
 def counted(key: bytes, kept: Weight | Held) -> int:

@@ -1,4 +1,4 @@
-"""The hot cache: recently used records, bounded by bytes.
+"""The hot cache: recently used records and registers, bounded by bytes.
 
 Promises: never holds more than its bound and one entry; a hit costs one or two dict lookups.
 Never: holds a key that is in a memtable: whoever writes a key takes it out of the cache.
@@ -12,23 +12,27 @@ from __future__ import annotations
 from kvnode import config
 from kvnode.core.values.versions import Held
 
+Cached = bytes | tuple[bytes]
+
 
 class HotCache:
-    """Records by key."""
+    """Records by key. A register is kept as the blob of a record, under `(key,)`: so both share one
+    bound.
+    """
 
     __slots__ = ("_bytes", "_half", "_old", "_young", "hits", "misses")
 
     def __init__(self, bytes_max: int) -> None:
         self._half = bytes_max // 2
-        self._young: dict[bytes, Held] = {}
-        self._old: dict[bytes, Held] = {}
+        self._young: dict[Cached, Held] = {}
+        self._old: dict[Cached, Held] = {}
         self._bytes = 0
         """Bytes of the young generation. The old one is never larger than half of the bound and one
         entry."""
         self.hits = 0
         self.misses = 0
 
-    def get(self, key: bytes) -> Held | None:
+    def get(self, key: Cached) -> Held | None:
         """The record of a key; None if it is not here."""
         held = self._young.get(key)
         if held is None:
@@ -40,7 +44,7 @@ class HotCache:
         self.hits += 1
         return held
 
-    def put(self, key: bytes, held: Held) -> None:
+    def put(self, key: Cached, held: Held) -> None:
         """Keep a record that is not here yet."""
         assert key not in self._young
         self._young[key] = held
@@ -48,7 +52,7 @@ class HotCache:
         if self._bytes > self._half:
             self._old, self._young, self._bytes = self._young, {}, 0
 
-    def take(self, key: bytes) -> Held | None:
+    def take(self, key: Cached) -> Held | None:
         """Remove the record of a key that is being written, and return it."""
         held = self._young.pop(key, None)
         if held is None:
@@ -57,6 +61,7 @@ class HotCache:
         return held
 
 
-def entry_bytes(key: bytes, held: Held) -> int:
+def entry_bytes(key: Cached, held: Held) -> int:
     """The memory that an entry takes: its bytes, and Python's objects around them."""
-    return len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES
+    name = key if isinstance(key, bytes) else key[0]
+    return len(name) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES

@@ -153,6 +153,7 @@ class Flusher(Thread):
             memtable.hints,
             memtable.registers,
             memtable.replaced_registers,
+            memtable.weights,
         )
         for part in parts:
             self._empty(part)

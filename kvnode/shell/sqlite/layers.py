@@ -51,9 +51,9 @@ from pathlib import Path
 
 from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, Span, leaf_of
-from kvnode.core.values.marks import counted, weigh
+from kvnode.core.values.marks import Weight, counted, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
-from kvnode.core.values.versions import Held
+from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.shell.sqlite.cache import HotCache
 from kvnode.shell.sqlite.format import LogRow
@@ -276,16 +276,26 @@ class Layers:
 
     def register(self, key: bytes) -> bytes:
         """The register of a key; empty where there is none. Raises `Unreadable`."""
-        for layer in (self.memtable, self.frozen):
-            if key in layer.registers:
-                return layer.registers[key]
-        if self._registers_kept and self._register_leaves[leaf := leaf_of(key)]:
-            found = self.table.register(key)
-            fresh = key in self.memtable.records or key in self.frozen.records
-            if not found and not fresh and self.table.is_orphan(leaf, key):
-                raise Unreadable(key)
+        found = self.memtable.registers.get(key)
+        if found is None:
+            found = self.frozen.registers.get(key)
+        if found is not None:
             return found
-        return b""
+        if not (self._registers_kept and self._register_leaves[leaf_of(key)]):
+            return b""
+        cached = self.cache.get((key,))
+        if cached is None:
+            cached = Held(self._flushed_register(key), ABSENT)
+            self.cache.put((key,), cached)
+        return cached.blob
+
+    def _flushed_register(self, key: bytes) -> bytes:
+        """The register of a key as the table has it. Raises `Unreadable`."""
+        found = self.table.register(key)
+        fresh = key in self.memtable.records or key in self.frozen.records
+        if not found and not fresh and self.table.is_orphan(leaf_of(key), key):
+            raise Unreadable(key)
+        return found
 
     def registers(
         self, after: bytes, prefix: bytes, limit: int
@@ -299,13 +309,19 @@ class Layers:
         step = limit
         while self._registers_kept:
             rows = dict(self.table.register_rows(after, prefix, step))
-            fresh = self.frozen.registers | self.memtable.registers
-            keys = rows.keys() | {key for key in fresh if key > after and key.startswith(prefix)}
+            fresh = {
+                key: layer.registers[key]
+                for layer in (self.frozen, self.memtable)
+                for key in layer.register_order.page(after, prefix, step)
+            }
+            keys = rows.keys() | fresh.keys()
             found = sorted(keys)[:step]
             for key in found:
                 register = (
                     fresh[key] if key in fresh else self.table.decode_register(key, rows[key])
                 )
+                if register is None:
+                    self.cache.take((key,))  # as in `registers_in`
                 if register != b"":
                     page.append((key, register))
             if len(page) >= limit or len(found) < step:
@@ -317,9 +333,11 @@ class Layers:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         found: list[tuple[bytes, bytes | None]] = []
         for key in self._keys_in(leaf) if self._register_leaves[leaf] else ():
+            fresh = key in self.memtable.registers or key in self.frozen.registers
             try:
-                register = self.register(key)
+                register = self.register(key) if fresh else self._flushed_register(key)
             except Unreadable:
+                self.cache.take((key,))  # or it would hide the damage from whoever is to mend it
                 found.append((key, None))
                 continue
             if register:
@@ -342,35 +360,43 @@ class Layers:
             self.lost_facts -= aside.facts.keys()
 
     def _change_register(self, key: bytes, register: bytes) -> None:
-        """Put a register in place of the old one, in tree and counters."""
-        leaf = leaf_of(key)
-        if key in self.memtable.registers:
-            old = self.memtable.registers[key]
+        """Put a register in place of the old one, in memtable, tree and counters."""
+        memtable = self.memtable
+        was = memtable.weights.get(key)
+        if was is None:
+            was = self._replace_register(key, register)
+            memtable.bytes += len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
         else:
-            old = self._replace_register(key, register)
-            self.memtable.place(key, leaf)
-            if self.frozen is not EMPTY and leaf // SLOT_LEAVES not in self.frozen.pages:
-                # As in `apply`.
-                self.frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
-        self._registers_kept = self._register_leaves[leaf] = True
-        was, weight = weigh(old), weigh(register)
+            memtable.bytes += len(register) - len(memtable.registers[key])
+        memtable.registers[key] = register
+        weight = memtable.weights[key] = weigh(register)
         self.tree.change(key, was.mark, weight.mark)
-        before, now = counted(key, was), counted(key, weight)
-        self.keys += bool(now) - bool(before)
-        self.value_bytes += now - before
+        if weight.live_bytes != was.live_bytes:
+            before, now = counted(key, was), counted(key, weight)
+            self.keys += bool(now) - bool(before)
+            self.value_bytes += now - before
 
-    def _replace_register(self, key: bytes, register: bytes) -> bytes:
-        """Remember which register the memtable's first one of this key replaces, and return it;
-        empty where there is none.
+    def _replace_register(self, key: bytes, register: bytes) -> Weight:
+        """Make room for the memtable's first register of this key. Returns the weight of the one
+        that it replaces.
         """
+        leaf = leaf_of(key)
         try:
             old = self.register(key)
         except Unreadable:
-            self._doubtful.add(leaf_of(key))  # as in `_replace`
+            self._doubtful.add(leaf)  # as in `_replace`
             old = register
+        self.cache.take((key,))
+        was = weigh(old)
         if old:
-            self.memtable.replaced_registers[key] = counted(key, weigh(old))
-        return old
+            self.memtable.replaced_registers[key] = counted(key, was)
+        self.memtable.place(key, leaf)
+        self.memtable.register_order.fresh.append(key)
+        self._registers_kept = self._register_leaves[leaf] = True
+        if self.frozen is not EMPTY and leaf // SLOT_LEAVES not in self.frozen.pages:
+            # As in `apply`.
+            self.frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
+        return was
 
     def apply(self, writes: dict[bytes, Held]) -> None:
         """Put records into the memtable, and change tree and counters accordingly."""

@@ -6,6 +6,7 @@ Promises: a read costs one dict lookup. Never: changes once it is frozen, except
 from __future__ import annotations
 
 from kvnode import config
+from kvnode.core.values.marks import Weight
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
@@ -16,7 +17,7 @@ class Memtable:
 
     __slots__ = (
         "bytes", "crowded", "facts", "hints", "leaves", "mended", "order", "pages", "records",
-        "registers", "replaced", "replaced_registers",
+        "register_order", "registers", "replaced", "replaced_registers", "weights",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -43,7 +44,10 @@ class Memtable:
         """Newest register of each key, encoded; empty where the table's row is to be deleted."""
         self.replaced_registers: dict[bytes, int] = {}
         """The same as `replaced`, for registers."""
+        self.weights: dict[bytes, Weight] = {}
+        """The weight of each of `registers`, so that the next write need not decode it."""
         self.order = KeyOrder(config.SCAN_SORT_MAX)
+        self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         self.bytes = 0
 
     def keys_in(self, leaf: int) -> list[bytes]:
@@ -66,25 +70,29 @@ class Memtable:
         return bool(self.registers.get(key)) and key not in self.replaced_registers
 
     def set_aside(self, aside: Aside) -> None:
-        """Take in hints, facts and registers. They count towards the size, so that a node that gets
-        nothing else flushes too.
+        """Take in hints and facts. They count towards the size, so that a node that gets nothing else
+        flushes too.
         """
         self.hints |= aside.hints
         self.facts |= aside.facts
-        self.registers |= aside.registers
-        self.bytes += aside_bytes(aside)
+        self.bytes += _noted_bytes(aside)
 
 
 def aside_bytes(aside: Aside) -> int:
     """About how much memory an aside takes."""
-    hints = sum(
-        len(key) + (len(hint.held.blob) if hint is not None else 0)
-        for (_, key), hint in aside.hints.items()
-    )
-    facts = sum(len(name) + len(fact) for name, fact in aside.facts.items())
-    registers = sum(len(key) + len(register) for key, register in aside.registers.items())
-    entries = len(aside.hints) + len(aside.facts) + len(aside.registers)
-    return hints + facts + registers + entries * config.ENTRY_OVERHEAD_BYTES
+    registers = aside.registers
+    size = sum(map(len, registers)) + sum(map(len, registers.values()))
+    return size + len(registers) * config.ENTRY_OVERHEAD_BYTES + _noted_bytes(aside)
+
+
+def _noted_bytes(aside: Aside) -> int:
+    """The same of its hints and facts alone."""
+    size = (len(aside.hints) + len(aside.facts)) * config.ENTRY_OVERHEAD_BYTES
+    for (_, key), hint in aside.hints.items():
+        size += len(key) + (len(hint.held.blob) if hint is not None else 0)
+    for name, fact in aside.facts.items():
+        size += len(name) + len(fact)
+    return size
 
 
 EMPTY = Memtable()
