@@ -24,6 +24,7 @@ from tests.harness.hand import (
     one,
     record_of,
     remembered,
+    ring_of,
     version,
 )
 
@@ -64,6 +65,17 @@ def test_a_new_disk_counts_and_votes_once_all_other_owners_vouch_for_it() -> Non
     remembered(hand, N2, N3)
     assert not hand.local.standing.recovering
     assert not hand.local.standing.voteless
+
+
+def test_one_owner_cannot_vouch_for_a_new_disk_while_the_other_is_down() -> None:
+    """The other may be the only one that remembers the disk before it."""
+    hand = Hand(founded=False)
+    hand.suspect(N3)
+    remembered(hand, N2)
+    hand.wait(config.SLOW_ANSWER_MS)
+    hand.wait(100)
+    standing = hand.local.standing
+    assert len(standing.recovering) == len(standing.voteless) == hand.ring.q
 
 
 def test_a_disk_that_went_on_counts_and_votes_once_enough_owners_have_heard_of_its_boot() -> None:
@@ -110,6 +122,16 @@ def test_a_member_votes_on_the_next_ring_once_others_have_heard_of_its_boot() ->
     assert hand.node.shaping.voter.votes
 
 
+def test_the_only_member_votes_again_by_itself_once_its_lost_ballots_are_dead() -> None:
+    """Nobody is there to tell it of them, or to be contradicted."""
+    hand = Hand(ring_of("n1", n=1))
+    hand.wait(10)
+    hand.node.shaping.voter.on_lost()
+    assert not hand.node.shaping.voter.votes
+    hand.wait(config.BALLOTS_DEAD_MS + 100)
+    assert hand.node.shaping.voter.votes
+
+
 def test_nothing_is_reaped_before_all_members_are_known_to_hold_the_ring() -> None:
     """A member on an older ring may bring back what an owner of then holds."""
     hand = Hand()
@@ -119,10 +141,10 @@ def test_nothing_is_reaped_before_all_members_are_known_to_hold_the_ring() -> No
     assert "since the ring changed" in hand.node._reaper.why(b"k", held_of(record_of(DELETED)))
     hand.local.outbox.keep_register(b"k", register)
     reaps = []
-    for heard in (False, True):
-        if heard:
-            hand.hear(N2, beat(N2, hand.ring.epoch))
-            hand.hear(N3, beat(N3, hand.ring.epoch))
+    for number, epoch in enumerate((hand.ring.epoch - 1, hand.ring.epoch), 1):
+        for member in (N2, N3):
+            told = beat(member, epoch)
+            hand.hear(member, replace(told, alive=replace(told.alive, heartbeat=number)))
         hand.node._registering.reaper.on_dead(b"k")
         sent = hand.wait(1) + hand.commit()
         reaps.append([who for who, said in sent if isinstance(said, m.ReapRegister)])

@@ -286,7 +286,7 @@ def test_what_a_restored_disk_may_lack_is_not_forgotten_by_a_second_boot() -> No
     world.crash("n1")
     for _ in range(2):
         world.restart("n2")
-        world.run(2_000)
+        world.run(8_000)
         assert len(world.node("n2").local.standing.recovering) == 16
         world.crash("n2")
 

@@ -11,7 +11,7 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, decode_register, encode_register
-from kvnode.core.values.hashtree import leaf_of
+from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
 from kvnode.protocol.consensus import (
     Accept,
     Accepted,
@@ -214,7 +214,8 @@ def test_a_node_that_stands_aside_shows_registers_to_no_mode() -> None:
 
 def scrubs_now(hand: Hand, key: bytes = b"k") -> None:
     """The scrubber looks at this key at the next tick."""
-    hand.node._scrubber._leaves, hand.node._scrubber._next = [leaf_of(key)], hand.now
+    scrubber, (slot, leaf) = hand.node._scrubber, divmod(leaf_of(key), SLOT_LEAVES)
+    scrubber._slots, scrubber._done, scrubber._next = [slot], leaf, hand.now
 
 
 def told_to_reap(sent: Sent) -> list[Address]:

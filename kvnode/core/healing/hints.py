@@ -335,6 +335,7 @@ class Hints:
                 to, handed = self._stand_in(key), True
             mine = to == local.me
             if mine and self._take_over(owner, key):
+                kept.allowance -= 1  # or one turn would take in all hints of hours
                 continue
             if mine or to is None:
                 kept.queue.append(key)

@@ -36,8 +36,10 @@ class Scrubber:
         self._heal = heal
         self._on_dead = on_dead
         self._on_dead_register = on_dead_register
-        self._leaves: list[int] = []
-        """The leaves that are left of this round, the next one last."""
+        self._slots: list[int] = []
+        """The slots of this round."""
+        self._done = 0
+        """How many of their leaves were looked at."""
         self._next: Millis = 0.0
         """When the next leaf is looked at. Invariant: at most a `_pause` from now."""
         self._pause = 0.0
@@ -47,16 +49,14 @@ class Scrubber:
         """Look at the leaves whose turn has come."""
         if now < self._next:
             return
-        if not self._leaves:
-            slots = sorted(self._local.store.tree.slots(), reverse=True)
-            self._leaves = [
-                slot * SLOT_LEAVES + i for slot in slots for i in reversed(range(SLOT_LEAVES))
-            ]
-            self._pause = self._local.settings.scrub_interval_ms / max(1, len(self._leaves))
-        for _ in range(config.SCRUB_LEAVES):
-            if not self._leaves:
-                break
-            self._look(self._leaves.pop())
+        if self._done == len(self._slots) * SLOT_LEAVES:
+            self._slots, self._done = sorted(self._local.store.tree.slots()), 0
+        leaves = len(self._slots) * SLOT_LEAVES
+        self._pause = self._local.settings.scrub_interval_ms / max(1, leaves)
+        for _ in range(min(config.SCRUB_LEAVES, leaves - self._done)):
+            place, leaf = divmod(self._done, SLOT_LEAVES)
+            self._done += 1
+            self._look(self._slots[place] * SLOT_LEAVES + leaf)
             self._next = max(self._next, now - 1_000) + self._pause
             if self._next > now:
                 break

@@ -60,11 +60,12 @@ def test_every_time_minted_is_above_all_before_it_and_above_its_past(
 
 def test_minting_over_a_past_from_the_future_stands_above_it_and_leaves_the_clock_alone() -> None:
     """One node's clock jump must not become everyone's."""
-    clock = clock_at(WALL)
-    ahead = (WALL + 3_600_000) << COUNTER_BITS
-    assert clock.mint({1: ahead}) == ahead + 1
-    assert clock.mint({1: ahead}, above=ahead + 1) == ahead + 2
-    assert time_to_wall(clock.mint({})) == WALL
+    for ms in (config.CLOCK_AHEAD_MAX_MS + 1, 3_600_000):
+        clock = clock_at(WALL)
+        ahead = (WALL + ms) << COUNTER_BITS
+        assert clock.mint({1: ahead}) == ahead + 1
+        assert clock.mint({1: ahead}, above=ahead + 1) == ahead + 2
+        assert time_to_wall(clock.mint({})) == WALL
 
 
 def test_a_wall_clock_that_was_a_year_ahead_dates_nothing_once_it_is_set_right() -> None:
