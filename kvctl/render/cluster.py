@@ -26,6 +26,7 @@ from kvctl.facts.shape import known, progress, progress_text
 from kvctl.local.faultlog import Fault
 from kvctl.output import Object, Table, View, show, tally, utc
 from kvctl.render.shape import progress_json
+from kvnode.protocol.histogram import coarse_counts
 from kvnode.protocol.reports import DoorView, NodeReport
 from kvnode.protocol.requests import ClusterReport, Event
 from kvnode.protocol.ring import JOINING, LEAVING, NORMAL, OUTSIDE
@@ -123,6 +124,13 @@ def _dropped(cluster: ClusterReport) -> tuple[str, ...]:
     return (dropped,) if count else ()
 
 
+def turns_json(report: NodeReport) -> Object:
+    """How many turns of the last minute took how long. While one lasts, all requests wait."""
+    bounds = (1, 5, 20, 100)
+    names = [*(f"<={ms}ms" for ms in bounds), f">{bounds[-1]}ms"]
+    return dict(zip(names, coarse_counts(report.turns, bounds), strict=True))
+
+
 def nodes_json(cluster: ClusterReport, faults: Faults) -> list[Object]:
     """Every member and every node outside, as `status -o json` shows them."""
     hints, seen, quorums = held(cluster), sights(cluster), of_cluster(cluster)
@@ -151,6 +159,7 @@ def nodes_json(cluster: ClusterReport, faults: Faults) -> list[Object]:
                 # This counts what other nodes keep, so it is known while the node itself is down.
                 "hints_for_it": sum(h.hints.count for h in hints if h.hints.owner == member.id),
                 "p99_ms": report and report.p99_ms,
+                "turns": report and turns_json(report),
                 "phi": None if sight.phi is None else round(sight.phi, 2),
                 "suspected_by": list(sight.suspected_by),
                 "uptime_s": report and round(report.uptime_ms / 1000, 1),

@@ -33,7 +33,7 @@ GROUPS = {
     },
     "Requests of the last minute": {
         "p50_ms": "half of them within", "p99_ms": "99% of them within",
-        "avoided": "nodes it does not wait for",
+        "avoided": "nodes it does not wait for", "turns": "turns by length",
     },
     "Front doors": {"doors": "clients of"},
     "Healing": {

@@ -36,6 +36,9 @@ STRONG_LINE_MAX = 64
 """`strong` writes of one key that wait for each other at one node. Further ones are refused as
 `Overloaded`."""
 
+RIDERS_MAX = 1_024
+"""The same for commands of Redis and memcached clients, which share one round."""
+
 PREPARED_MAX = 16_384
 """Keys that a node may write again in one trip, because their owners have promised the next ballot
 already. Writes of further keys take two trips."""

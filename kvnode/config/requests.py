@@ -25,6 +25,16 @@ comes later than that may be the first of two attempts."""
 HEDGE_MS = 15
 """A read asks R owners first. If they have not answered after this time it asks the others too."""
 
+GLANCE_MS = 200
+"""Gets whose owners have not confirmed a glance after this time are read in full."""
+
+HURRIED_MS = 5 * GLANCE_MS
+"""A get with no more time than this is read in full at once: a glance in vain would cost it too much.
+"""
+
+GLANCE_KEYS_MAX = 512
+"""Keys in one glance. Further gets of the turn begin another one."""
+
 AVOID_MS = 1_000
 """How long a peer that failed a request is not waited for, unless it is heard from: the default of
 `avoid_ms`."""

@@ -62,6 +62,10 @@ closes them."""
 BUG_REPORTS_MAX = 16
 """Reports of bugs that a process writes: the first ones tell what there is to tell."""
 
+GARBAGE_OBJECTS = 20_000
+"""New objects after which Python looks for cycles among them. With its own 700 it looks at every
+request in flight, again and again."""
+
 THREAD_SWITCH_S = 0.0005
 """How long the loop may keep the interpreter from the engine's threads. With Python's usual 5 ms a
 commit that has returned would be noticed late."""

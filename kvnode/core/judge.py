@@ -65,6 +65,7 @@ class Judge:
                 rule(m.Outbid, self._promised),
                 rule(m.RegisterRead, self._register_read),
                 rule(m.RegistersCopied, self._registers_copied),
+                rule(m.Glance, self._glance),
                 rule(m.Batch, self._batch),
                 rule(m.VotesKnown, self._decree_promised),
             ]
@@ -152,6 +153,9 @@ class Judge:
         ballots = [ballot for row in told.registers for ballot in (row.promised, row.accepted)]
         halves = (half_a_value(row.accepted, row.record) for row in told.registers)
         return self._dated(told.floor, *ballots) or next(filter(None, halves), "")
+
+    def _glance(self, _: Address, ask: m.Glance) -> str:
+        return "" if len(ask.keys) == len(ask.digests) else "not every key has one digest"
 
     # ---- members and staged changes --------------------------------------------------------
 

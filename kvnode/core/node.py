@@ -29,8 +29,8 @@ from kvnode.core.liveness.tenures import Tenures
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
 from kvnode.core.operations.observer import Observer, Vitals
+from kvnode.core.reception import Reception
 from kvnode.core.registers.wiring import Registering
-from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.rerouting import Rerouting
 from kvnode.core.shaping import Shaping
@@ -42,8 +42,8 @@ from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
-from kvnode.protocol.ring import Member, Partition, Ring, hash_slot
-from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId, WallMillis
+from kvnode.protocol.ring import Member, Partition, Ring
+from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
 OnBug = Callable[[Address, m.Message, Exception], None]
 HEARD_ASIDE = (m.Beat, m.Gossip, m.AskDisk, m.DiskRemembered, m.AskRing, m.RingTold, m.Report)
@@ -76,7 +76,8 @@ class Node:
         """
         self._local = local
         self._on_bug = on_bug
-        self._next_tick: Millis = 0.0
+        self.next_tick: Millis = 0.0
+        """No timer is served before this."""
         self._next_slow: Millis = 0.0
         self._stirred = False
         """Whether the last turn said anything but heartbeats: something may be under way."""
@@ -101,8 +102,8 @@ class Node:
             *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
             *(self.rounds, self._registering.repair, self.shaping),
         )
-        self._ticking = (*quick, *slow)
-        self._at_tick = local.peers, self._admission, *quick
+        self._ticking = (self._glances, *quick, *slow)
+        self._at_tick = local.peers, self._admission, self._glances, *quick
         """Whose timers clients wait for."""
         self._at_slow_tick = (
             *(self.membership, self._tenures, self._recovery, self._registering, *slow),
@@ -163,13 +164,9 @@ class Node:
             hints_since=self.membership.hints_since,
             left_over=self.membership.left_over,
         )
-        self._intake, self._proposer = self._registering.intake, self._registering.proposer
-        self._worlds = self._registering.worlds
-        self._admission = Admission(
-            self._local,
-            self._writer.ledger,
-            (self._writer.ledger, self._reader.ledger, self._forwarder, self._proposer),
-        )
+        self._proposer = self._registering.proposer
+        self._reception = Reception(self._local, self._requesting, self._registering)
+        self._admission, self._glances = self._reception.admission, self._reception.glances
 
     def _wire_healing(self) -> None:
         self._healing = healing = Healing(
@@ -234,8 +231,8 @@ class Node:
     def _client_table(self) -> dict[type, Handler]:
         """What a client may say, and who acts on it."""
         return table(
-            from_client(m.Get, self._on_get),
-            from_client(m.Put, self._on_put),
+            from_client(m.Get, self._reception.on_get),
+            from_client(m.Put, self._reception.on_put),
             from_client(m.Hello, self._observer.on_hello),
             from_client(m.Scan, self._scanner.on_scan),
             from_client(m.Explain, self._observer.on_explain),
@@ -257,8 +254,10 @@ class Node:
         """What a member may say, and who acts on it."""
         questions = self._local.questions
         return table(
-            from_node(m.Get, self._on_get),
-            from_node(m.Put, self._on_put),
+            from_node(m.Get, self._reception.on_get),
+            from_node(m.Put, self._reception.on_put),
+            from_node(m.Glance, self._glances.on_glance),
+            from_node(m.Glanced, self._glances.on_glanced),
             from_node(m.ReadReplica, self._replica.on_read_replica),
             from_node(m.ReplicaSame, self._reader.on_replica_same),
             from_node(m.ReplicaRead, questions.route(m.ReplicaRead)),
@@ -425,14 +424,15 @@ class Node:
     def end(self) -> Turn:
         """The turn ends: serve the timers that are due, hand out what is owed."""
         local = self._local
-        if local.now >= self._next_tick:
+        if local.now >= self.next_tick:
             self._tick(local.now)
+        self._glances.seal()
         turn = local.outbox.take()
         self._stirred = bool(turn.sends or turn.acks)
         return turn
 
     def _tick(self, now: Millis) -> None:
-        self._next_tick = now + config.TICK_MS
+        self.next_tick = now + config.TICK_MS
         for mechanism in self._at_tick:
             mechanism.on_tick(now)
         if now >= self._next_slow:
@@ -455,7 +455,7 @@ class Node:
         """When the next turn is due even if no message comes: timers are served then."""
         if self.ready:
             return self._local.now
-        tick = self._next_tick
+        tick = self.next_tick
         if self._stirred:
             # To ask each mechanism costs as much as a small turn: amid requests a tick is cheaper.
             return tick
@@ -488,7 +488,7 @@ class Node:
         """
         self._local.check_invariants()
         self._requesting.check_invariants()
-        self._admission.check_invariants()
+        self._reception.check_invariants()
         self._registering.check_invariants()
         self.hints.check_invariants()
         self.differing.check_invariants()
@@ -498,33 +498,6 @@ class Node:
         self._recovery.check_invariants()
         self.shaping.check_invariants()
         self._observer.check_invariants()
-
-    # ---- where messages have more than one reader ------------------------------------------
-
-    def _on_get(self, sender: Address, ask: m.Get) -> None:
-        if self._admission.pressed and not self._admission.admits(sender, ask):
-            return
-        routes = self._local.routes
-        asked = routes.peers if ask.mode == EVENTUAL else routes.asked
-        peers = asked[hash_slot(ask.key) >> routes.shift]
-        if peers is None:
-            self._forwarder.on_request(sender, ask)
-        elif ask.mode == STRONG:
-            self._intake.on_request(sender, ask, peers)
-        elif not (self._local.outbox.any_registers and self._worlds.takes_get(sender, ask)):
-            self._reader.on_get(sender, ask, peers)
-
-    def _on_put(self, sender: Address, ask: m.Put) -> None:
-        if self._admission.pressed and not self._admission.admits(sender, ask):
-            return
-        routes = self._local.routes
-        peers = routes.asked[hash_slot(ask.key) >> routes.shift]
-        if peers is None:
-            self._forwarder.on_request(sender, ask)
-        elif ask.mode == STRONG:
-            self._intake.on_request(sender, ask, peers)
-        elif not (self._local.outbox.any_registers and self._worlds.takes_put(sender, ask)):
-            self._writer.on_put(sender, ask, peers)
 
     # ---- where mechanisms know what another one needs --------------------------------------
 

@@ -11,11 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, TypeAlias
 
+from msgspec import Struct
+
 from kvnode.core.functions import Problem, Reply
 from kvnode.protocol.types import STRONG
 
 
-class Run(NamedTuple):
+class Run(Struct, frozen=True, gc=False):
     """Apply a function of `kvnode.core.functions` to one key."""
 
     key: bytes

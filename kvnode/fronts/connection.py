@@ -10,7 +10,8 @@ Promises: whoever moves the bytes needs to know no protocol. Never: blocks or wa
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import Reply
@@ -18,7 +19,7 @@ from kvnode.fronts.asking import Question
 from kvnode.fronts.pipeline import Pipeline
 
 
-class Due(NamedTuple):
+class Due(Struct, frozen=True, gc=False):
     """What a connection wants done now."""
 
     questions: list[tuple[int, Question]]
@@ -43,7 +44,7 @@ class Connection(ABC):
     @property
     def full(self) -> bool:
         """Whether the client has sent so much that nothing more should be read from it now."""
-        return len(self._pipeline) >= config.UNANSWERED_MAX
+        return len(self._pipeline.entries) >= config.UNANSWERED_MAX
 
     @property
     def commands(self) -> int:
@@ -60,6 +61,7 @@ class Connection(ABC):
 
     def take(self) -> Due:
         """What is to be done now. To be called after `receive` and `answer`."""
-        questions = self._pipeline.questions()
-        output = self._pipeline.output()
-        return Due(questions, output, self._closing and not len(self._pipeline))
+        pipeline, entries = self._pipeline, self._pipeline.entries
+        questions = pipeline.questions() if pipeline.ready else []
+        output = pipeline.output() if entries and entries[0].shown is not None else b""
+        return Due(questions, output, self._closing and not entries)

@@ -20,6 +20,8 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import NamedTuple, TypeAlias
 
+from msgspec import Struct
+
 from kvnode import config
 from kvnode.core.functions import Content, Problem, Reply, apply, matches, only_reads
 from kvnode.core.functions.packing import unpack_reply
@@ -85,7 +87,7 @@ class Cursors:
         return self._rng.sample(keys, len(keys))
 
 
-class Errand(NamedTuple):
+class Errand(Struct, frozen=True, gc=False):
     """What is to be done for a client now."""
 
     messages: list[m.Message]
@@ -139,8 +141,13 @@ class Desk:
                 and not isinstance(question, SecondLook | LastLook)
             ):
                 self._story = message.story
-            if type(question) is Run and question.mode == STRONG and type(message) is m.Got:
-                if message.record:
+            if type(message) is m.Written:
+                reply = unpack_reply(message.reply) if message.reply else known
+                self.connection.answer(rid - 1, reply)
+            elif type(question) is Run and type(message) is m.Got:
+                if question.mode != STRONG:
+                    self.connection.answer(rid - 1, as_newest(question, message.record, wall))
+                elif message.record:
                     reply = as_given(question, message.record, wall)
                     self.connection.answer(rid - 1, reply)
                 else:
@@ -148,7 +155,7 @@ class Desk:
             elif type(question) is SecondLook and found_another(message, question.run, wall):
                 self._looks.append((rid, LastLook(question.run)))
             else:
-                self.connection.answer(rid - 1, self._reply(message, question, known, wall))
+                self.connection.answer(rid - 1, self._reply(message, question, wall))
 
     def take(self, wall: WallMillis) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
@@ -158,25 +165,26 @@ class Desk:
             self._looks.clear()
         output = b""
         while True:
-            questions, packed, closes = self.connection.take()
-            output += packed
+            due = self.connection.take()
+            output += due.output
             known = False
-            for number, question in questions:
-                message = self._message(number + 1, question, wall)
+            for number, question in due.questions:
+                if isinstance(question, Run):
+                    message = self._run(number + 1, question, wall)
+                else:
+                    message = self._message(number + 1, question, wall)
                 if isinstance(message, ToNode):
                     messages.append(message)
                 else:
                     self.connection.answer(number, message)
                     known = True
             if not known:
-                return Errand(messages, output, closes)
+                return Errand(messages, output, due.closes)
 
     # ---- asking ----------------------------------------------------------------------------
 
-    def _message(self, rid: int, question: Question, wall: WallMillis) -> ToNode | Reply:
+    def _message(self, rid: int, question: Walk | Ask, wall: WallMillis) -> ToNode | Reply:
         """The message that asks the node, or the reply if none is needed."""
-        if type(question) is Run:
-            return self._run(rid, question, wall)
         match question:
             case Ask(b"KV.SIBLINGS" | b"KV.EXPLAIN", (key,)) if problem := no_key(key):
                 return problem
@@ -209,8 +217,8 @@ class Desk:
 
     def _run(self, rid: int, run: Run, wall: WallMillis) -> ToNode | Reply:
         """The same for one function of one key."""
-        if problem := no_key(run.key):
-            return problem
+        if not 0 < len(run.key) <= config.KEY_BYTES_MAX:
+            return no_key(run.key)
         known: Reply = None
         if only_reads(run.function, run.args):
             message: ToNode = m.Get(
@@ -273,9 +281,7 @@ class Desk:
 
     # ---- what came back --------------------------------------------------------------------
 
-    def _reply(
-        self, message: m.Message, question: Question | Look, known: Reply, wall: WallMillis
-    ) -> Reply:
+    def _reply(self, message: m.Message, question: Question | Look, wall: WallMillis) -> Reply:
         match message, question:
             case m.Failed(), Run(_, function, args):
                 return problem_of(message, reads=only_reads(function, args))
@@ -283,8 +289,6 @@ class Desk:
                 return problem_of(message, reads=True)
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
-            case m.Got(), Run(_, function, args):
-                return apply(function, args, newest(message.record, wall), wall).reply
             case m.Got(), SecondLook(Run(_, function, args)):
                 there = newest(message.record, wall)
                 return apply(
@@ -294,8 +298,6 @@ class Desk:
                 return as_given(run, message.record, wall) if message.record else OTHER_MODE
             case m.Got(), Ask():
                 return tuple(version.value for version in alive_in(message.record, wall))
-            case m.Written(), Run():
-                return unpack_reply(message.reply) if message.reply else known
             case m.Scanned(), Walk():
                 return self._page(message, question, wall)
             case _:
@@ -326,9 +328,19 @@ def as_given(run: Run, record: bytes, wall: WallMillis) -> Reply:
     whatever the clock of this node says: they decide together when a value has expired.
     """
     version = decode_record(record)[0]
+    if run.function == b"GET" and not version.meta:
+        return version.value  # as the function would
     if version.expires_at:
         wall = min(wall, version.expires_at - 1)
     return apply(run.function, run.args, content_of(version), wall).reply
+
+
+def as_newest(run: Run, record: bytes, wall: WallMillis) -> Reply:
+    """The reply to a read in another mode, where a key may have siblings."""
+    versions = decode_record(record) if record and run.function == b"GET" else ()
+    if len(versions) == 1 and not (versions[0].meta or versions[0].expires_at):
+        return versions[0].value  # as the function would
+    return apply(run.function, run.args, newest(record, wall), wall).reply
 
 
 def found_another(message: m.Message, run: Run, wall: WallMillis) -> bool:

@@ -14,7 +14,9 @@ consensus after the other. They become one question instead, and one round.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+
+from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Reply, pack_step
@@ -24,44 +26,40 @@ from kvnode.protocol.types import STRONG
 Packer = Callable[[Reply], bytes]
 
 
-class Entry:
+class Entry(Struct, eq=False):
     """One command, from its arrival until its reply has left."""
 
-    __slots__ = (
-        *("request", "packer", "keys", "waits", "followers"),
-        *("steps", "replies", "missing", "shown", "alone"),
-    )
-
-    def __init__(self, request: Request, packer: Packer) -> None:
-        self.request = request
-        self.packer = packer
-        self.keys = keys_of(request)
-        self.waits = 0
-        """How many earlier entries have to finish before this one begins."""
-        self.followers: list[Entry] = []
-        """The entries that wait for this one."""
-        self.steps: list[Callable[[Reply], Request]] = []
-        """What is to follow from the next reply; the last one comes first."""
-        self.replies: dict[int, Reply] = {}
-        """Question -> its reply, in the order of the questions, while several are asked."""
-        self.missing = 0
-        """How many of those replies are still to come."""
-        self.shown: bytes | None = None
-        """The packed reply, once it is there."""
-        self.alone = False
-        """Whether it has to be asked by itself."""
+    request: Request
+    packer: Packer
+    keys: Collection[bytes] | None
+    """The keys that it uses; None if it may depend on any."""
+    waits: int = 0
+    """How many earlier entries have to finish before this one begins."""
+    followers: list[Entry] = []
+    """The entries that wait for this one."""
+    steps: list[Callable[[Reply], Request]] = []
+    """What is to follow from the next reply; the last one comes first."""
+    replies: dict[int, Reply] = {}
+    """Question -> its reply, in the order of the questions, while several are asked."""
+    missing: int = 0
+    """How many of those replies are still to come."""
+    shown: bytes | None = None
+    """The packed reply, once it is there."""
+    alone: bool = False
+    """Whether it has to be asked by itself."""
 
 
 class Pipeline:
     """All entries of a connection."""
 
     def __init__(self) -> None:
-        self._entries: deque[Entry] = deque()
+        self.entries: deque[Entry] = deque()
+        """The commands that have not been answered."""
         self._last: dict[bytes, Entry] = {}
         """Key -> the last unfinished entry that uses it."""
         self._barrier: Entry | None = None
         """The last unfinished entry that may depend on any key."""
-        self._ready: deque[Entry] = deque()
+        self.ready: deque[Entry] = deque()
         """Entries that can go on."""
         self._asked: dict[int, list[Entry]] = {}
         """Question -> the entries that it is for: several if they are asked as one."""
@@ -69,15 +67,23 @@ class Pipeline:
         self.commands = 0
         """How many there have been."""
 
-    def __len__(self) -> int:
-        """How many commands have not been answered."""
-        return len(self._entries)
-
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins as soon as those before it allow."""
         self.commands += 1
-        entry = Entry(request, packer)
-        if self._entries:
+        if type(request) is Run and self._barrier is None:
+            # The short way for nearly all commands: one key, so one entry to wait for at most.
+            key = request.key
+            before = self._last.get(key)
+            entry = self._last[key] = Entry(request, packer, (key,))
+            self.entries.append(entry)
+            if before is None:
+                self.ready.append(entry)
+            else:
+                before.followers.append(entry)
+                entry.waits = 1
+            return
+        entry = Entry(request, packer, keys_of(request))
+        if self.entries:
             for earlier in self._before(entry):
                 earlier.followers.append(entry)
                 entry.waits += 1
@@ -86,14 +92,14 @@ class Pipeline:
         else:
             for key in entry.keys:
                 self._last[key] = entry
-        self._entries.append(entry)
+        self.entries.append(entry)
         if not entry.waits:
-            self._ready.append(entry)
+            self.ready.append(entry)
 
     def _before(self, entry: Entry) -> set[Entry]:
         """The unfinished entries for which a new one waits."""
         if entry.keys is None:
-            return {other for other in self._entries if other.shown is None}
+            return {other for other in self.entries if other.shown is None}
         if not entry.keys:
             return set()
         before = {self._last[key] for key in entry.keys if key in self._last}
@@ -110,8 +116,8 @@ class Pipeline:
             entry.shown = entry.packer(reply)
             return self._finish(entry)
         if len(entries) > 1:
-            self._share(entries, reply)
-        elif isinstance(entry.request, Fan):
+            return self._share(entries, reply)
+        if isinstance(entry.request, Fan):
             entry.replies[number] = reply
             entry.missing -= 1
             if entry.missing:
@@ -119,7 +125,7 @@ class Pipeline:
             entry.request = Known(entry.request.join(list(entry.replies.values())))
         else:
             entry.request = Known(reply)
-        return self._ready.append(entry)  # those that follow it come by themselves
+        return self.ready.append(entry)
 
     def _share(self, entries: list[Entry], reply: Reply) -> None:
         """The reply to several commands that were asked as one."""
@@ -127,18 +133,24 @@ class Pipeline:
             # Nothing was written. The first ones may fit, as they would have by themselves.
             for entry in entries:
                 entry.alone = True
-        else:
-            replies = reply if isinstance(reply, tuple) else (reply,) * len(entries)
-            for entry, own in zip(entries, replies, strict=True):
-                entry.request = Known(own)
+            return self.ready.append(entries[0])
+        replies = reply if isinstance(reply, tuple) else (reply,) * len(entries)
+        for entry, own in zip(entries, replies, strict=True):
+            entry.shown = entry.packer(own)
+        return self._finish(entries[-1])  # each of the others is followed only by the next one
 
     def questions(self) -> list[tuple[int, Question]]:
         """Goes on with every command that can, and returns what the node is to be asked, with the
         number under which it answers.
         """
         asked: list[tuple[int, Question]] = []
-        while self._ready:
-            entry = self._ready.popleft()
+        while self.ready:
+            entry = self.ready.popleft()
+            if type(entry.request) is Run and not entry.followers:
+                self._asked[self._number] = [entry]
+                asked.append((self._number, entry.request))
+                self._number += 1
+                continue
             questions = self._advance(entry)
             if not questions:
                 self._finish(entry)
@@ -159,8 +171,6 @@ class Pipeline:
         """Follows a request to its next questions. Without any, the reply is known and packed."""
         while True:
             match entry.request:
-                case Run() as run:  # first, because nearly all are that
-                    return (run,)
                 case Then(first, then):
                     entry.steps.append(then)
                     entry.request = first
@@ -177,7 +187,8 @@ class Pipeline:
     def _alike(self, entry: Entry) -> list[Entry]:
         """An entry, and those that wait only for each other, on the same key, in their order."""
         entries = [entry]
-        while _can_be_joined(entries[-1]) and len(entries) < config.TOGETHER_MAX:
+        most = config.TOGETHER_MAX if _can_be_joined(entry) else 1
+        while len(entries) < most:
             followers = entries[-1].followers
             if len(followers) != 1 or followers[0].waits > 1 or not _can_be_joined(followers[0]):
                 break
@@ -194,13 +205,13 @@ class Pipeline:
         for follower in entry.followers:
             follower.waits -= 1
             if not follower.waits:
-                self._ready.append(follower)
+                self.ready.append(follower)
 
     def output(self) -> bytes:
         """The replies that may leave now."""
         shown = []
-        while self._entries and (reply := self._entries[0].shown) is not None:
-            self._entries.popleft()
+        while self.entries and (reply := self.entries[0].shown) is not None:
+            self.entries.popleft()
             shown.append(reply)
         return b"".join(shown)
 

@@ -50,6 +50,14 @@ BAD_VERSION = Problem("ERR Protocol version is not an integer or out of range")
 NO_VERSION = Problem("NOPROTO unsupported protocol version")
 
 
+PACKERS: dict[int, Packer] = {2: pack, 3: lambda reply: pack(reply, 3)}
+"""By version of the protocol."""
+EXEC_PACKERS: dict[int, Packer] = {
+    2: lambda reply: NULL_ARRAY[2] if reply is None else pack(reply),
+    3: lambda reply: NULL_ARRAY[3] if reply is None else pack(reply, 3),
+}
+
+
 def nowhere(_: int) -> Problem | None:
     """Where there is only one node, no other is better."""
     return None
@@ -122,9 +130,9 @@ class RedisConnection(Connection):
         plain = PLAIN.get(command[0])
         if plain and self._queue is None and plain.counts(command):
             # The short way for nearly all commands; what follows would come to the same.
-            run: Request = Run(command[1], command[0].upper(), tuple(command[2:]))
-            if self.mode != STRONG:
-                run = in_mode(run, self.mode, reads="readonly" in plain.flags)
+            run: Request = Run(command[1], command[0].upper(), tuple(command[2:]), self.mode)
+            if self.mode != STRONG and "readonly" not in plain.flags:
+                run = in_mode(run, self.mode, reads=False)
             self._pipeline.add(run, self._packer())
             return
         spec = look_up(command)
@@ -174,10 +182,7 @@ class RedisConnection(Connection):
         if self._silent or self._skips:
             self._skips = max(self._skips - 1, 0)
             return lambda reply: b""
-        version = self.version
-        if executes:
-            return lambda reply: NULL_ARRAY[version] if reply is None else pack(reply, version)
-        return pack if version == 2 else lambda reply: pack(reply, version)
+        return (EXEC_PACKERS if executes else PACKERS)[self.version]
 
     def _table(self) -> dict[str, Callable[[Args], Request]]:
         """The commands of the connection itself."""

@@ -10,8 +10,8 @@ Two parsers share the work:
                 └────► strict: every rule of Redis ───┘
 
 hiredis is made for replies, so it accepts more than a request may be. But a request has only one
-valid spelling, and its length is known from its arguments. If the lengths of what hiredis returned do
-not add up to what was sent, the strict parser reads the same bytes again, and has the last word.
+valid spelling. If what hiredis returned is not spelled as it was sent, the strict parser reads the same
+bytes again, and has the last word.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ import hiredis
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
+from kvnode.core.functions.content import OK
 
 Command = list[bytes]
 """The name of a command, and its arguments."""
@@ -31,18 +32,6 @@ Command = list[bytes]
 _LONG = re.compile(rb"[*$][0-9]{%d}" % (len(str(config.ARGUMENTS_QUICK)) + 1))
 """A number of arguments, or the length of one, that only the strict parser may judge."""
 _LENGTH = re.compile(rb"-?[1-9][0-9]{0,17}|0")
-
-_SIZES = [len(b"$%d\r\n\r\n" % length) + length for length in range(1024)]
-"""Length of an argument -> bytes that it takes in a request."""
-
-
-def _size(command: Command) -> int:
-    """How many bytes a command took on its way. A TypeError if it is no list of byte strings."""
-    try:
-        size = sum(map(_SIZES.__getitem__, map(len, command)))
-    except IndexError:
-        size = sum(len(b"$%d\r\n\r\n" % len(arg)) + len(arg) for arg in command)
-    return size + len(b"*%d\r\n" % len(command))
 
 
 class Requests:
@@ -80,17 +69,20 @@ class Requests:
         try:
             self._reader.feed(data)
             while (command := self._reader.gets()) is not False:
-                used += _size(command)
+                if not command or type(command) is not list:
+                    return None
+                spelled = hiredis.pack_command(tuple(command))
+                if not held.startswith(spelled, used):
+                    return None
+                used += len(spelled)
                 commands.append(command)
         except (hiredis.ProtocolError, TypeError):
             return None
         rest = held[used:]
-        if used > len(held) or (rest and not rest.startswith(b"*")):
-            return None
-        if len(rest) > config.BULK_BYTES_MAX:
+        if rest and (not rest.startswith(b"*") or len(rest) > config.BULK_BYTES_MAX):
             return None
         self._held = rest
-        return [command for command in commands if command]
+        return commands
 
 
 class Strict:
@@ -250,9 +242,11 @@ NULL_ARRAY = {2: b"*-1\r\n", 3: b"_\r\n"}
 
 def pack(reply: Reply, version: int = 2) -> bytes:
     """A reply as RESP2 or RESP3."""
+    if isinstance(reply, bytes):
+        return b"$%d\r\n%b\r\n" % (len(reply), reply)
+    if reply is OK:
+        return b"+OK\r\n"
     match reply:
-        case bytes():
-            return b"$%d\r\n%b\r\n" % (len(reply), reply)
         case None:
             return b"$-1\r\n" if version == 2 else b"_\r\n"
         case bool():

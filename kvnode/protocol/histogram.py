@@ -6,6 +6,7 @@ histograms loses nothing. Never: grows with the number of values, or allocates w
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 
 SUB_BITS = 6
@@ -27,8 +28,8 @@ class Histogram:
         self.total = 0
         self.max_us = 0
 
-    def record(self, us: int) -> None:
-        """Count one value. A negative one counts as zero."""
+    def record(self, us: int, times: int = 1) -> None:
+        """Count a value. A negative one counts as zero."""
         # Once for each request, so it compares by hand: `min` and `max` would cost more than the rest.
         if us > MAX_US:
             us = MAX_US
@@ -37,8 +38,8 @@ class Histogram:
         else:
             exponent = us.bit_length() - SUB_BITS - 1
             index = (exponent << SUB_BITS) + (us >> exponent)
-        self._counts[index] += 1
-        self.total += 1
+        self._counts[index] += times
+        self.total += times
         if us > self.max_us:
             self.max_us = us
 
@@ -61,13 +62,14 @@ class Histogram:
     def copy(self) -> Histogram:
         """What has been counted so far, for `since`."""
         found = Histogram()
-        found.add(self)
+        found._counts, found.total, found.max_us = self._counts.copy(), self.total, self.max_us
         return found
 
     def since(self, earlier: Histogram) -> Histogram:
         """The values that were recorded after `earlier` was copied from this histogram."""
         found = Histogram()
-        found._counts = [a - b for a, b in zip(self._counts, earlier._counts, strict=True)]
+        if self.total != earlier.total:
+            found._counts = [a - b for a, b in zip(self._counts, earlier._counts, strict=True)]
         found.total = self.total - earlier.total
         assert found.total >= 0, "a copy has counted no more than what it was copied from"
         # Which of the new values was the largest is not known. None is above `max_us`.
@@ -116,6 +118,15 @@ def coarse_percentiles_ms(counts: Sequence[int], percents: Iterable[float]) -> l
             seen += counts[place]
         step = SUB // COARSE
         found.append(_upper_us(place * step + step - 1) / 1000 if total else None)
+    return found
+
+
+def coarse_counts(counts: Sequence[int], bounds_ms: Sequence[float]) -> list[int]:
+    """Counts that `coarse` gave, in fewer classes: up to each of these bounds, and above the last."""
+    found, step = [0] * (len(bounds_ms) + 1), SUB // COARSE
+    for place, count in enumerate(counts):
+        # By the middle of a bucket, whose ends are at most an eighth away.
+        found[bisect_left(bounds_ms, _upper_us(place * step + step // 2) / 1000)] += count
     return found
 
 

@@ -50,6 +50,8 @@ from kvnode.protocol.repair import (
 )
 from kvnode.protocol.replication import (
     ExplainReplica,
+    Glance,
+    Glanced,
     ReadReplica,
     ReplicaExplained,
     ReplicaRead,
@@ -144,6 +146,8 @@ from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token
 Message: TypeAlias = (
     ClientRequest
     | ClientReply
+    | Glance
+    | Glanced
     | ReadReplica
     | ReplicaSame
     | ReplicaRead
@@ -260,6 +264,8 @@ __all__ = [
     "Fault",
     "FaultList",
     "Get",
+    "Glance",
+    "Glanced",
     "Gossip",
     "Got",
     "HealFault",

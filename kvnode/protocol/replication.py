@@ -15,7 +15,7 @@ from kvnode.protocol.consensus import Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
 from kvnode.protocol.types import WireKey
-from kvnode.protocol.wire import Blob, Digest, Rid, Text, Wire
+from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 UNREADABLE = "unreadable"
 """Reason of a refusal: the copy here is damaged."""
@@ -24,6 +24,32 @@ RECOVERING = "recovering"
 BUSY = "busy"
 """Reason of a refusal: another exchange of the partition is under way here. It may be asked again
 in a moment."""
+
+BALLOTS_BYTES = 39
+"""An encoded register begins with its two ballots, which take at most so many bytes. Two registers
+that begin alike have promised the same, and accepted the same value."""
+
+
+class Glance(Wire, frozen=True, tag=101):
+    """Asks whether the receiver holds the same of these keys as the sender."""
+
+    rid: Rid
+    epoch: Count
+    """Of the whole ring. A node that holds another one confirms nothing."""
+    mode: Annotated[int, Meta(ge=0, le=2)]
+    keys: Annotated[list[WireKey], Meta(max_length=config.GLANCE_KEYS_MAX)]
+    digests: Annotated[
+        list[Annotated[bytes, Meta(max_length=BALLOTS_BYTES)]],
+        Meta(max_length=config.GLANCE_KEYS_MAX),
+    ]
+    """For each key the digest of its record, or in mode `strong` the beginning of its register."""
+
+
+class Glanced(Wire, frozen=True, tag=102):
+    """The same is held durably, except for the keys at these places of the question."""
+
+    rid: Rid
+    differing: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)]
 
 
 class ReadReplica(Wire, frozen=True, tag=40):

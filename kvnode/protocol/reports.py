@@ -216,3 +216,5 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """Why it is `recovering`; empty while it is not."""
     doors: tuple[DoorView, ...] = ()
     """Where clients of other protocols come in."""
+    turns: tuple[int, ...] = ()
+    """Its turns of the last minute by how long they took, as `Histogram.coarse` has them."""

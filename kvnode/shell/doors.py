@@ -166,8 +166,9 @@ class Doors:
 
     # ---- hearing ---------------------------------------------------------------------------
 
-    def on_turn(self, now: Millis) -> None:
+    def on_turn(self, now: Millis, wall: WallMillis) -> None:
         """Time passes: close what was ended, and count the commands of the last second."""
+        self._now, self._wall = now, wall
         while self._dismissed:
             self._close(self._dismissed.pop())
         passed = now - self._counted_at
@@ -178,6 +179,8 @@ class Doors:
 
     def cut_deaf(self, now: Millis) -> list[str]:
         """Disconnect clients that read nothing of their replies, and return who they were."""
+        if not self._unread:
+            return []
         guests = [self._guests[fd] for fd in self._unread]
         deaf = [guest for guest in guests if now - guest.moved_at > config.UNSENT_MS_MAX]
         who = [f"the {guest.door.protocol} client at {guest.visitor.address}" for guest in deaf]
@@ -187,7 +190,6 @@ class Doors:
 
     def receive(self, now: Millis, wall: WallMillis) -> Iterator[tuple[ClientId, list[Message]]]:
         """What clients ask of the node now."""
-        self._now, self._wall = now, wall
         asked, self._asked = self._asked, []
         yield from asked
         for fd, events in self._epoll.poll(0, config.TURN_FRAMES_MAX):
@@ -250,18 +252,18 @@ class Doors:
 
     def _serve(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
         """Send what is due to the client, and return what is due to the node."""
-        messages, output, closes = guest.desk.take(wall)
-        guest.closes = guest.closes or closes
-        if output:
+        errand = guest.desk.take(wall)
+        guest.closes = guest.closes or errand.closes
+        if errand.output:
             if not guest.out:
                 guest.moved_at = now
-            guest.out += output
+            guest.out += errand.output
             self._flush(guest, now)
         elif guest.closes and not guest.out:
             self._close(guest)
         elif guest.changes:
             self._watch(guest)
-        return messages
+        return errand.messages
 
     # ---- answering -------------------------------------------------------------------------
 

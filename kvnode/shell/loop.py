@@ -13,7 +13,8 @@ from __future__ import annotations
 import math
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 
 import zmq
 
@@ -54,6 +55,7 @@ class Loop:
         self._driver = Driver(node, self._engine, self._transport, self._look)
         self._durable = 0
         self._look_at_engine = 0.0
+        self._wake_at: Millis = 0.0
         self._doors = doors
         self._stop_read, self._stop_write = os.pipe()
         os.set_blocking(self._stop_write, False)
@@ -85,9 +87,11 @@ class Loop:
                 if self._stop_read in ready:
                     break
                 self._node.local.deaf = behind
-                waiting = bool(self._transport.sharing.queues) or self._visited(ready)
-                listen = router in ready or (waiting and not behind)
-                self.turn(listen=listen, engine_ready=engine_fd in ready)
+                self.turn(
+                    listen=router in ready or (not behind and bool(self._transport.sharing.queues)),
+                    visited=not behind and self._visited(ready),
+                    engine_ready=engine_fd in ready,
+                )
                 if self._node.halt:
                     # Whoever left as it was asked to has come to a good end.
                     self.failure = "" if self._node.shaping.topology.left else self._node.halt
@@ -105,8 +109,11 @@ class Loop:
         """Whether somebody is at the front doors."""
         return self._doors is not None and (self._doors.fileno() in ready or self._doors.ready)
 
-    def turn(self, *, listen: bool = True, engine_ready: bool = True) -> None:
-        """One turn. Raises `StoreFailed` when nothing more can be acknowledged."""
+    def turn(self, *, listen: bool = True, visited: bool = True, engine_ready: bool = True) -> None:
+        """One turn, with what has come by the transport (`listen`) and by the front doors (`visited`).
+
+        Raises `StoreFailed` when nothing more can be acknowledged.
+        """
         faults, driver = self._faults, self._driver
         now, wall = time.monotonic_ns() / 1e6, time.time_ns() // 1_000_000
         if faults.active:
@@ -117,7 +124,11 @@ class Loop:
         if engine_ready or now >= self._look_at_engine:
             self._look_at_engine = now + config.POLL_MS_MAX
             self._durable = self._engine.durable()
-        driver.turn(now, wall, self._durable, self._arrived(now) if listen else ())
+        arrived: Iterable[tuple[Address, list[Message]]] = self._arrived(now) if listen else ()
+        if visited and self._doors is not None:
+            arrived = chain(arrived, self._doors.receive(now, wall))
+        driver.turn(now, wall, self._durable, arrived)
+        self._node.local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
         if not listen:
             self._node.local.waiting_since = 0
         if self._node.local.events.number != self._told:
@@ -134,8 +145,6 @@ class Loop:
                 yield sender, messages
         for client, messages in transport.sharing.take_refused():
             node.turn_away(client, messages)
-        if self._doors is not None:
-            yield from self._doors.receive(now, node.local.wall)
         if transport.drained:
             node.local.waiting_since = 0
         elif not node.local.waiting_since:
@@ -147,9 +156,9 @@ class Loop:
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(node.local.now), config.UNREAD_MS_MAX)
         if self._doors is not None:
-            self._doors.on_turn(node.local.now)
-            cut = self._doors.cut_deaf(node.local.now)
-            self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
+            self._doors.on_turn(node.local.now, node.local.wall)
+            if cut := self._doors.cut_deaf(node.local.now):
+                self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
         if node.shaping.neighbours != self._neighbours:
             self._neighbours = node.shaping.neighbours
             for peer in self._faults.join_ring(node.ring, node.shaping.outsiders.members()):
@@ -194,7 +203,9 @@ class Loop:
             return min(bound, config.REDIAL_MS)
         if self._transport.sharing.queues and not self._engine.behind:
             bound = min(bound, self._transport.sharing.patience)
-        until = math.ceil(self._node.wake_at - now)
+        if self._wake_at != self._node.next_tick:  # else it could not be sooner: no need to ask
+            self._wake_at = self._node.wake_at
+        until = math.ceil(self._wake_at - now)
         return max(0, min(until, bound))
 
     def _drain(self) -> None:

@@ -111,6 +111,7 @@ def serve(
         sys.setswitchinterval(config.THREAD_SWITCH_S)
         gc.collect()
         gc.freeze()
+        gc.set_threshold(config.GARBAGE_OBJECTS)
         text = f"{me} serves {address} at epoch {ring.epoch}, boot {boot}"
         log.info("%s", text, extra={"kind": "start"})
         loop.run()

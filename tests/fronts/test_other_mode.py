@@ -55,11 +55,13 @@ def test_who_reads_a_key_while_it_is_written_for_the_first_time_hears_of_no_othe
     world = World(seed=1)
     world.run(500)
     told: list[object] = []
-    for i in range(20):
+    for i in range(40):
         key = b"k%d" % i
+        Guest(world, f"reader{i}", f"n{i % 3 + 1}").send(told.append, b"GET", key)
+        world.run(i % 10 / 2)
         Guest(world, f"writer{i}", "n1").send(lambda _: None, b"SET", key, b"v")
         world.run(i % 10 / 5)
-        Guest(world, f"reader{i}", f"n{i % 3 + 1}").send(told.append, b"GET", key)
-        world.run(20)
-    assert len(told) == 20
+        Guest(world, f"later{i}", f"n{i % 3 + 1}").send(told.append, b"GET", key)
+        world.run(100)
+    assert len(told) == 80
     assert {*map(str, told)} == {"None", "b'v'"}

@@ -45,7 +45,8 @@ from kvnode.protocol.types import (
 from tests.harness.hand import BACKGROUND, CLIENT, N1, Hand, Sent, context, ring_of
 
 DULL = {
-    "rid", "rids", "epoch", "step", "deadline", "digest", "timeout_ms", "actor", "past", "author", "number",
+    "rid", "rids", "epoch", "step", "deadline", "digest", "digests", "timeout_ms",
+    "actor", "past", "author", "number",
     "full", "strict", "forwarded", "mode", "context", "partition",
 }  # fmt: skip
 """Fields that a reader can do without."""
@@ -254,6 +255,8 @@ class Play:
         return message(**fields)  # type: ignore[no-any-return]
 
     def _value(self, name: str, text: str, key: bytes) -> object:
+        if name == "differing":
+            return [] if text == "none" else [int(place) for place in text.split(",")]
         if name == "record":
             record = self.names.parse_record(text, self.hand.wall)
             return encode_record(record) if record else b""

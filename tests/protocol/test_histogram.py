@@ -8,7 +8,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvnode.protocol.histogram import BUCKETS, MAX_US, Histogram, _upper_us, coarse_percentiles_ms
+from kvnode.protocol.histogram import (
+    BUCKETS,
+    MAX_US,
+    Histogram,
+    _upper_us,
+    coarse_counts,
+    coarse_percentiles_ms,
+)
 
 LAWS = settings(max_examples=150, deadline=None, print_blob=True)
 _us = st.one_of(st.integers(0, 200), st.integers(0, 10_000_000), st.integers(0, MAX_US))
@@ -107,3 +114,11 @@ def test_nothing_recorded_is_unknown_not_zero() -> None:
     assert histogram.percentiles_ms((50, 99)) == [None, None]
     assert histogram.percentile_ms(50) is None
     assert (histogram.total, histogram.max_us) == (0, 0)
+
+
+def test_coarse_counts_go_into_classes_for_people() -> None:
+    """Each value is in one class, and the last class has no end."""
+    counted = Histogram()
+    for us, times in ((0, 1), (900, 2), (1_200, 4), (19_000, 8), (23_000, 16)):
+        counted.record(us, times)
+    assert coarse_counts(counted.coarse(), (1, 20)) == [3, 12, 16]

@@ -41,7 +41,7 @@ def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
             return False
 
         assert eventually(stuck, 30)
-        doors.on_turn(config.COMMANDS_LATELY_MS)
+        doors.on_turn(config.COMMANDS_LATELY_MS, 0)
         (view,) = doors.views()
         assert (view.protocol, view.address, view.connections) == (
             "redis",

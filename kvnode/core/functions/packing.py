@@ -10,16 +10,20 @@ from typing import Any
 
 import msgspec
 
-from kvnode.core.functions.content import Pairs, Problem, Reply, Simple
+from kvnode.core.functions.content import OK, Pairs, Problem, Reply, Simple
 
 UNREADABLE = Problem("ERR the answer of another node cannot be read")
 
 pack_reply = msgspec.msgpack.Encoder().encode
+_OK = pack_reply(OK)
+"""The reply to most writes."""
 _decode = msgspec.msgpack.Decoder().decode
 
 
 def unpack_reply(packed: bytes) -> Reply:
     """The reply that a function gave."""
+    if packed == _OK:
+        return OK
     try:
         return _typed(_decode(packed))
     except (msgspec.MsgspecError, KeyError, TypeError, ValueError, RecursionError):

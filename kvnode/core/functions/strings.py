@@ -67,6 +67,8 @@ def getrange(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def set_value(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SET with its options. With GET the reply is the old value, whether or not it is replaced."""
+    if len(args) == 1:
+        return Outcome(OK, Content(args[0]))
     found = options(args[1:], SET_OPTIONS)
     expires_at = chosen_expiry(found, now, "set")
     if b"KEEPTTL" in found:

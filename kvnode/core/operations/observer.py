@@ -101,6 +101,8 @@ class Observer:
         self._counted = (Histogram(), Histogram())
         """The latencies counted until the last two looks, the older first: what is older than these
         does not show in the percentiles."""
+        self._turns = (Histogram(), Histogram())
+        """The same for the lengths of turns."""
         self._look_at: Millis = 0.0
         self._outside = outside
         self._why_register = why_register
@@ -168,6 +170,7 @@ class Observer:
             p50_ms=p50,
             p99_ms=p99,
             avoided=tuple(sorted(local.peers.avoided)),
+            turns=local.turns.since(self._turns[0]).coarse(),
             took=local.latency.coarse(),
             counters=dict(
                 sorted(
@@ -286,6 +289,7 @@ class Observer:
         if now >= self._look_at:
             self._look_at = now + config.LATELY_MS
             self._counted = (self._counted[1], self._local.latency.copy())
+            self._turns = (self._turns[1], self._local.turns.copy())
         for rid in self._deadlines.due(now):
             gathering = self._gatherings.get(rid)
             if gathering is not None:

@@ -35,15 +35,16 @@ class Intake:
     def on_request(self, client: Address, ask: Get | Put, peers: tuple[NodeId, ...]) -> None:
         """Read or write a register for a client. peers: the key's other owners."""
         local = self._local
-        refusal = self._problem(ask) or self._overload(ask)
+        refusal = self._problem(ask)
         if refusal is not None:
             return refuse(local, client, ask, *refusal)
         partition = local.routes.partition(ask.key)
         poll = poll_for(local.routes, partition)
-        out = [peer for peer in peers if peer in local.peers.avoided]
+        avoided = local.peers.avoided
+        out = [peer for peer in peers if peer in avoided] if avoided else []
         if not local.standing.votes(partition):
             out.append(local.me)
-        if not poll.suffice([node for node in poll.members if node not in out]):
+        if out and not poll.suffice([node for node in poll.members if node not in out]):
             text = no_majority(poll.need, poll.members, out)
             hint = "kvctl check" if local.me in out else "kvctl status"
             return refuse(local, client, ask, Error.UNAVAILABLE, text, hint)
@@ -58,9 +59,13 @@ class Intake:
             started=local.now,
             deadline=local.now + timeout,
             poll=poll,
+            epoch=local.routes.epoch,
             answers=[] if ask.story else None,
             named_here=named_here,
         )
+        overload = self._overload(one)
+        if overload:
+            return refuse(local, client, ask, Error.OVERLOADED, overload)
         return self._proposer.begin(one)
 
     def _problem(self, ask: Get | Put) -> Refusal | None:
@@ -78,10 +83,10 @@ class Intake:
             return Error.REFUSED, problem, "try again: the client learns the time anew"
         return None
 
-    def _overload(self, ask: Get | Put) -> Refusal | None:
-        """Whether this node has too much to do already."""
+    def _overload(self, one: Round) -> str:
+        """Why this node has too much to do for one more round; empty if it has not."""
         if self._proposer.load >= config.STRONG_MAX:
-            return Error.OVERLOADED, f"{config.STRONG_MAX} rounds are under way here", ""
-        if isinstance(ask, Put) and self._proposer.full(ask.key):
-            return Error.OVERLOADED, f"{config.STRONG_LINE_MAX} writes of it wait here", ""
-        return None
+            return f"{config.STRONG_MAX} rounds are under way here"
+        if isinstance(one.ask, Put) and self._proposer.full(one):
+            return "too many writes of this key wait here"
+        return ""

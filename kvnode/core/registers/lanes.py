@@ -5,6 +5,11 @@ Never: sends anything.
 
 Two writes of one key at one node would outbid each other, and an outbid write often ends with an
 unknown outcome. Between nodes only the habit of clients prevents that: they ask the first owner.
+
+A round takes a trip and a commit, so a counter could count only some hundred times a second. Functions
+that wait behind each other therefore share one round: the first one takes the others along as its
+*riders*. To the register they are one write, under the first one's name. That is why only writes ride
+that this node has named itself: nobody else knows their names, or can send them again.
 """
 
 from __future__ import annotations
@@ -12,8 +17,23 @@ from __future__ import annotations
 from collections import deque
 
 from kvnode import config
+from kvnode.core.functions import FUNCTIONS
 from kvnode.core.registers.round import Round
+from kvnode.protocol.messages import Put
 from kvnode.protocol.types import Millis
+
+RIDING = frozenset(name for name in FUNCTIONS if name.isupper()) | frozenset(
+    b"kv:exec mc:set mc:add mc:replace mc:append mc:prepend mc:cas mc:delete mc:touch mc:incr "
+    b"mc:decr".split()
+)
+"""Functions that tell no version of the key. A value in the middle of a round has none of its own."""
+
+
+def rides(one: Round) -> bool:
+    """Whether a write may share a round with others."""
+    ask = one.ask
+    plain = isinstance(ask, Put) and ask.function in RIDING and not (ask.retry or ask.story)
+    return plain and one.named_here
 
 
 class Lanes:
@@ -25,14 +45,19 @@ class Lanes:
         their lengths, and a write of each key is under way; else the others would wait for nothing.
         """
         self.waiting = 0
+        self.riding = 0
+        """Invariant: the number of riders in all writes under way."""
 
     def busy(self, key: bytes) -> bool:
         """Whether a write of this key is under way."""
         return key in self._lines
 
-    def full(self, key: bytes) -> bool:
-        """Whether as many writes of this key wait as may."""
-        return len(self._lines.get(key, ())) >= config.STRONG_LINE_MAX
+    def full(self, one: Round) -> bool:
+        """Whether too many writes of its key wait for this one to join them."""
+        line = self._lines.get(one.ask.key)
+        if line is None:
+            return False
+        return len(line) >= (config.RIDERS_MAX if rides(one) else config.STRONG_LINE_MAX)
 
     def enter(self, one: Round) -> bool:
         """Whether a write may begin now. If not, it waits in line."""
@@ -44,20 +69,29 @@ class Lanes:
         self.waiting += 1
         return False
 
-    def leave(self, key: bytes) -> Round | None:
-        """A write is over. Returns the next one in line."""
-        line = self._lines[key]
+    def leave(self, over: Round, now: Millis) -> Round | None:
+        """A write is over. Returns the next one in line, with its riders."""
+        self.riding -= len(over.riders)
+        line = self._lines[over.ask.key]
         if not line:
-            del self._lines[key]
+            del self._lines[over.ask.key]
             return None
-        self.waiting -= 1
-        return line.popleft()
+        first, riders = line.popleft(), []
+        if rides(first):
+            # They share the earliest deadline, which must not cost any of them most of its time.
+            deadline, slack = first.deadline, (first.deadline - now) / 3
+            while line and rides(line[0]) and abs(line[0].deadline - deadline) < slack:
+                riders.append(line.popleft())
+                first.deadline = min(first.deadline, riders[-1].deadline)
+        first.riders = tuple(riders)
+        self.waiting -= 1 + len(riders)
+        self.riding += len(riders)
+        return first
 
-    def check_invariants(self, writing: list[bytes]) -> None:
-        """What must hold between turns. Raises AssertionError.
-
-        writing: the keys of the writes under way.
-        """
+    def check_invariants(self, under_way: list[Round]) -> None:
+        """What must hold between turns, with these writes under way. Raises AssertionError."""
+        writing = [one.ask.key for one in under_way]
+        assert self.riding == sum(len(one.riders) for one in under_way), f"{self.riding} riders"
         if not self._lines and not writing:
             assert not self.waiting, f"{self.waiting} writes are counted, and none waits"
             return

@@ -13,6 +13,9 @@ from kvnode.protocol.ring import majority
 
 def poll_for(routes: Routes, partition: int) -> Poll:
     """A poll of all owners of a partition, the present and the next ones."""
+    if partition not in routes.pending:
+        owners = routes.owners[partition]
+        return poll_of(owners, majority(len(owners)))
     sides = routes.sides(partition)
-    both = tuple((frozenset(side), majority(len(side))) for side in sides) if len(sides) > 1 else ()
+    both = tuple((frozenset(side), majority(len(side))) for side in sides)
     return poll_of(routes.holders(partition), majority(len(sides[0])), both)

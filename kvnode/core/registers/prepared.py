@@ -21,14 +21,16 @@ nothing since. See Rystsov, "CASPaxos" (2018) §2.2.1.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from kvnode import config
 from kvnode.protocol.types import Ballot, Millis, Record
 
 
-class PreparedBallot(NamedTuple):
+class PreparedBallot(Struct, frozen=True, gc=False):
     """A ballot that a majority has promised, and what the register holds below it."""
 
     ballot: Ballot
@@ -43,14 +45,14 @@ class PreparedBallots:
     """The prepared ballots of one node, by key."""
 
     def __init__(self) -> None:
-        self._ballots: dict[bytes, PreparedBallot] = {}
+        self._ballots: OrderedDict[bytes, PreparedBallot] = OrderedDict()
         """The oldest first. Invariant: at most `PREPARED_MAX`."""
 
     def keep(self, key: bytes, prepared: PreparedBallot) -> None:
         """Remember a ballot for the next write of a key. The oldest ones are forgotten."""
         self._ballots.pop(key, None)
         if len(self._ballots) >= config.PREPARED_MAX:
-            del self._ballots[next(iter(self._ballots))]
+            self._ballots.popitem(last=False)
         self._ballots[key] = prepared
 
     def take(self, key: bytes, until: Millis) -> PreparedBallot | None:
@@ -60,7 +62,8 @@ class PreparedBallots:
 
     def forget(self, gone: Callable[[bytes], bool]) -> None:
         """Forget those of some keys: other owners may have to promise there now."""
-        self._ballots = {k: one for k, one in self._ballots.items() if not gone(k)}
+        for key in list(filter(gone, self._ballots)):
+            del self._ballots[key]
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

@@ -35,6 +35,7 @@ forgotten too early.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from itertools import filterfalse
 
 import msgspec
 
@@ -60,7 +61,8 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase
+from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, decode_register
+from kvnode.core.values.store import Unreadable
 from kvnode.protocol.consensus import (
     Accept,
     Accepted,
@@ -130,14 +132,14 @@ class Proposer:
         elif self._lanes.enter(one):
             self._write(one)
 
-    def full(self, key: bytes) -> bool:
-        """Whether too many writes of this key wait here already."""
-        return self._lanes.full(key)
+    def full(self, one: Round) -> bool:
+        """Whether too many writes of its key wait here already."""
+        return self._lanes.full(one)
 
     @property
     def load(self) -> int:
         """How many rounds are under way here, or wait for their turn."""
-        return len(self._rounds) + self._lanes.waiting
+        return len(self._rounds) + self._lanes.waiting + self._lanes.riding
 
     def expire(self, key: bytes) -> None:
         """Have the deletion of an expired value decided, because nobody reads its key."""
@@ -159,18 +161,16 @@ class Proposer:
 
     def _open(self, one: Round, phase: Phase) -> int:
         """Begin a phase under a new request id, so that answers to an earlier phase do not count."""
-        one.phase, one.again_at, one.asked = phase, 0, self._local.now
-        one.poll = poll_for(self._local.routes, self._local.routes.partition(one.ask.key))
+        local, poll = self._local, one.poll
+        one.phase, one.again_at, one.asked = phase, 0, local.now
+        if poll.agreed or poll.lost or poll.outbid or one.epoch != local.routes.epoch:
+            one.poll = poll_for(local.routes, local.routes.partition(one.ask.key))
+            one.epoch = local.routes.epoch
+        if local.peers.suspected:
+            one.poll.lost.update(local.peers.suspected.intersection(one.poll.members))
         rid = self._rids.next()
         self._rounds[rid] = one
-        for node in one.poll.members:
-            if node in self._local.peers.suspected:
-                one.poll.lost.add(node)
         return rid
-
-    def _until(self, one: Round, node: NodeId) -> int:
-        """The round's deadline by a node's steady clock."""
-        return self._local.until(node, max(0, one.deadline - self._local.now))
 
     def _read(self, one: Round) -> None:
         rid = self._open(one, READ)
@@ -186,12 +186,22 @@ class Proposer:
         If they seem to be away, a Prepare is better: when it is not answered, it has left no trace.
         """
         prepared = self._prepared.take(one.ask.key, one.deadline)
-        there = [node for node in one.poll.members if not self._silent(node)]
-        if prepared is None or one.deadline <= self._local.now or not one.poll.suffice(there):
+        if prepared is None or one.deadline <= self._local.now or self._overtaken(one, prepared):
             return self._prepare(one)
-        one.ballot, one.accepted, one.record = prepared[:3]
+        if not one.poll.suffice(list(filterfalse(self._silent, one.poll.members))):
+            return self._prepare(one)
+        one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
         self._local.counters["strong_prepared"] += 1
         return self._propose(self._open(one, PREPARE), one)
+
+    def _overtaken(self, one: Round, prepared: PreparedBallot) -> bool:
+        """Whether this node has promised a higher ballot itself, so that the others will have, too."""
+        try:
+            promised = decode_register(self._outbox.register(one.ask.key)).promised
+        except Unreadable:
+            return True
+        one.highest = promised
+        return promised > prepared.ballot
 
     def _prepare(self, one: Round) -> None:
         local = self._local
@@ -202,7 +212,7 @@ class Proposer:
         rid = self._open(one, PREPARE)
         if one.ballot.time > TIME_MAX:
             return self._fail(rid, one, Error.CONFLICT, "the register is at the end of the clock")
-        epoch = local.routes.epoch_of(one.ask.key)
+        epoch, left = local.routes.epoch_of(one.ask.key), max(0, one.deadline - local.now)
         for node in one.poll.waiting:
             self._outbox.send(
                 node,
@@ -211,7 +221,7 @@ class Proposer:
                     epoch=epoch,
                     key=one.ask.key,
                     ballot=one.ballot,
-                    deadline=self._until(one, node),
+                    deadline=self._local.until(node, left),
                 ),
             )
         return self._settle(rid, one)
@@ -227,6 +237,7 @@ class Proposer:
         one.next = self._ballots.above(one.ballot) if ahead else NO_BALLOT
         rid = self._open(one, ACCEPT)
         epoch, blob = self._local.routes.epoch_of(one.ask.key), encode_record(record)
+        left = max(0, one.deadline - self._local.now)
         for node in one.poll.waiting:
             order = Accept(
                 rid=rid,
@@ -234,7 +245,7 @@ class Proposer:
                 key=one.ask.key,
                 ballot=one.ballot,
                 record=blob,
-                deadline=self._until(one, node),
+                deadline=self._local.until(node, left),
                 next=one.next,
             )
             self._outbox.send(node, order)
@@ -257,7 +268,7 @@ class Proposer:
         one.tell(self._local.now, sender, "accepted" if told.record else "absent")
         one.told[sender] = told
         one.highest = max(one.highest, told.promised)
-        if self._certain(one, told.accepted):
+        if one.certain(told.accepted):
             record = self._decoded(told.accepted, told.record)
             if record and expired(record[0], self._local.expires_by):
                 del self._rounds[told.rid]
@@ -270,17 +281,6 @@ class Proposer:
             # ballot.
             one.again_at = self._local.now + config.HEDGE_MS
         return self._settle(told.rid, one)
-
-    def _certain(self, one: Round, accepted: Ballot) -> bool:
-        """Whether a read may show what was accepted under this ballot.
-
-        A majority must have accepted it. If that majority has promised more since, a later write may
-        be half done, on the owners that have not told yet. A client that was not told what became of
-        it reads the key to find out. So then all owners must say the same.
-        """
-        alike = [node for node, told in one.told.items() if told.accepted == accepted]
-        quiet = [node for node in alike if one.told[node].promised == accepted]
-        return one.poll.suffice(quiet) or len(alike) == len(one.poll.members)
 
     def _on_promised(self, sender: NodeId, told: Promised) -> None:
         """An owner promises to take no lower ballot."""
@@ -321,7 +321,7 @@ class Proposer:
         if choice.error is not None:
             return self._fail(rid, one, choice.error, choice.problem)
         if choice.carry_on:
-            answered = one.answered(current) if ask.function else b""
+            answered = one.answered(current) if ask.function else ()
             if answered is None:
                 text = "this was done, but nobody knows any more what the answer was"
                 return self._fail(rid, one, Error.INDETERMINATE, text)
@@ -332,12 +332,13 @@ class Proposer:
             text = "this key has a value that was written in another mode"
             way_out = "kvctl delete KEY, then kvctl put KEY VALUE --mode strong"
             return self._fail(rid, one, Error.CONFLICT, text, way_out)
-        effect = effect_of(ask, current, local.wall, local.settings.max_pair_bytes)
-        one.reply = effect.reply
+        limit = local.settings.max_pair_bytes
+        effect = effect_of(one.writes, current, one.ballot, local.wall, limit)
+        one.reply = effect.replies
         if effect.content is None:
             return self._accept(rid, one, current) if current else self._written(rid, one)
         if ask.function:
-            one.replies = one.replies | {one.ballot: effect.reply}
+            one.replies[one.ballot] = effect.replies
         one.maybe_applied = True
         local.counters["strong_writes"] += 1
         past = authors_of(current, ask.author, since)
@@ -421,14 +422,14 @@ class Proposer:
         poll = one.poll
         if one.phase == READ and not poll.waiting and poll.enough:
             one.again_at = self._local.now
-        if not poll.hopeless or one.again_at:
+        if one.again_at or not (poll.lost or poll.outbid) or not poll.hopeless:
             return
         out = [node for node in poll.members if node in poll.lost]
         self._fail(rid, one, Error.UNAVAILABLE, no_majority(poll.need, poll.members, out))
 
     def _over(self, one: Round) -> None:
         """A request has its answer: the next write of the key may begin."""
-        following = self._lanes.leave(one.ask.key) if isinstance(one.ask, Put) else None
+        following = self._lanes.leave(one, self._local.now) if isinstance(one.ask, Put) else None
         if following is not None:
             self._write(following)
 
@@ -446,6 +447,8 @@ class Proposer:
     def _answer(self, one: Round, answer: Got | Written | Failed) -> None:
         if one.client != ITSELF:
             self._outbox.send(one.client, answer)
+        if one.riders:
+            one.tell_riders(self._local, answer)
 
     def _end(self, rid: int, one: Round) -> None:
         del self._rounds[rid]
@@ -506,7 +509,7 @@ class Proposer:
         self.stragglers.check_invariants()
         self._prepared.check_invariants()
         rounds = self._rounds.values()
-        self._lanes.check_invariants([r.ask.key for r in rounds if not isinstance(r.ask, Get)])
+        self._lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
         for one in rounds:
             key, phase, poll = one.ask.key, one.phase, one.poll
             assert self._local.now < one.deadline + config.TICK_MS, f"nothing ends {phase} {key!r}"
@@ -555,7 +558,7 @@ class Proposer:
                 if reads and one.reads > config.REREADS:
                     self._read_in_vain.add(one.ask.key)
                 self._read(one) if reads else self._prepare(one)
-            else:
+            elif self._local.peers.suspected or now - one.asked > config.SILENT_AGAIN_MS:
                 for node in one.poll.waiting:
                     if rid in self._rounds and (why := self._missing(one, node)):
                         self._miss(node, rid, why)

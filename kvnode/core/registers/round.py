@@ -6,13 +6,15 @@ Promises: a write that may have left a trace says so. Never: sends anything, or 
 from __future__ import annotations
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import live
 from kvnode.protocol.consensus import RegisterRead
-from kvnode.protocol.messages import Answer, Error, Failed, Get, Put, Story, Written
+from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.types import NO_BALLOT, STRONG, Address, Ballot, Millis, NodeId, Record
 
 
@@ -28,6 +30,8 @@ class Round(Struct, gc=False):
     """Invariant: once it is `enough` or `hopeless`, the round goes on, or has `again_at`."""
     answers: list[Answer] | None
     """The story so far; None when nobody asked for it."""
+    epoch: int = 0
+    """Of the ring by which `poll` was made."""
     phase: Phase = READ
     asked: Millis = 0
     """When this phase began."""
@@ -53,14 +57,28 @@ class Round(Struct, gc=False):
     named_here: bool = False
     """Whether this node gave the write its name, so that there is no other attempt at it."""
     proposed: Record = ()
-    reply: bytes = b""
-    """What the function of this write answered, once what it was judged by is chosen."""
-    replies: dict[Ballot, bytes] = {}
+    riders: tuple[Round, ...] = ()
+    """Writes of other clients that are made together with this one, and share its fate (`lanes.py`).
+    """
+    reply: Replies = ()
+    """What the functions answered, once what they were judged by is chosen."""
+    replies: dict[Ballot, Replies] = {}
     """Ballot of each proposal -> what the function answered then. Of two proposals the first one may
     be the one that is chosen in the end."""
     problem: str = ""
     """Why the condition does not hold. The client is told once the value it was judged by is
     chosen."""
+
+    def certain(self, accepted: Ballot) -> bool:
+        """Whether a read may show what was accepted under this ballot.
+
+        A majority must have accepted it. If that majority has promised more since, a later write may
+        be half done, on the owners that have not told yet. A client that was not told what became of
+        it reads the key to find out. So then all owners must say the same.
+        """
+        alike = [node for node, told in self.told.items() if told.accepted == accepted]
+        quiet = [node for node in alike if self.told[node].promised == accepted]
+        return self.poll.suffice(quiet) or len(alike) == len(self.poll.members)
 
     def tell(self, now: Millis, node: NodeId, told: str, *, ok: bool = True) -> None:
         """Add an owner's answer to the story, if the client asked for one."""
@@ -68,6 +86,24 @@ class Round(Struct, gc=False):
             self.answers.append(
                 Answer(node=node, kind="owner", ok=ok, ms=round(now - self.started, 3), told=told)
             )
+
+    @property
+    def writes(self) -> list[Put]:
+        """Its own write, and those of its riders."""
+        assert isinstance(self.ask, Put)
+        if not self.riders:
+            return [self.ask]
+        return [one.ask for one in (self, *self.riders) if isinstance(one.ask, Put)]
+
+    def tell_riders(self, local: Local, answer: Got | Written | Failed) -> None:
+        """Give each rider the answer of this round, with the reply of its own function."""
+        for place, rider in enumerate(self.riders, 1):
+            own = replace(answer, rid=rider.ask.rid)
+            if isinstance(own, Written):
+                own = replace(own, reply=self.reply[place])
+                local.latency.record(int((local.now - rider.started) * 1000))
+            local.outbox.send(rider.client, own)
+        local.counters["strong_riders"] += len(self.riders)
 
     def written(self, local: Local) -> Written:
         """The answer to a write that was made."""
@@ -86,10 +122,10 @@ class Round(Struct, gc=False):
             *dot,
             past,
             self.story(local),
-            self.reply,
+            self.reply[0] if self.reply else b"",
         )
 
-    def answered(self, current: Record) -> bytes | None:
+    def answered(self, current: Record) -> Replies | None:
         """What the function answered when this write was made; None if that cannot be told any
         more. current: the register, by which the write is known to have been made.
         """

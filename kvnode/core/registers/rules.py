@@ -53,6 +53,8 @@ def authors_of(current: Record, but: Actor, since: WallMillis) -> Past:
     """The authors that wrote a register since then, so that another attempt of theirs may be under
     way, and the latest name of each. but: the author that writes it now.
     """
+    if len(current) == 1 and current[0].author == but and not current[0].past:
+        return {}  # most keys have one writer
     lately = {
         author: number
         for author, number in join(current).items()

@@ -3,12 +3,14 @@
 A put arrives in `writer.py`, which judges it (`rules.py`), mints a new version and sends it to
 every owner as `WriteReplica`; `replica.py` takes it in there. The client is answered once W owners
 hold it on disk. For an owner that is out of reach a fallback keeps a hint, and in mode `eventual`
-that counts towards W. A get arrives in `reader.py`, which asks R owners and answers with the merge.
+that counts towards W. A get ends in `glances.py` if R owners hold the same. Otherwise `reader.py`
+asks them for their copies, and answers with the merge.
 
 Before that, `admission.py` refuses what is too much, and `forwarder.py` passes on what this node
 does not own.
 
     writer.py       coordinates a put or delete
+    glances.py      answers many gets at once where the owners hold the same, in any mode
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach

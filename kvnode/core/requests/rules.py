@@ -62,7 +62,7 @@ def _resolve(asked: int, owners: int, letter: str) -> tuple[int, str]:
     return 0, f"{letter}={asked} is not possible: this key has {owners} owner{'s' * (owners > 1)}"
 
 
-Asked = TypeVar("Asked", Get | Put, Scan)
+Asked = TypeVar("Asked", Get, Get | Put, Scan)
 
 
 def with_time_left(ask: Asked, left_ms: float) -> Asked:

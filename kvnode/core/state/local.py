@@ -36,7 +36,8 @@ class Local:
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters", "deaf", "disk_id",
         "durability", "events", "latency", "me", "now", "outbox", "peers", "questions", "rng",
-        "routes", "settings", "skewed", "standing", "started", "steady", "store", "waiting_since",
+        "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
+        "waiting_since",
     )  # fmt: skip
 
     def __init__(
@@ -69,6 +70,8 @@ class Local:
         self.events = EventLog(me)
         self.counters: Counter[str] = Counter()
         self.latency = Histogram()
+        self.turns = Histogram()
+        """How long turns took, as the shell has measured. Every request waits for one."""
         self.steady: WallMillis = 0
         """The wall clock at boot plus the time since. A wall clock that is set back an hour must
         not let in a write that is an hour late."""

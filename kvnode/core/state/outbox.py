@@ -208,6 +208,19 @@ class Outbox:
             self.on_hole(key)
         return found
 
+    def durable_register(self, key: bytes) -> bytes | None:
+        """The key's register; None while a change of it is not durable, or if it is damaged."""
+        if self._aside is not None and key in self._aside.registers:
+            return None
+        for _, _, registers in self._committing:
+            if key in registers:
+                return None
+        try:
+            found = self._store.register(key)
+        except Unreadable:
+            return None
+        return None if is_hole(found) else found
+
     def on_hole(self, key: bytes) -> None:
         """The register of this key cannot be read here: `registers/holes.py` takes note of it in
         the next tick.

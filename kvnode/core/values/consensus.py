@@ -144,6 +144,8 @@ class Poll(Struct, gc=False):
     @property
     def waiting(self) -> list[NodeId]:
         """The acceptors that can still answer."""
+        if not (self.agreed or self.outbid or self.lost):
+            return list(self.members)
         return [
             n
             for n in self.members

@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, leaf_of
-from kvnode.core.values.marks import counted, weigh
+from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE, HintKey
 from kvnode.shell.sqlite.format import (
     encode_fact,
@@ -141,7 +141,7 @@ def _registers(memtable: Memtable, gone: list[bytes]) -> Iterator[Statement]:
             gathered.add(key)
             gone.append(key)
         counts, replaced = (
-            counted(key, weigh(register)),
+            counted(key, memtable.weights[key]),
             memtable.replaced_registers.get(key, 0),
         )
         gathered.keys += bool(counts) - bool(replaced)

@@ -1,0 +1,80 @@
+"""The reception: hands each get and put to the mechanism that serves it.
+
+Promises: a request goes to exactly one mechanism, which answers it. Never: answers one itself.
+
+    too much to do          `requests/admission.py` refuses it
+    a key of other owners   `requests/forwarder.py`
+    most gets               `requests/glances.py`, which hands back what it cannot answer
+    mode `strong`           `registers/intake.py`
+    a register, otherwise   `registers/worlds.py`
+    all others              `requests/reader.py`, `requests/writer.py`
+"""
+
+from __future__ import annotations
+
+from kvnode.core.registers.wiring import Registering
+from kvnode.core.requests.admission import Admission
+from kvnode.core.requests.glances import Glances
+from kvnode.core.requests.wiring import Requesting
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Get, Put, Stale
+from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.types import EVENTUAL, STRONG, Address
+
+
+class Reception:
+    """Where the gets and puts of one node arrive."""
+
+    def __init__(self, local: Local, requesting: Requesting, registering: Registering) -> None:
+        self._local = local
+        self._outbox = local.outbox
+        self._reader, self._writer = requesting.reader, requesting.writer
+        self._forwarder = requesting.forwarder
+        self._intake, self._worlds = registering.intake, registering.worlds
+        self.glances = Glances(local, self._after_glance)
+        ledgers = self._writer.ledger, self._reader.ledger
+        awaited = *ledgers, self._forwarder, registering.proposer, self.glances
+        self.admission = Admission(local, self._writer.ledger, awaited)
+
+    def on_get(self, sender: Address, ask: Get, *, glance: bool = True) -> None:
+        """A get of a client, or one that a member has forwarded."""
+        if self.admission.pressed and glance and not self.admission.admits(sender, ask):
+            return None
+        routes, mode = self._local.routes, ask.mode
+        partition = hash_slot(ask.key) >> routes.shift
+        peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
+        if peers is None:
+            return self._forwarder.on_request(sender, ask)
+        if mode != STRONG and self._outbox.any_registers and self._worlds.takes_get(sender, ask):
+            return None
+        if glance and partition not in routes.pending and self.glances.takes(sender, ask, peers):
+            return None
+        if mode == STRONG:
+            return self._intake.on_request(sender, ask, peers)
+        return self._reader.on_get(sender, ask, peers)
+
+    def _after_glance(self, sender: Address, ask: Get) -> None:
+        """Read in full. If the key has gone to others meanwhile, who forwarded the get is told so."""
+        routes = self._local.routes
+        partition = routes.partition(ask.key)
+        if ask.forwarded and routes.peers[partition] is None:
+            return self._outbox.send(sender, Stale(ask.rid, routes.since[partition]))
+        return self.on_get(sender, ask, glance=False)
+
+    def on_put(self, sender: Address, ask: Put) -> None:
+        """A put of a client, or one that a member has forwarded."""
+        if self.admission.pressed and not self.admission.admits(sender, ask):
+            return
+        routes = self._local.routes
+        peers = routes.asked[hash_slot(ask.key) >> routes.shift]
+        if peers is None:
+            self._forwarder.on_request(sender, ask)
+        elif ask.mode == STRONG:
+            self._intake.on_request(sender, ask, peers)
+        elif not (self._outbox.any_registers and self._worlds.takes_put(sender, ask)):
+            self._writer.on_put(sender, ask, peers)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        self.glances.check_invariants()
+        self.admission.check_invariants()

@@ -1,0 +1,110 @@
+"""Commands of many clients on one key share a round."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.protocol import messages as m
+from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
+from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, Sent, one, put, to, values
+
+
+def command(function: bytes, *args: bytes) -> m.Put:
+    """What a front door asks of its node."""
+    return put(value=None, mode=STRONG, function=function, args=args)
+
+
+INCR = command(b"INCR")
+
+
+def counting(hand: Hand) -> m.Accept:
+    """The first INCR of a key is under way."""
+    prepare = one(N2, hand.say(CLIENT, replace(INCR, rid=0)), m.Prepare)
+    return one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
+
+
+def behind(hand: Hand, first: m.Accept, *asks: m.Put) -> m.Accept:
+    """These wait until the first round is over. What is proposed then."""
+    assert not hand.say(CLIENT, *(replace(ask, rid=rid) for rid, ask in enumerate(asks, 1)))
+    return one(N2, hand.say(N2, m.Accepted(first.rid)), m.Accept)
+
+
+def replies(sent: Sent) -> list[Reply]:
+    """What the commands answered, each under its own request id."""
+    told = to(CLIENT, sent)
+    assert [written.rid for written in told] == list(range(1, len(told) + 1))
+    return [unpack_reply(written.reply) for written in told]
+
+
+def test_three_hundred_increments_take_one_round_and_each_gets_its_own_number() -> None:
+    """More than 64 were refused, and `redis-benchmark -c 256` ended with that error."""
+    hand = Hand()
+    second = behind(hand, counting(hand), *[INCR] * 300)
+    assert values(second.record) == [b"301"]
+    assert replies(hand.say(N2, m.Accepted(second.rid))) == list(range(2, 302))
+
+
+def test_a_command_that_fails_costs_its_neighbours_nothing() -> None:
+    """Its value would be too large."""
+    hand = Hand()
+    second = behind(hand, counting(hand), INCR, command(b"APPEND", bytes(10_000)), INCR)
+    assert replies(hand.say(N2, m.Accepted(second.rid))) == [2, TOO_LARGE, 3]
+
+
+def test_of_those_that_name_one_version_only_the_first_finds_it() -> None:
+    """Two `cas` of memcached, and a transaction that has watched the key."""
+    hand = Hand()
+    first = counting(hand)
+    cas = command(b"mc:cas", b"7", b"0", b"0", b"%d" % first.ballot.time)
+    watched = command(b"kv:exec", b"%d 1" % first.ballot.time, pack_step(b"INCR", ()))
+    second = behind(hand, first, cas, cas, watched)
+    told = replies(hand.say(N2, m.Accepted(second.rid)))
+    assert told == [Simple("STORED"), Simple("EXISTS"), None]
+
+
+def test_a_write_that_its_client_has_named_takes_a_round_of_its_own() -> None:
+    """The register must remember that name: the client may send the write again."""
+    hand = Hand()
+    named = replace(INCR, author=AUTHOR_BIT | 8, number=WALL << 16)
+    assert values(behind(hand, counting(hand), INCR, named, INCR).record) == [b"2"]
+
+
+def test_riders_that_were_outbid_are_made_once() -> None:
+    """Their value was accepted here, and is carried on under a higher ballot."""
+    hand = Hand()
+    second = behind(hand, counting(hand), INCR, INCR)
+    hand.say(N2, m.Outbid(second.rid, Ballot(second.next.time + 1, 9)))
+    prepare = one(N2, hand.wait(200) + hand.commit(), m.Prepare)
+    third = one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
+    assert third.record == second.record
+    assert replies(hand.say(N2, m.Accepted(third.rid))) == [2, 3]
+
+
+def test_riders_share_an_unknown_outcome() -> None:
+    """Both other owners are lost after the value has left."""
+    hand = Hand()
+    behind(hand, counting(hand), INCR, INCR)
+    told = to(CLIENT, hand.lose(N2, N3))
+    assert [(failed.rid, failed.maybe_applied) for failed in told] == [(1, True), (2, True)]
+
+
+def test_a_prepared_ballot_does_not_outlive_a_higher_promise() -> None:
+    """An owner refuses it. Its proposer does not even try, if it has made that promise itself."""
+    hand = Hand()
+    first = counting(hand)
+    hand.say(N2, m.Accepted(first.rid))
+    higher = Ballot(first.next.time + 5, 9)
+    hand.say(N3, m.Prepare(7, 1, b"k", higher, WALL + 1_000))
+    prepared = replace(first, ballot=first.next, next=Ballot(first.next.time + 1, first.next.by))
+    assert one(N2, hand.say(N2, prepared), m.Outbid).promised == higher
+    assert one(N2, hand.say(CLIENT, INCR), m.Prepare).ballot > higher
+
+
+def test_an_owner_that_accepts_a_value_promises_the_next_ballot() -> None:
+    """Its proposer will use that ballot without asking, so nothing may get in below it."""
+    first, owner = counting(Hand()), Hand()
+    owner.say(N2, first)
+    between = m.Prepare(7, 1, b"k", Ballot(first.next.time, 0), WALL + 1_000)
+    assert one(N3, owner.say(N3, between), m.Outbid).promised == first.next

@@ -1,0 +1,156 @@
+"""Many gets ask the other owners once, and whatever is in doubt is read in full."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.store import Aside
+from kvnode.protocol import messages as m
+from kvnode.protocol.replication import BALLOTS_BYTES
+from kvnode.protocol.ring import Move, Partition
+from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballot
+from tests.harness.coordinating import NEW, OLD
+from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
+
+BALLOT = Ballot(OLD.time, OLD.actor)
+LATER = Ballot(OLD.time + 1, OLD.actor)
+MODES = pytest.mark.parametrize("mode", [EVENTUAL, QUORUM, STRONG])
+
+
+def patient(key: bytes = b"k", mode: int = EVENTUAL, rid: int = 1, r: int = 0) -> m.Get:
+    """A get with as much time as most have."""
+    return replace(get(key, r, mode), rid=rid, timeout_ms=2_000)
+
+
+def holding(mode: int, promised: Ballot = BALLOT, record: bytes = blob(OLD)) -> Hand:
+    """A node that holds `k`."""
+    hand = Hand()
+    if mode == STRONG:
+        kept = encode_register(Register(promised, BALLOT, record))
+        hand.store.apply({}, Aside({}, {}, {b"k": kept}))
+    else:
+        hand.keep(b"k", (OLD,))
+    return hand
+
+
+def glance(hand: Hand, mode: int) -> m.Glance:
+    """What the node asks n2 for a get of `k`."""
+    return one(N2, hand.hear(CLIENT, patient(mode=mode)), m.Glance)
+
+
+def test_three_gets_are_one_question_and_the_one_that_differs_is_read_in_full() -> None:
+    """n2 holds the same of `k` and of a key without a value, and something else of `b`."""
+    hand = holding(EVENTUAL)
+    sent = hand.hear(CLIENT, patient(b"k", rid=1), patient(b"b", rid=2), patient(b"none", rid=3))
+    asked = one(N2, sent, m.Glance)
+    assert (len(sent), asked.keys) == (1, [b"k", b"b", b"none"])
+
+    sent = hand.hear(N2, m.Glanced(asked.rid, [1, 1, 99]))
+    assert [(got.rid, values(got.record)) for got in to(CLIENT, sent)] == [(1, [b"old"]), (3, [])]
+    sent = hand.hear(N2, m.ReplicaRead(one(N2, sent, m.ReadReplica).rid, blob(NEW)))
+    assert values(one(CLIENT, sent, m.Got).record) == [b"new"]
+
+
+@MODES
+def test_an_owner_confirms_only_the_same_copy_under_the_same_ring(mode: int) -> None:
+    """And none while it stands aside."""
+    asked = glance(holding(mode), mode)
+    aside = holding(mode)
+    aside.local.standing.refuse("test", "it may be a copy")
+    for hand, question, differing in (
+        (holding(mode), asked, []),
+        (Hand(), asked, [0]),
+        (holding(mode), replace(asked, epoch=2), [0]),
+        (aside, asked, [0]),
+    ):
+        assert one(N2, hand.hear(N2, question), m.Glanced).differing == differing
+
+
+@MODES
+def test_what_is_not_durable_is_neither_shown_nor_confirmed(mode: int) -> None:
+    """In the turn of the write, and in those until its commit."""
+    asked, hand = glance(holding(mode), mode), Hand()
+    write: m.Message = m.WriteReplica(5, 1, b"k", blob(OLD), WALL + 1_000)
+    if mode == STRONG:
+        write = m.Accept(5, 1, b"k", BALLOT, blob(OLD), WALL + 1_000)
+    assert one(N2, hand.hear(N2, write, asked), m.Glanced).differing == [0]
+    assert one(N2, hand.hear(N2, asked), m.Glanced).differing == [0]
+    assert not isinstance(to(N2, hand.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
+    hand.commit()
+    assert one(N2, hand.hear(N2, asked), m.Glanced).differing == []
+
+
+@pytest.mark.parametrize("mode", [QUORUM, STRONG])
+def test_a_new_disk_does_not_confirm_that_a_key_has_no_value(mode: int) -> None:
+    """It may have lost the value (docs/cases.md 10)."""
+    asked, new = glance(Hand(), mode), Hand(founded=False)
+    assert one(N2, new.hear(N2, asked), m.Glanced).differing == [0]
+    assert not isinstance(to(N2, new.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
+
+
+@pytest.mark.parametrize("ask", [patient(mode=STRONG), patient(r=ALL)])
+def test_where_all_owners_are_needed_each_counts_once(ask: m.Get) -> None:
+    """In mode `strong` that is so after a promise: a write may be half done on the third owner."""
+    hand = holding(ask.mode, promised=LATER)
+    same = m.Glanced(one(N3, hand.hear(CLIENT, ask), m.Glance).rid, [])
+    assert not hand.hear(N2, same, same)
+    assert values(one(CLIENT, hand.hear(N3, same), m.Got).record) == [b"old"]
+
+
+def test_an_expired_register_is_left_to_the_proposer() -> None:
+    """Its end has to be decided."""
+    hand = holding(STRONG, record=blob(replace(OLD, expires_at=WALL)))
+    assert one(N2, hand.hear(CLIENT, patient(mode=STRONG)), m.ReadRegister)
+
+
+def test_a_slow_owner_is_passed_by_and_a_get_ends_in_its_time() -> None:
+    """First the spare owner is asked, then the full read takes over."""
+    hand = holding(QUORUM)
+    asked = glance(hand, QUORUM)
+    assert one(N3, hand.wait(config.HEDGE_MS), m.Glance) == asked
+    assert one(N2, hand.wait(config.GLANCE_MS), m.ReadReplica)
+    assert not hand.hear(N2, m.Glanced(asked.rid, []))
+    assert one(CLIENT, hand.wait(2_050 - config.GLANCE_MS), m.Failed)
+
+
+def test_a_lost_owner_is_not_waited_for() -> None:
+    """The full read asks the other one."""
+    hand = holding(EVENTUAL)
+    glance(hand, EVENTUAL)
+    assert one(N3, hand.lose(N2), m.ReadReplica)
+
+
+def test_an_answer_from_before_a_new_ring_counts_for_nothing() -> None:
+    """The get begins anew, in the new epoch."""
+    hand = holding(QUORUM)
+    asked = glance(hand, QUORUM)
+    hand.say(N2, m.RingTold(replace(hand.ring, epoch=3, since=(3,) * hand.ring.q)))
+    assert one(N2, hand.hear(N2, m.Glanced(asked.rid, [])), m.ReadReplica).epoch == 3
+
+
+def test_a_moving_partition_is_read_in_full() -> None:
+    """It has two sets of owners, and each needs its quorum."""
+    ring = ring_of("n1 n2 n3 n4")
+    moves = tuple(Move(Partition(p), (0, 1, 3)) for p in range(ring.q))
+    hand = Hand(replace(ring, owners=((0, 1, 2),) * ring.q, moves=moves))
+    assert one(N2, hand.hear(CLIENT, patient(mode=QUORUM)), m.ReadReplica)
+
+
+def test_a_question_has_a_bound() -> None:
+    """One more get begins a second one."""
+    gets = [patient(rid=rid) for rid in range(config.GLANCE_KEYS_MAX + 1)]
+    sizes = [len(asked.keys) for asked in to(N2, Hand().hear(CLIENT, *gets))]
+    assert sizes == [config.GLANCE_KEYS_MAX, 1]
+
+
+@given(st.integers(0, TIME_MAX), st.integers(0, (1 << 64) - 1))
+def test_the_beginning_of_a_register_has_the_last_bit_of_its_ballots(time: int, by: int) -> None:
+    """So registers that begin alike have accepted the same."""
+    promised = Ballot(TIME_MAX, (1 << 64) - 1)
+    a, b = (encode_register(Register(promised, Ballot(time, by ^ bit), b"v")) for bit in (0, 1))
+    assert a[:BALLOTS_BYTES] != b[:BALLOTS_BYTES]
