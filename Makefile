@@ -34,6 +34,11 @@ bench: setup
 bench-peers: setup
 	$(BIN)/python -m bench.peers
 
+# The other sections of bench/RESULTS.md: three minutes, two, and twelve.
+.PHONY: bench-doors bench-costs bench-steady
+bench-doors bench-costs bench-steady: bench-%: setup
+	$(BIN)/python -m bench.$*
+
 numbers: setup
 	$(BIN)/python -m tests.tools.numbers gossip kill drain repair
 

@@ -1,11 +1,13 @@
-"""kvnode beside the systems that a user would otherwise pick, on one machine, in one run.
+"""How fast kvnode is, beside what a user would otherwise pick. The figures go to bench/RESULTS.md.
 
-    make bench-peers      runs everything, and writes bench/RESULTS.md and its picture
-
-peers.py     runs the systems in turn, and takes the median of each figure. Read this first
-systems.py   how each system is started, what it promises, and how it is asked
-load.c       the load generator: it costs a few microseconds a request, whatever it asks
-report.py    the table and the picture
+    peers.py     `make bench-peers`: beside Redis, etcd and memcached, in turn. Read this first
+    doors.py     `make bench-doors`: the Redis front door under `redis-benchmark`
+    costs.py     `make bench-costs`: where the time of a request goes
+    steady.py    `make bench-steady`: latency, memory and disk over ten minutes
+    systems.py   how each system is started, what it promises, and how it is asked
+    load.c       the load generator: it costs a few microseconds a request, whatever it asks
+    report.py    the table and the picture of `peers.py`
+    page.py      writes one section of the page
 
 `make bench` is another thing: our own figures alone, with our Python client.
 """

@@ -21,6 +21,8 @@ import psutil
 
 from bench.report import Figure, Point, write
 from bench.systems import SYSTEMS, Running, System
+from kvctl import Client
+from kvctl.operate.bench import Bench, Plan
 
 ROOT = Path(__file__).parents[1]
 KEYS = 10_000
@@ -62,18 +64,24 @@ def by_generator(
     return told
 
 
-def by_client(running: Running, op: str, in_flight: int, seconds: float) -> dict[str, float]:
+def by_client(
+    running: Running, mode: str, op: str, in_flight: int, seconds: float
+) -> dict[str, float]:
     """Let our Python client ask, as `kvctl bench` does."""
-    how = ["--op", op, "--in-flight", str(in_flight), "--duration", f"{seconds}s"]
-    command = [sys.executable, "-m", "kvctl", "--connect", running.connect, "-o", "json", "bench"]
-    ran = subprocess.run([*command, *how], capture_output=True, text=True, check=True)
-    told = json.loads(ran.stdout)
+    with Client(running.connect) as client:
+        plan = Plan(op=op, mode=mode, keys=KEYS, in_flight=in_flight, duration_s=seconds)
+        bench = Bench(client, plan)
+        bench.load()
+        result = bench.run()
+    if result.errors:
+        raise RuntimeError(f"{mode} {op}: {dict(result.errors)}")
+    took = zip(("p50", "p99", "p999"), result.latency.percentiles_ms((50, 99, 99.9)), strict=True)
     return {
-        "ops": told["ops"],
-        "all_ops": told["ops"],
-        "seconds": told["ops"] / told["ops_per_s"],
-        **{f"{name}_us": told[f"{name}_ms"] * 1_000 for name in ("p50", "p99", "p999")},
-        "cpu_s": told["client_cpu"] * told["duration_s"],
+        "ops": result.ops,
+        "all_ops": result.ops,
+        "seconds": result.took_s,
+        **{f"{name}_us": (ms or 0) * 1_000 for name, ms in took},
+        "cpu_s": result.client_cpu * result.took_s,
     }
 
 
@@ -86,7 +94,7 @@ def measured(system: System, load: Path, home: Path, seconds: float) -> Iterator
             for in_flight in IN_FLIGHT:
                 before = cpu_s(running.pids)
                 if system.python:
-                    told = by_client(running, op, in_flight, seconds)
+                    told = by_client(running, system.python, op, in_flight, seconds)
                 else:
                     told = by_generator(load, system, running, op, in_flight, seconds)
                 used = cpu_s(running.pids) - before
@@ -95,7 +103,7 @@ def measured(system: System, load: Path, home: Path, seconds: float) -> Iterator
                     p50_ms=told["p50_us"] / 1_000,
                     p99_ms=told["p99_us"] / 1_000,
                     p999_ms=told["p999_us"] / 1_000,
-                    # Our bench also writes its keys, and deletes them: the nodes' time is no measure.
+                    # Our bench also writes its keys first: the nodes' time is no measure.
                     server_us=None if system.python else used * 1e6 / told["all_ops"],
                     client_us=told["cpu_s"] * 1e6 / told["all_ops"],
                 )
@@ -104,12 +112,14 @@ def measured(system: System, load: Path, home: Path, seconds: float) -> Iterator
 
 def main() -> None:
     """Run all rounds, and write the report."""
-    seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 3.0
+    seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 2.0
     rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 3
     there = [system for system in SYSTEMS if not system.missing]
     for system in SYSTEMS:
         if system.missing:
             print(f"{system.name} is left out: {', '.join(system.missing)} is not installed")
+    if len(there) < len(SYSTEMS):
+        print("Debian has them all: apt-get install redis-server etcd-server memcached")
     points: list[Point] = []
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory)
@@ -118,8 +128,7 @@ def main() -> None:
             for system in there:
                 print(f"round {number + 1} of {rounds}: {system.name}", flush=True)
                 points += measured(system, load, home / f"{number} {system.name}", seconds)
-    write(ROOT, points, there, rounds, seconds)
-    print((ROOT / "bench/RESULTS.md").read_text())
+    write(points, there, rounds, seconds)
 
 
 if __name__ == "__main__":

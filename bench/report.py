@@ -1,4 +1,4 @@
-"""The report of `make bench-peers`: bench/RESULTS.md, and a picture of it.
+"""The report of `make bench-peers`: its section of bench/RESULTS.md, and a picture.
 
 Promises: each figure is the median of all rounds; each ratio is of two medians of one run. Never:
 leaves out a system because it wins.
@@ -6,16 +6,13 @@ leaves out a system because it wins.
 
 from __future__ import annotations
 
-import os
-import platform
 import statistics
-import time
 from collections.abc import Iterable, Sequence
-from pathlib import Path
 from xml.sax.saxutils import escape
 
 from msgspec import Struct
 
+from bench.page import FOLDER, publish
 from bench.systems import VALUE_BYTES, System
 
 REFERENCE = "Redis, 2 replicas"
@@ -65,24 +62,18 @@ def median(points: Iterable[Point], system: str, op: str, in_flight: int) -> Fig
     )
 
 
-def write(
-    root: Path, points: Sequence[Point], systems: Sequence[System], rounds: int, seconds: float
-) -> None:
-    """Write both files."""
-    (root / "bench/RESULTS.md").write_text(text_of(points, systems, rounds, seconds))
-    (root / "bench/results.svg").write_text(picture_of(points, systems))
+def write(points: Sequence[Point], systems: Sequence[System], rounds: int, seconds: float) -> None:
+    """Write the section and its picture."""
+    (FOLDER / "results.svg").write_text(picture_of(points, systems))
+    publish("Beside its peers", "bench-peers", text_of(points, systems, rounds, seconds))
 
 
 def text_of(points: Sequence[Point], systems: Sequence[System], rounds: int, seconds: float) -> str:
     """The report, in Markdown."""
-    cores, day = os.cpu_count(), time.strftime("%Y-%m-%d", time.gmtime())
     lines = [
-        "# kvnode beside its peers",
-        "",
-        f"Made by `make bench-peers` on {day}: {platform.machine()}, {cores} cores, which the load",
-        f"generator shares. Values have {VALUE_BYTES} bytes. Each figure is the median of {rounds} rounds "
-        f"of {seconds:.0f} s, in",
-        "which the systems take turns. Absolute figures are this machine's; the ratios travel better.",
+        f"Values have {VALUE_BYTES} bytes. Each figure is the median of {rounds} rounds of "
+        f"{seconds:.0f} s, in which the systems take turns.",
+        "Where no client is named, a load generator in C asks, and kvnode answers at its Redis ports.",
         "",
         "![Operations a second with 256 connections](results.svg)",
         "",
@@ -96,7 +87,7 @@ def text_of(points: Sequence[Point], systems: Sequence[System], rounds: int, sec
     for op in ("put", "get"):
         lines += [
             "",
-            f"## {op}",
+            f"### {op}",
             "",
             "| connections | system | ops/s | ratio | p50 ms | p99 ms | p99.9 ms | server µs | client µs |",
             "|---:|---|---:|---:|---:|---:|---:|---:|---:|",
@@ -107,7 +98,7 @@ def text_of(points: Sequence[Point], systems: Sequence[System], rounds: int, sec
                 figure = median(points, system.name, op, in_flight)
                 if figure is not None:
                     lines.append(row_of(in_flight, system.name, figure, base))
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines)
 
 
 def row_of(in_flight: int, name: str, figure: Figure, base: Figure | None) -> str:

@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 import redis
 
+from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from tests.harness.procs import free_ports
 
 KEY = "@@@@@@@@@@@@"
@@ -62,8 +63,8 @@ class System(NamedTuple):
     get: Asked
     hello: str = ""
     """Sent once on each connection."""
-    python: bool = False
-    """Whether our Python client asks, and not the load generator."""
+    python: str = ""
+    """The mode in which our Python client asks; empty if the load generator does."""
 
     @property
     def missing(self) -> list[str]:
@@ -110,7 +111,7 @@ def kvnode(home: Path, stack: ExitStack) -> Running:
     """Three nodes as `kvctl up` starts them, with three copies of each key."""
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
-    port = free_ports(3, in_a_row=True)[0]
+    port = free_ports(3, in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS))[0]
 
     def run(*words: str) -> dict[str, object]:
         done = subprocess.run([*ctl, *words], env=env, capture_output=True, text=True, check=True)
@@ -122,7 +123,7 @@ def kvnode(home: Path, stack: ExitStack) -> Running:
     nodes = run("node", "ls")["nodes"]
     assert isinstance(nodes, list)
     return Running(
-        [f"127.0.0.1:{port + 1_000 + i}" for i in range(3)],
+        [f"127.0.0.1:{port + REDIS_PORTS + i}" for i in range(3)],
         [node["pid"] for node in nodes],
         ",".join(node["address"] for node in nodes),
     )
@@ -193,21 +194,30 @@ def over_http(path: str, **fields: str) -> Asked:
     return Asked(head + body)
 
 
-SET, GET = Asked(f"SET {KEY} {VALUE}\r\n"), Asked(f"GET {KEY}\r\n")
+def resp(*words: str) -> str:
+    """A command as the libraries of Redis send it."""
+    return f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+
+
+SET, GET = Asked(resp("SET", KEY, VALUE)), Asked(resp("GET", KEY))
+LINEARIZABLE = "on disk at 2 of 3 nodes; linearizable"
 ENCODED = base64.b64encode(VALUE.encode()).decode()
 ON_TWO = "on disk at 2 of 3 nodes; reads ask 2; always writable"
 
 SYSTEMS = (
     System("kvnode, eventual", ON_TWO, (), kvnode, "resp", SET, GET, "KV.MODE eventual"),
-    System("kvnode, strong", "on disk at 2 of 3 nodes; linearizable", (), kvnode, "resp", SET, GET),
-    System("kvnode, eventual, Python client", ON_TWO, (), kvnode, "", SET, GET, python=True),
+    System("kvnode, strong", LINEARIZABLE, (), kvnode, "resp", SET, GET),
+    System("kvnode, eventual, Python client", ON_TWO, (), kvnode, "", SET, GET, python="eventual"),
+    System(
+        "kvnode, strong, Python client", LINEARIZABLE, (), kvnode, "", SET, GET, python="strong"
+    ),
     System(
         "Redis, 2 replicas",
         "on disk at the primary and 1 replica (WAIT 1); lost if the wrong one takes over",
         ("redis-server",),
         redis_servers,
         "resp",
-        Asked(f"SET {KEY} {VALUE}\r\nWAIT 1 1000\r\n", 2),
+        Asked(SET.text + resp("WAIT", "1", "1000"), 2),
         GET,
     ),
     System(

@@ -1,0 +1,36 @@
+"""The page bench/RESULTS.md: each make target writes one section of it.
+
+Promises: a section says when, where and by which command it was made. Never: touches another section.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import time
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+FOLDER = Path(__file__).parent
+PAGE = FOLDER / "RESULTS.md"
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """A table in Markdown: a name on the left, then figures."""
+    rule = ["---", *["---:"] * (len(head) - 1)]
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in (head, rule, *rows))
+
+
+def publish(title: str, target: str, *paragraphs: str) -> None:
+    """Put this section in place of the one with its title, or at the end, and print it."""
+    made = (
+        f"Made by `make {target}` on {time.strftime('%Y-%m-%d', time.gmtime())}: "
+        f"{platform.machine()}, {os.cpu_count()} cores for servers and clients together, "
+        f"Python {platform.python_version()}."
+    )
+    head, *parts = re.split(r"(?m)^(?=## )", PAGE.read_text())
+    sections = {part.partition("\n")[0]: part.strip() for part in parts}
+    text = sections[f"## {title}"] = "\n\n".join((f"## {title}", made, *paragraphs))
+    PAGE.write_text("\n\n".join((head.strip(), *sections.values())) + "\n")
+    print(text)
