@@ -129,6 +129,8 @@ class Judge:
         return self._dated(ask.ballot)
 
     def _accept(self, _: Address, ask: m.Accept) -> str:
+        if ask.ballot.time < ask.next.time <= self._local.clock.latest:
+            return ""  # as nearly always
         if NO_BALLOT < ask.next <= ask.ballot:
             return "its next ballot is not above this one"
         return self._dated(ask.ballot, ask.next)

@@ -334,7 +334,7 @@ class Node:
         """Do what waited for a commit, and hear what this node told itself."""
         for act, what in self._local.outbox.due():
             if act is None:
-                self.receive(self.id, (what,))
+                self.receive(self.id, what)
                 continue
             try:
                 act(what)

@@ -40,14 +40,14 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.values.store import GONE, Aside, Hint, Store, Stored, Unreadable, is_hole
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Stored, Unreadable, is_hole
 from kvnode.core.values.versions import Held, merge_held
 from kvnode.protocol.messages import Message, ReplicaWritten, Row
 from kvnode.protocol.types import Address, NodeId
 
 Sends = dict[Address, list[Message]]
 Due = tuple[Callable[[Any], object] | None, Any]
-"""A function and its argument. None in place of a function: a message of the node to itself."""
+"""A function and its argument. None in place of a function: messages of the node to itself."""
 
 
 T = TypeVar("T")
@@ -187,14 +187,15 @@ class Outbox:
         """Make this the key's register; empty: it has none any more. Whatever shows it must be an
         ack.
         """
-        self._set_aside().registers[key] = register
+        (self._aside or self._set_aside()).registers[key] = register
         self.any_registers = True
-        self._holes.pop(key, None)
+        if self._holes:
+            self._holes.pop(key, None)
 
     def register(self, key: bytes) -> bytes:
         """The key's register, what this turn made of it included. Raises `Unreadable`."""
         found = self._aside.registers.get(key) if self._aside is not None else None
-        if found is None:
+        if found is None and self._committing:
             for _, _, registers in reversed(self._committing):
                 found = registers.get(key)
                 if found is not None:
@@ -204,7 +205,7 @@ class Outbox:
         except Unreadable:
             self.on_hole(key)
             raise
-        if is_hole(found):
+        if found[:1] == HOLE:
             self.on_hole(key)
         return found
 
@@ -219,7 +220,7 @@ class Outbox:
             found = self._store.register(key)
         except Unreadable:
             return None
-        return None if is_hole(found) else found
+        return None if found[:1] == HOLE else found
 
     def on_hole(self, key: bytes) -> None:
         """The register of this key cannot be read here: `registers/holes.py` takes note of it in
@@ -307,10 +308,10 @@ class Outbox:
         """End the turn: hand out what it owes, and begin the next."""
         own = self._sends.pop(self._me, None)
         if own is not None:
-            self._ripe += [(None, message) for message in own]
+            self._ripe.append((None, own))
         own = self._acks.pop(self._me, None)
         if own is not None:
-            self._dues += [(None, message) for message in own]
+            self._dues.append((None, own))
         if self._writes or self._aside is not None:
             self._submitted = self._number
         if self._dues:

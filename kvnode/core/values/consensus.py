@@ -54,7 +54,7 @@ def encode_register(register: Register) -> bytes:
 
 def decode_register(kept: bytes) -> Register:
     """The register that a store kept; the empty one for no bytes. Raises `Unreadable` for a hole."""
-    if is_hole(kept):
+    if kept[:1] == HOLE:
         raise Unreadable
     return _decoder.decode(kept) if kept else EMPTY
 

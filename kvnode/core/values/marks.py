@@ -14,7 +14,7 @@ from hashlib import blake2b
 from msgspec import Struct
 
 from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.store import Store, is_hole
+from kvnode.core.values.store import Store, Unreadable, is_hole
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_record
 
@@ -45,9 +45,10 @@ def weigh(register: bytes) -> Weight:
     """The weight of an encoded register."""
     if not register:
         return NONE
-    if is_hole(register):
+    try:
+        kept = decode_register(register)
+    except Unreadable:
         return HOLE
-    kept = decode_register(register)
     if not kept.value:
         return NONE
     live = expires_at = 0

@@ -26,7 +26,7 @@ or accepted more."""
 
 def is_hole(register: bytes | None) -> bool:
     """Whether a register is damaged, or was lost and has not been learned again."""
-    return register is None or register.startswith(HOLE)
+    return register is None or register[:1] == HOLE
 
 
 CUT = "cut"
