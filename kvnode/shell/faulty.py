@@ -100,6 +100,10 @@ class Commits(Protocol):
         """Begin a turn's commit. Raises `StoreFailed`."""
         ...
 
+    def gather(self, more: bool) -> None:
+        """Let the next commit wait for the turn under way, or no longer. Raises `StoreFailed`."""
+        ...
+
     def durable(self) -> int:
         """The last durable turn. Raises `StoreFailed`."""
         ...
@@ -305,6 +309,10 @@ class FaultyEngine:
         if faults.commit_ms or not self._slow.idle:
             size = sum(len(key) + len(held.blob) for key, held in writes.items())
             self._slow.submit(number, size, self.now, faults.commit_ms)
+
+    def gather(self, more: bool) -> None:
+        """Let the next commit wait for the turn under way, or no longer. Raises `StoreFailed`."""
+        self._inner.gather(more)
 
     def durable(self) -> int:
         """The last turn to report as durable. Raises `StoreFailed`."""

@@ -121,6 +121,9 @@ class Loop:
             wall += faults.skew_ms
             self._engine, self._transport, engine_ready = faults.engine, faults.transport, True
             driver.disk, driver.wires = self._engine, self._transport
+        gathers = engine_ready and (listen or visited)
+        if gathers:
+            self._engine.gather(True)
         if engine_ready or now >= self._look_at_engine:
             self._look_at_engine = now + config.POLL_MS_MAX
             self._durable = self._engine.durable()
@@ -128,6 +131,8 @@ class Loop:
         if visited and self._doors is not None:
             arrived = chain(arrived, self._doors.receive(now, wall))
         driver.turn(now, wall, self._durable, arrived)
+        if gathers:
+            self._engine.gather(False)
         self._node.local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
         if not listen:
             self._node.local.waiting_since = 0

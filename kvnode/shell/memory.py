@@ -45,6 +45,9 @@ class MemoryEngine(Contents):
         self._turn = number
         self._wake.ring()
 
+    def gather(self, more: bool) -> None:
+        """Nothing waits for a disk here."""
+
     def durable(self) -> int:
         """The last turn."""
         self._wake.hear()

@@ -91,6 +91,13 @@ class Engine(Store, Protocol):
         """
         ...
 
+    def gather(self, more: bool) -> None:
+        """Say that a turn begins which may write (True), and that it has ended (False).
+
+        What waits for the disk then shares one commit with that turn. Raises `StoreFailed`.
+        """
+        ...
+
     def durable(self) -> int:
         """The last turn that is durable, with all turns before it; 0 before the first.
 

@@ -13,6 +13,7 @@ from kvnode.config import Settings
 from kvnode.core.values.hashtree import LEAVES, NOTHING, Span, leaf_of
 from kvnode.core.values.store import Aside, Unreadable
 from kvnode.shell.engines import ENGINES, open_engine
+from kvnode.shell.sqlite.directory import TABLE
 from kvnode.shell.sqlite.format import encode_meta
 from tests.harness.sqlite import NO_FLUSH, edit, meta, opening, settle
 from tests.harness.store import assert_tree_is_exact, everything, held, register, wait
@@ -142,3 +143,39 @@ def test_a_damaged_register_is_never_read(tmp_path: Path) -> None:
         ]
         assert engine.register(b"b") == registers(b=b"two").registers[b"b"]
         assert engine.registers_in(leaf_of(b"a")) == [(b"a", None)]
+
+
+def test_a_cached_register_hides_neither_a_later_one_nor_damage(tmp_path: Path) -> None:
+    """Each is flushed, and then read twice."""
+    engine = open_engine("sqlite", tmp_path / "n1", "n1", "fsync", Settings(memtable_bytes=0))
+    for turn, value in enumerate((b"1", b"2"), 1):
+        aside = registers(a=value)
+        engine.submit(turn, {}, aside)
+        settle(engine, turn)
+        hits = engine.stats().counters["cache_hits"]
+        assert engine.register(b"a") == engine.register(b"a") == aside.registers[b"a"]
+        assert engine.stats().counters["cache_hits"] == hits + 1
+
+    edit(tmp_path / "n1" / TABLE, "UPDATE registers SET value = x'00010203040506'")
+    assert engine.registers_in(leaf_of(b"a")) == [(b"a", None)]
+    with pytest.raises(Unreadable):
+        engine.register(b"a")
+    engine.close()
+
+
+@pytest.mark.parametrize("last", [2, 3])
+def test_what_waits_for_the_disk_shares_a_commit_with_the_turn_under_way(
+    tmp_path: Path, last: int
+) -> None:
+    """And it is committed as well if that turn writes nothing."""
+    engine = open_engine("sqlite", tmp_path / "n1", "n1", "fsync", NO_FLUSH)
+    engine.submit(1, {}, registers(a=b"1"))
+    engine.submit(2, {}, registers(b=b"2"))
+    engine.gather(True)
+    wait(engine, 1)
+    if last == 3:
+        engine.submit(3, {}, registers(c=b"3"))
+    engine.gather(False)
+    wait(engine, last)
+    assert engine.stats().counters["commits"] == 2
+    engine.close()

@@ -206,6 +206,10 @@ class SqliteEngine:
         )
         self._flusher.flush(flush)
 
+    def gather(self, more: bool) -> None:
+        """Let the next commit wait for the turn under way, or no longer. Raises `StoreFailed`."""
+        self._log.gather(more)
+
     def durable(self) -> int:
         """The last turn that is durable. Raises `StoreFailed`."""
         self._wake.hear()

@@ -63,6 +63,7 @@ class CommitLog:
         self._flying_turn = 0
         self._flying_since = self._looked = self._waited = 0
         self._returned = False
+        self._gathering = False
         self._sizes: deque[tuple[int, int]] = deque()
         """Number and bytes of each batch in the log."""
         self._trim_to = 0
@@ -164,6 +165,12 @@ class CommitLog:
             self.check()
             self.queued_bytes += sum(len(key) + len(held.blob) for key, held in writes.items())
 
+    def gather(self, more: bool) -> None:
+        """While `more` may be appended at once, `poll` begins no commit. Raises `StoreFailed`."""
+        self._gathering = more
+        if not more and self._queued_turn and not self._flying_turn:
+            self._fly()
+
     def _queue_aside(self, aside: Aside) -> None:
         if self._queued_aside is None:
             # Our own, for the core may still read the one that it handed over.
@@ -217,7 +224,7 @@ class CommitLog:
             self.commits += 1
             self.commit_us += (time.monotonic_ns() - self._flying_since) // 1000
             self._tidy()
-            if self._queued_turn:
+            if self._queued_turn and not self._gathering:
                 self._fly()
         elif not self._flying_turn:
             self._tidy()

@@ -21,11 +21,8 @@ The traps (sqlitedict 2.1.0; each was seen by running it), and what is done abou
 from __future__ import annotations
 
 import logging
-import os
 import sqlite3
-import sys
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from queue import Empty, Queue, SimpleQueue
 from typing import Any
@@ -90,7 +87,6 @@ class Worker:
             raise StoreFailed(f"{path} cannot be opened ({error})") from error
         self._conn = self._dict.conn
         self._use_quick_queue()
-        _let_others_finish(self._conn.native_id)
         self._set_up(synchronous)
 
     def _use_quick_queue(self) -> None:
@@ -196,12 +192,3 @@ class Worker:
 
 def _ignore() -> None:
     """Stands where nobody waits for the answer."""
-
-
-def _let_others_finish(thread: int) -> None:
-    """Have a thread that wakes up wait for a free core instead of interrupting the loop, which is
-    about to sleep anyway (SCHED_BATCH in sched(7)). Elsewhere than on Linux this does nothing.
-    """
-    if sys.platform == "linux":
-        with suppress(OSError):  # some sandboxes forbid it
-            os.sched_setscheduler(thread, os.SCHED_BATCH, os.sched_param(0))
