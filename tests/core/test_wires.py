@@ -17,6 +17,8 @@ from kvnode.protocol.types import Ballot, NodeId
 from tests.harness.hand import (
     N2,
     N3,
+    N4,
+    N5,
     WALL,
     Hand,
     asked,
@@ -67,11 +69,11 @@ def test_a_new_disk_counts_and_votes_once_all_other_owners_vouch_for_it() -> Non
     assert not hand.local.standing.voteless
 
 
-def test_one_owner_cannot_vouch_for_a_new_disk_while_the_other_is_down() -> None:
-    """The other may be the only one that remembers the disk before it."""
-    hand = Hand(founded=False)
-    hand.suspect(N3)
-    remembered(hand, N2)
+def test_three_owners_cannot_vouch_for_a_new_disk_while_the_fourth_is_down() -> None:
+    """The fourth may be the only one that remembers the disk before it."""
+    hand = Hand(ring_of("n1 n2 n3 n4 n5", n=5), founded=False)
+    hand.suspect(N5)
+    remembered(hand, N2, N3, N4)
     hand.wait(config.SLOW_ANSWER_MS)
     hand.wait(100)
     standing = hand.local.standing
