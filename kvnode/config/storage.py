@@ -66,7 +66,7 @@ TABLE_CACHE_KB = 8 * 1024
 ABSENT_REMEMBERED = 4096
 """Keys that were found absent a moment ago. Their first write need not look again."""
 
-SCAN_SORT_MAX = 8_192
+SCAN_SORT_MAX = 4_096
 """Keys of the memtable that one page of a scan sorts for good. It looks through the rest."""
 
 # ---- the node's log of events ------------------------------------------------------------------

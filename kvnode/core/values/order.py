@@ -5,6 +5,7 @@ sorts more than a bounded number of keys. Never: knows a key twice, or forgets o
 
     fresh   unsorted, as written          a page sorts up to `sort_max` of them into a run
     runs    sorted, each at least twice as long as the next, so there are few
+    sealed  sorted, and never merged      who has a bounded number of keys sorts them as they come
 """
 
 from __future__ import annotations
@@ -16,11 +17,12 @@ from heapq import nsmallest
 class KeyOrder:
     """The keys of one dict."""
 
-    __slots__ = ("_runs", "_sort_max", "fresh")
+    __slots__ = ("_runs", "_sealed", "_sort_max", "fresh")
 
     def __init__(self, sort_max: int) -> None:
         self._sort_max = sort_max
         self._runs: list[list[bytes]] = []
+        self._sealed: list[list[bytes]] = []
         self.fresh: list[bytes] = []
         """Append here each key that is new to the dict."""
 
@@ -29,7 +31,7 @@ class KeyOrder:
         self._sort_some()
         end = upper_bound(prefix)
         found: list[bytes] = []
-        for run in self._runs:
+        for run in (*self._sealed, *self._runs):
             start = bisect_right(run, after) if after >= prefix else bisect_left(run, prefix)
             stop = len(run) if end is None else bisect_left(run, end)
             found += run[start : min(stop, start + limit)]
@@ -38,9 +40,15 @@ class KeyOrder:
         found.sort()
         return found[:limit]
 
+    def seal(self) -> None:
+        """Sort the fresh keys if there are many, so that no page has to look at each of them."""
+        if len(self.fresh) >= self._sort_max:
+            self._sealed.append(sorted(self.fresh))
+            self.fresh.clear()
+
     def remove(self, key: bytes) -> None:
         """Take a key out that is in here. Not for the hot path: it may move many others."""
-        for run in self._runs:
+        for run in (*self._sealed, *self._runs):
             at = bisect_left(run, key)
             if at < len(run) and run[at] == key:
                 del run[at]

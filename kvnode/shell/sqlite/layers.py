@@ -352,6 +352,7 @@ class Layers:
         """
         for key, register in aside.registers.items():
             self._change_register(key, register)
+        self.memtable.register_order.seal()
         self.memtable.set_aside(aside)
         if self._doubtful:
             self._settle_doubts()
@@ -431,6 +432,7 @@ class Layers:
             if live:
                 keys += 1
                 value_bytes += len(key) + live
+        self.memtable.order.seal()
         self.memtable.bytes += grown
         self.keys += keys
         self.value_bytes += value_bytes
