@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
-PAGE = FOLDER / "RESULTS.md"
+PAGE = FOLDER.parent / "bench/RESULTS.md"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -86,6 +86,10 @@ WAITING_BYTES_MAX, WAITING_MS = 8 * 1024 * 1024, 500
 """How many bytes of requests may wait for their turn, and how long. Others are refused as
 `Overloaded`."""
 
+CROWD, HELPING_MS = 32, 100
+"""While more clients than the first number wait for their turn, each is served more only when an answer
+has left for it, or after so many milliseconds."""
+
 REFUSALS = 8
 """Requests that can be refused in the time that one takes to be served."""
 

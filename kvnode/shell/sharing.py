@@ -7,6 +7,8 @@ bounded number of bytes, or touches requests that all fit.
     all requests fit, nobody waits    they are served at once, untouched
     more than `TURN_REQUESTS`         clients with up to `FEW_REQUESTS` are served; the others share the turn
                                       equally, and the rest of their requests waits
+    more than `CROWD` such clients    each gets its next helping only when the last one is being answered, and a
+                                      smaller one if the answers are long
     the client does not read          its requests wait until it has read its answers
     waiting longer than `WAITING_MS`  requests are refused: they could not be answered in time
 
@@ -31,7 +33,7 @@ Decode = Callable[[bytes, bytes], Received | None]
 class Queue:
     """The requests of one client that have not been served yet."""
 
-    __slots__ = ("came", "frames", "messages", "size")
+    __slots__ = ("came", "frames", "helping", "messages", "sent", "size", "until")
 
     def __init__(self, now: Millis) -> None:
         self.messages: deque[Message] = deque()
@@ -42,6 +44,12 @@ class Queue:
         """The frames after that one, each with the time when it came."""
         self.size = 0
         """Bytes of those frames."""
+        self.helping = 0
+        """How many requests were served last, in a crowd."""
+        self.sent = 0
+        """Bytes that the client had been sent until then."""
+        self.until: Millis = 0
+        """How long an answer to them is waited for."""
 
     @property
     def short(self) -> bool:
@@ -70,7 +78,7 @@ class Sharing:
     @property
     def patience(self) -> int:
         """Milliseconds after which `share` must be called again, while anybody waits."""
-        return 0 if self._due else config.TICK_MS
+        return 0 if self._due or self.told else config.TICK_MS
 
     def take_refused(self) -> list[Received]:
         """The requests that could not be answered in time. Each is handed out once."""
@@ -107,10 +115,31 @@ class Sharing:
         each = max(1, room // max(1, len(greedy)))
         for client in modest[:room]:
             self._take(client, config.FEW_REQUESTS, now, chosen)
-        for client in greedy[:room]:
-            self._take(client, each, now, chosen)
+        if len(self.queues) > config.CROWD:
+            self._serve_crowd(greedy[:room], each, now, chosen)
+            reading = modest + greedy[room:]  # the others wait for answers: see `patience`
+        else:
+            for client in greedy[:room]:
+                self._take(client, each, now, chosen)
         self._due = any(client in self.queues for client in reading)
         return chosen
+
+    def _serve_crowd(
+        self, greedy: list[bytes], each: int, now: Millis, chosen: list[Received]
+    ) -> None:
+        """Serve those whose last helping is being answered.
+
+        Answers come some turns later. Without this all that a crowd asks for would be under way by
+        then, before anybody knows how long the answers are, and who reads them.
+        """
+        share = config.TURN_BYTES_MAX // len(self.queues)
+        for client in greedy:
+            queue, sent = self.queues[client], self._unread.lines[client].sent
+            if sent > queue.sent or now >= queue.until:
+                fitting = queue.helping * share // max(1, sent - queue.sent)
+                queue.helping = max(1, min(each, 2 * queue.helping, fitting))
+                queue.sent, queue.until = sent, now + config.HELPING_MS
+                self._take(client, queue.helping, now, chosen)
 
     def _take(self, client: bytes, count: int, now: Millis, chosen: list[Received]) -> None:
         """Choose the next `count` requests of a client, or refuse more of them if they waited too

@@ -23,6 +23,7 @@ from kvctl import (
     Unavailable,
     Written,
 )
+from tests.conftest import Kvctl
 from tests.harness.procs import Cluster, free_ports
 
 
@@ -235,7 +236,7 @@ def test_a_killed_node_costs_a_retry_and_not_the_request(tmp_path: Path) -> None
 
         assert all(isinstance(w, Written) for w in written.values())
         assert all(
-            isinstance(r, Item) and b"new" in [s.value for s in r.siblings] for r in read.values()
+            isinstance(r, Item) and [s.value for s in r.siblings] == [b"new"] for r in read.values()
         )
         start = time.monotonic()
         with pytest.raises(Unavailable):
@@ -244,6 +245,26 @@ def test_a_killed_node_costs_a_retry_and_not_the_request(tmp_path: Path) -> None
         cluster.start("n2")
         cluster.wait_up()
         assert kv.put("k1", b"again", w="all").acked == 3
+
+
+def test_one_person_makes_no_siblings_when_the_first_owner_dies(kvctl: Kvctl) -> None:
+    """Each command is a new process, which knocks at the dead owner first."""
+    kvctl.up(3)
+    assert kvctl("put", "k", "a").code == 0
+    first = kvctl("explain", "k", "-o", "json").json["owners"][0]
+    assert kvctl("fault", "kill", first).code == 0
+    assert kvctl("put", "k", "b").code == 0
+    read = kvctl("get", "k")
+    assert (read.code, read.text.strip()) == (0, "b")
+
+
+def test_a_client_is_one_author_unless_it_is_told_to_be_no_session(cluster: Cluster) -> None:
+    """Of one author a later write replaces an earlier one, whichever nodes took them."""
+    for session, expected in ((True, 1), (False, 2)):
+        with Client(cluster.endpoints, session=session) as kv:
+            kv.put_many({"author:1": b"v", "author:2": b"v"})
+            authors = {kv.get(key).record[0].author for key in ("author:1", "author:2")}
+        assert len(authors) == expected
 
 
 def test_a_paused_node_costs_its_keys_a_part_of_a_second_once(tmp_path: Path) -> None:
@@ -255,7 +276,7 @@ def test_a_paused_node_costs_its_keys_a_part_of_a_second_once(tmp_path: Path) ->
             start = time.monotonic()
             for i in range(100):
                 kv.put(f"k{i}", b"w")
-                assert b"w" in [s.value for s in kv.get(f"k{i}").siblings]
+                assert [s.value for s in kv.get(f"k{i}").siblings] == [b"w"]
             took = time.monotonic() - start
         finally:
             cluster.processes["n2"].send_signal(signal.SIGCONT)

@@ -122,6 +122,25 @@ def test_turns_are_shorter_where_answers_are_long(wire: Wire) -> None:
     assert len(rids(wire, name)) == config.TURN_REQUESTS_MIN
 
 
+def test_in_a_crowd_a_client_gets_more_only_as_it_is_answered(
+    wire: Wire, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A hundred that never read had all their requests under way before the first answer left."""
+    monkeypatch.setattr(config, "CROWD", 0)
+    monkeypatch.setattr(config, "HELPING_MS", 30_000)
+    socket, name = wire.client()
+    ask(wire, socket, gets(MANY))
+    assert rids(wire, name) == [0]
+    assert rids(wire, name) == []
+    sharing = wire.transport.sharing
+    assert sharing.patience > 0
+
+    wire.tell(name, 1)
+    assert sharing.patience == 0
+    assert rids(wire, name) == [1, 2]
+    assert sharing.share([], sharing.queues[name].until), "an answer may never come"
+
+
 def test_what_waits_is_served_though_nothing_more_comes(wire: Wire) -> None:
     """A whole node: its loop takes the next turn by itself."""
     ring = ring_of("n1", n=1)

@@ -1,4 +1,5 @@
-"""`make overload`: what more requests than can be answered do to three nodes.
+"""`make overload`: what more requests than can be answered do to three nodes, and what
+clients that never read do to five (`python -m tests.tools.overload silent`).
 
 Promises: each request has a key of its own, so that what came of it can be looked up; memory is
 what the kernel counts. Never: judges; `tests/live/test_overload.py` does, on a short form of the
@@ -12,7 +13,9 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from contextlib import suppress
+from collections.abc import Iterable
+from concurrent.futures import ProcessPoolExecutor, wait
+from contextlib import closing, suppress
 from pathlib import Path
 
 import psutil
@@ -20,6 +23,7 @@ import zmq
 
 from kvctl import Client
 from kvctl.client.session import Call
+from kvctl.operate.bench import Bench, Plan
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -151,10 +155,39 @@ class Silent:
         self._context.destroy(0)
 
 
-def main() -> None:
+def probed(endpoints: str) -> str:
+    """How long the gets of a modest client take, a hundred a second."""
+    with Client(endpoints) as client:
+        bench = Bench(client, Plan(op="get", keys=20, rate=100, duration_s=2 * SECONDS))
+        bench.load()
+        result = bench.run()
+    p50, p90, p99 = result.latency.percentiles_ms((50, 90, 99))
+    return f"p50 {p50:.1f}, p90 {p90:.1f}, p99 {p99:.1f} ms, {result.errors.total()} errors"
+
+
+def never_reading() -> None:
+    """A hundred clients ask each of five nodes for 1 MB each second, and read nothing."""
+    keys = [b"large:%d" % i for i in range(100)]
+    with (
+        tempfile.TemporaryDirectory() as home,
+        Cluster(Path(home), 5) as cluster,
+        ProcessPoolExecutor(1) as other,
+    ):
+        print(f"calm: {other.submit(probed, cluster.endpoints).result()}", flush=True)
+        with cluster.client() as client:
+            client.put_many(dict.fromkeys(keys, VALUE))
+        with Memory(cluster) as memory, closing(Silent(cluster, 100)) as silent:
+            probe = other.submit(probed, cluster.endpoints)
+            wait([probe], 1)  # its warm-up: the first wave is to count
+            while not wait([probe], 1).done:
+                silent.ask(keys)
+    print(f"100 that never read: {probe.result()}, peak {max(memory.peak_mb.values())} MB")
+
+
+def floods(sizes: Iterable[int]) -> None:
     """A line for each number of requests in flight."""
     with tempfile.TemporaryDirectory() as home, Cluster(Path(home), 3) as cluster:
-        for in_flight in map(int, sys.argv[1:] or SIZES):
+        for in_flight in sizes:
             with Memory(cluster) as memory:
                 crowd = Crowd(cluster, in_flight)
                 crowd.run(1)
@@ -177,4 +210,8 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    words = sys.argv[1:] or [*map(str, SIZES), "silent"]
+    if sizes := [int(word) for word in words if word != "silent"]:
+        floods(sizes)
+    if "silent" in words:
+        never_reading()

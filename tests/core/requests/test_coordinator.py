@@ -342,3 +342,13 @@ def test_a_key_whose_register_is_damaged_is_not_taken_for_one_that_has_none() ->
     assert to(
         N2, hand.hear(CLIENT, m.Get(rid=9, key=b"other", r=0, mode=EVENTUAL, timeout_ms=1_000))
     )
+
+
+def test_a_put_over_too_many_unsettled_actors_is_refused_and_forgets_none() -> None:
+    """To drop one would bring back what it covers."""
+    hand = Hand()
+    actors = range(100, 100 + config.CLOCK_ENTRIES_MAX + config.AUTHORS_MAX)
+    crowded = version(5, -1, dict.fromkeys(actors, (WALL - 2) << 16))
+    hand.keep(b"k", (crowded,))
+    assert "kvctl repair run" in one(CLIENT, hand.say(CLIENT, put()), m.Failed).hint
+    assert hand.holds(b"k") == (crowded,)
