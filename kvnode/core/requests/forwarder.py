@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.requests.rules import late, overdue, patience_ms, with_time_left
+from kvnode.core.requests.rules import anew, late, overdue, patience_ms
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.protocol.authors import Author
@@ -163,7 +163,11 @@ class Forwarder:
             if forwarded.stale and self._local.routes.partition(forwarded.ask.key) in changed:
                 del self._pending[rid]
                 left = forwarded.deadline - self._local.now
-                again.append((forwarded.client, with_time_left(forwarded.ask, left)))
+                ask = anew(forwarded.ask, left, self._local.steady, self._local.wall)
+                if isinstance(ask, Put) and forwarded.tried[:-1]:
+                    # This owner has not begun, but one before it may have.
+                    ask = msgspec.structs.replace(ask, retry=True)
+                again.append((forwarded.client, ask))
         return again
 
     def on_peer_lost(self, peer: NodeId) -> None:
@@ -239,7 +243,7 @@ class Forwarder:
         self._local.outbox.send(forwarded.client, failed)
 
     def _failed(self, ask: Get | Put, error: Error, why: str) -> Failed:
-        maybe = error == Error.INDETERMINATE and isinstance(ask, Put)
+        maybe = isinstance(ask, Put) and (error == Error.INDETERMINATE or ask.retry)
         return Failed(
             rid=ask.rid,
             epoch=self._local.routes.epoch,

@@ -20,7 +20,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum
-from kvnode.core.requests.rules import with_time_left
+from kvnode.core.requests.rules import anew
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
@@ -236,11 +236,11 @@ class Healer:
 
     def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
         """Some partitions have other owners now. Returns the puts to be begun anew."""
-        now = self._local.now
+        now, steady, wall = self._local.now, self._local.steady, self._local.wall
         given_up = self.ledger.give_up(changed)
         self._healing.difference_update(quorum.key for quorum in given_up)
         return [
-            (quorum.client, with_time_left(quorum.request, quorum.deadline - now))
+            (quorum.client, anew(quorum.request, quorum.deadline - now, steady, wall))
             for quorum in given_up
             if quorum.request is not None
         ]

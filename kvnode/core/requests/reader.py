@@ -30,7 +30,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum
-from kvnode.core.requests.rules import needed_r, with_time_left
+from kvnode.core.requests.rules import anew, needed_r
 from kvnode.core.requests.sides import needed_by, needed_in_each, set_sides
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
@@ -321,9 +321,9 @@ class Reader:
         """Some partitions have other owners, or are to: what was asked there is to be asked
         anew.
         """
-        now = self._local.now
+        now, steady, wall = self._local.now, self._local.steady, self._local.wall
         return [
-            (quorum.client, with_time_left(quorum.request, quorum.deadline - now))
+            (quorum.client, anew(quorum.request, quorum.deadline - now, steady, wall))
             for quorum in self.ledger.give_up(changed)
             if quorum.request is not None
         ]

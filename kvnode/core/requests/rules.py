@@ -113,6 +113,15 @@ def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     )
 
 
+def anew(ask: Get | Put, left_ms: float, steady: WallMillis, wall: WallMillis) -> Get | Put:
+    """`with_time_left` for what may be a put. With less time it looks younger, so it is marked if it
+    is late: it must not cover what was written while it waited.
+    """
+    if isinstance(ask, Put) and late(ask, steady, wall):
+        ask = msgspec.structs.replace(ask, retry=True)
+    return with_time_left(ask, left_ms)
+
+
 def there_before(record: Record, ask: Put, apart_ms: int) -> Past | None:
     """What a late blind write may cover: the versions that were there when it got its name; none
     without one.

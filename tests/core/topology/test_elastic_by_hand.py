@@ -13,7 +13,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Move, Partition, Ring
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import AUTHOR_BIT, STRONG, NodeId
 from tests.harness.hand import (
     CLIENT,
     N1,
@@ -29,6 +29,7 @@ from tests.harness.hand import (
     remembered,
     ring_of,
     to,
+    values,
     version,
 )
 
@@ -328,3 +329,35 @@ def test_a_waiver_is_for_what_was_lost_before_it(then: str) -> None:
     assert told.report.waived == hand.ring.q * (then != "gone and back")
     passing(hand, 2 * config.BALLOTS_DEAD_MS)
     assert bool(hand.local.standing.voteless) == (then != "nothing")
+
+
+# ---- puts that begin anew -----------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("value", [b"old", None])
+def test_a_write_that_waited_for_a_ring_buries_nothing_that_came_since(value: bytes | None) -> None:
+    """Its client has had it made elsewhere by now, and somebody else has written the key after that.
+    The put waits where it is forwarded, the delete for its read.
+    """
+    hand = Hand(three_of_four(), me=N4 if value else N1)
+    ask = put(value=value, author=AUTHOR_BIT | 8, number=WALL << 16, deadline=WALL + 1_000)
+    ((owner, asked),) = hand.hear(CLIENT, ask)
+    hand.hear(owner, m.Stale(asked.rid, 2))
+    hand.wait(500)
+    hand.keep(KEY, (version(5, 450, value=b"later"),))
+
+    for peer, said in hand.say(N2, m.RingTold(without(N3, hand.ring))):
+        if isinstance(said, m.ReadReplica):
+            hand.say(peer, m.ReplicaSame(said.rid))
+    assert values(hand.holds(KEY)) == [b"later", value]
+
+
+def test_a_put_that_one_owner_may_have_made_stays_a_second_attempt() -> None:
+    """The first owner is lost, and the second knows a later ring. No refusal may say "not done"."""
+    hand = Hand(three_of_four(), me=N4)
+    ((first, _),) = hand.hear(CLIENT, put(mode=STRONG, author=AUTHOR_BIT | 8, number=WALL << 16))
+    ((second, asked),) = hand.lose(first)
+    hand.hear(second, m.Stale(asked.rid, 2))
+    hand.hear(second, m.RingTold(replace(hand.ring, epoch=3, since=(3,) * hand.ring.q)))
+    hand.suspect(N1, N2, N3)
+    assert [failed.maybe_applied for failed in to(CLIENT, hand.commit())] == [True]
