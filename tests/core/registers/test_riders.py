@@ -8,7 +8,7 @@ from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
-from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, Sent, one, put, to, values
+from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, Sent, blob, one, put, to, values, version
 
 
 def command(function: bytes, *args: bytes) -> m.Put:
@@ -108,3 +108,19 @@ def test_an_owner_that_accepts_a_value_promises_the_next_ballot() -> None:
     owner.say(N2, first)
     between = m.Prepare(7, 1, b"k", Ballot(first.next.time, 0), WALL + 1_000)
     assert one(N3, owner.say(N3, between), m.Outbid).promised == first.next
+
+
+def test_a_command_that_says_it_did_nothing_does_not_come_true_later() -> None:
+    """SET XX finds a value that only this owner accepted, and so is its own. Its second try hears the
+    other two, which have nothing. Unless that is chosen, the next read carries its value on.
+    """
+    hand, half = Hand(), version(9, -5)
+    hand.say(N3, m.Accept(7, 1, b"k", Ballot(half.time, 9), blob(half), WALL + 1_000))
+    prepare = one(N2, hand.say(CLIENT, command(b"SET", b"mine", b"XX")), m.Prepare)
+    first = one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
+    hand.say(N2, m.Outbid(first.rid, Ballot(first.next.time + 1, 9)))
+
+    nothing = m.Promised(one(N2, hand.wait(200), m.Prepare).rid, NO_BALLOT, b"")
+    second = one(N2, hand.hear(N2, nothing) + hand.hear(N3, nothing), m.Accept)
+    assert values(second.record) == [None]
+    assert replies(hand.say(N2, m.Accepted(second.rid))) == [None]
