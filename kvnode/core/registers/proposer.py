@@ -119,6 +119,8 @@ class Proposer:
         )
         self._rounds: dict[int, Round] = {}
         self._lanes = Lanes()
+        self._following: list[Round] = []
+        """Writes that are being begun, each because the one before it is over."""
         self._read_in_vain: set[bytes] = set()
         """Keys that are written all the time, so that reads of them never find owners that agree."""
         self._prepared = PreparedBallots()
@@ -434,8 +436,16 @@ class Proposer:
     def _over(self, one: Round) -> None:
         """A request has its answer: the next write of the key may begin."""
         following = self._lanes.leave(one, self._local.now) if isinstance(one.ask, Put) else None
-        if following is not None:
-            self._write(following)
+        if following is None:
+            return
+        self._following.append(following)
+        if len(self._following) > 1:
+            return  # the loop below is running: a line may be longer than the stack is deep
+        try:
+            for write in self._following:
+                self._write(write)
+        finally:
+            self._following.clear()
 
     def _got(self, rid: int, one: Round, record: Record) -> None:
         self._end(rid, one)

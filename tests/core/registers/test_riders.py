@@ -124,3 +124,12 @@ def test_a_command_that_says_it_did_nothing_does_not_come_true_later() -> None:
     second = one(N2, hand.hear(N2, nothing) + hand.hear(N3, nothing), m.Accept)
     assert values(second.record) == [None]
     assert replies(hand.say(N2, m.Accepted(second.rid))) == [None]
+
+
+def test_a_long_line_that_finds_no_majority_is_answered() -> None:
+    """Their deadlines differ, so none rides, and each fails as it begins. That stopped the node."""
+    hand = Hand()
+    counting(hand)
+    hand.say(CLIENT, *[INCR, replace(INCR, timeout_ms=9_000)] * 300)
+    hand.suspect(N2, N3)
+    assert len(to(CLIENT, hand.wait(20))) == 601
