@@ -8,7 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions.content import GONE, Content, Function, Outcome, table, version_of
+from kvnode.core.functions.content import (
+    GONE,
+    HASH,
+    NOT_AN_INTEGER,
+    STRING,
+    Content,
+    Function,
+    Outcome,
+    table,
+    version_of,
+)
 from kvnode.core.functions.numbers import integer
 
 
@@ -25,6 +35,8 @@ def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if content.value is not None and args[4] != b"1":
         return Outcome(0)
     expires_at, flags, kind = map(integer, args[1:4])
+    if expires_at < 0 or flags >> 32 or kind not in (STRING, HASH):
+        return Outcome(NOT_AN_INTEGER)
     return Outcome(1, Content(args[0], expires_at, flags, kind))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
+from kvnode.core.functions.content import NOT_AN_INTEGER
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
@@ -133,3 +134,11 @@ def test_a_long_line_that_finds_no_majority_is_answered() -> None:
     hand.say(CLIENT, *[INCR, replace(INCR, timeout_ms=9_000)] * 300)
     hand.suspect(N2, N3)
     assert len(to(CLIENT, hand.wait(20))) == 601
+
+
+def test_flags_that_cannot_be_stored_do_not_close_the_key() -> None:
+    """The round ended in an exception and kept its lane, so that no later write of the key began."""
+    hand = Hand()
+    giant = command(b"kv:write", b"v", b"0", b"%d" % (1 << 62), b"0", b"1")
+    second = behind(hand, counting(hand), giant)
+    assert replies(hand.say(N2, m.Accepted(second.rid))) == [NOT_AN_INTEGER]
