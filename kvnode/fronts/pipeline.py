@@ -56,7 +56,7 @@ class Pipeline:
         self.entries: deque[Entry] = deque()
         """The commands that have not been answered."""
         self._last: dict[bytes, Entry] = {}
-        """Key -> the last unfinished entry that uses it."""
+        """Key -> the last unfinished entry that uses it, if that came after the barrier."""
         self._barrier: Entry | None = None
         """The last unfinished entry that may depend on any key."""
         self.ready: deque[Entry] = deque()
@@ -89,6 +89,7 @@ class Pipeline:
                 entry.waits += 1
         if entry.keys is None:
             self._barrier = entry
+            self._last.clear()
         else:
             for key in entry.keys:
                 self._last[key] = entry
@@ -99,10 +100,11 @@ class Pipeline:
     def _before(self, entry: Entry) -> set[Entry]:
         """The unfinished entries for which a new one waits."""
         if entry.keys is None:
-            return {other for other in self.entries if other.shown is None}
-        if not entry.keys:
+            before = set(self._last.values())  # each of these waits for the earlier ones itself
+        elif entry.keys:
+            before = {self._last[key] for key in entry.keys if key in self._last}
+        else:
             return set()
-        before = {self._last[key] for key in entry.keys if key in self._last}
         return before if self._barrier is None else before | {self._barrier}
 
     def answer(self, number: int, reply: Reply) -> None:

@@ -261,3 +261,17 @@ def test_a_random_key_is_found_wherever_the_keys_are() -> None:
     assert ask((0, (b"b", b"a"))) == b"$1\r\nb\r\n"
     assert ask((5, ()), (0, ()), (0, (b"a",))) == b"$1\r\na\r\n"
     assert ask((0, ()), (0, ())) == b"$-1\r\n"
+
+
+# ---- commands that meet each other, or fail in part --------------------------------------------
+
+
+def test_a_command_that_comes_while_several_are_asked_as_one_gets_its_turn() -> None:
+    """TIME waited for each of the two, and was told only of the last. The connection hung for ever."""
+    connection = RedisConnection(1)
+    connection.receive(b"INCR x\r\nINCR x\r\n")
+    ((number, _),) = connection.take().questions
+    connection.receive(b"TIME\r\n")
+    assert not connection.take().questions
+    connection.answer(number, (1, 2))
+    assert [question for _, question in connection.take().questions] == [Ask(b"TIME")]
