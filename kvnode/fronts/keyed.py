@@ -10,12 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from kvnode import config
-from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions import READS, Problem, Reply
 from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.lcs import lcs
 from kvnode.core.functions.numbers import cursor_in, integer
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, Walk, first_problem, keys_of
 from kvnode.fronts.commands import Spec
+from kvnode.fronts.desk import NOT_SURE
 from kvnode.protocol.ring import SLOTS, hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG
 
@@ -48,14 +49,30 @@ def request_of(spec: Spec, args: Args) -> Request:
 # ---- several keys ------------------------------------------------------------------------------
 
 
+def _in_part(replies: Sequence[Reply]) -> Problem | None:
+    """The error of writes of which one says that nothing was done, while another one may have been."""
+    problem = first_problem(replies)
+    if problem is None or not problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN")):
+        return None
+    if not any(r.text.startswith(NOT_SURE) if isinstance(r, Problem) else r for r in replies):
+        return None
+    why = problem.text.partition(" ")[2]
+    return Problem(f"{NOT_SURE} the command may have been carried out for some of its keys: {why}")
+
+
 def _total(replies: Sequence[Reply]) -> Reply:
     """How many keys it was true for."""
     numbers = [reply for reply in replies if isinstance(reply, int)]
     return first_problem(replies) or sum(numbers)
 
 
+def _deleted(replies: Sequence[Reply]) -> Reply:
+    return _in_part(replies) or _total(replies)
+
+
 def _counting(function: bytes) -> Callable[[Args], Request]:
-    return lambda args: Fan(tuple(Run(key, function) for key in args), _total)
+    join = _total if function in READS else _deleted
+    return lambda args: Fan(tuple(Run(key, function) for key in args), join)
 
 
 def _values(replies: Sequence[Reply]) -> Reply:
@@ -75,7 +92,7 @@ def mset(args: Args) -> Request:
         raise Refused(Problem("ERR wrong number of arguments for 'mset' command"))
     pairs = dict(zip(args[::2], args[1::2], strict=True))
     runs = tuple(Run(key, b"SET", (value,)) for key, value in pairs.items())
-    return Fan(runs, lambda replies: first_problem(replies) or OK)
+    return Fan(runs, lambda replies: _in_part(replies) or first_problem(replies) or OK)
 
 
 def msetnx(args: Args) -> Request:
@@ -158,7 +175,9 @@ def _rename(done: Reply, *, replace: bool) -> Callable[[Args], Request]:
 
         def delete(version: bytes) -> Request:
             run = Run(source, b"kv:delete", (version,))
-            return Then(run, lambda gone: Known(_either(gone, done, CHANGED)))
+            return Then(
+                run, lambda gone: Known(_in_part((OK, gone)) or _either(gone, done, CHANGED))
+            )
 
         carried = _carry(source, target, replace=replace, then=delete)
         return Then(carried, lambda reply: Known(NO_KEY if reply is None else reply))

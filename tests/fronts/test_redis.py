@@ -6,7 +6,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.functions import Problem
+from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.fronts.asking import Ask, Question, Run, Walk
 from kvnode.fronts.redis import RedisConnection
@@ -275,3 +275,26 @@ def test_a_command_that_comes_while_several_are_asked_as_one_gets_its_turn() -> 
     assert not connection.take().questions
     connection.answer(number, (1, 2))
     assert [question for _, question in connection.take().questions] == [Ask(b"TIME")]
+
+
+DOWN = Problem("CLUSTERDOWN no majority")
+
+
+@pytest.mark.parametrize(
+    ("line", "answers", "word"),
+    [
+        (b"MSET a 1 b 2", [DOWN, OK], b"-UNSURE"),
+        (b"DEL a b", [DOWN, Problem("UNSURE maybe")], b"-UNSURE"),
+        (b"RENAME a b", [(b"1 1", b"v", b"0", b"0", b"0"), 1, DOWN], b"-UNSURE"),
+        (b"DEL a b", [DOWN, 0], b"-CLUSTERDOWN"),
+        (b"EXISTS a b", [DOWN, 1], b"-CLUSTERDOWN"),
+    ],
+)
+def test_what_was_done_in_part_is_unsure(line: bytes, answers: list[Reply], word: bytes) -> None:
+    """CLUSTERDOWN says that nothing was done, and libraries send the command again by themselves."""
+    connection = RedisConnection(1)
+    connection.receive(line + b"\r\n")
+    for number, answer in enumerate(answers):
+        connection.take()
+        connection.answer(number, answer)
+    assert connection.take().output.split()[0] == word
