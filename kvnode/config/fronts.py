@@ -41,7 +41,7 @@ ARGUMENTS_MAX = 1024 * 1024
 is closed with Redis' error."""
 
 ARGUMENTS_QUICK = 99_999
-"""Most arguments that the quick parser may be told of, and the longest one. It believes whatever is
+"""Longest argument that the quick parser may be told of, of 999 at most. It believes whatever is
 announced, and reserves memory for it, so larger commands go through the strict one."""
 
 INLINE_BYTES_MAX = 64 * 1024

@@ -29,8 +29,11 @@ Command = list[bytes]
 
 # ---- requests ----------------------------------------------------------------------------------
 
-_LONG = re.compile(rb"[*$][0-9]{%d}" % (len(str(config.ARGUMENTS_QUICK)) + 1))
-"""A number of arguments, or the length of one, that only the strict parser may judge."""
+_LONG = re.compile(
+    rb"[*$~>|%%][0-9]{4}(?:[0-9]{%d}|(?<!\$....)[0-9]*\r)" % (len(str(config.ARGUMENTS_QUICK)) - 3)
+)
+"""A number of arguments, or the length of one, that only the strict parser may judge. hiredis
+reserves memory for every kind of collection, a thousand deep, so their sizes may have three digits."""
 _LENGTH = re.compile(rb"-?[1-9][0-9]{0,17}|0")
 
 

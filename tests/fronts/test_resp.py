@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import tracemalloc
 
 import pytest
 from hypothesis import example, given
@@ -133,3 +134,15 @@ PACKED: list[tuple[Reply, bytes, bytes]] = [
 def test_replies_in_both_versions(reply: Reply, second: bytes, third: bytes) -> None:
     """RESP3 has types of its own for null, booleans, floats and maps."""
     assert (pack(reply, 2), pack(reply, 3)) == (second, third)
+
+
+@pytest.mark.parametrize("header", [b"~1000000\r\n", b">1000000\r\n", b"*99999\r\n" * 10])
+def test_a_giant_inside_a_command_costs_no_memory(header: bytes) -> None:
+    """hiredis knows sets, pushes and nested arrays, too. Seventeen bytes asked for 32 GB."""
+    requests = Requests()
+    tracemalloc.start()
+    requests.feed(b"*1\r\n" + header)
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 500_000
+    assert requests.problem is not None
