@@ -290,7 +290,8 @@ class Desk:
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
             case m.Got(), SecondLook(Run(_, function, args)):
-                there = newest(message.record, wall)
+                # A register is shown as one owner accepted it: what the first read found stands.
+                there = EMPTY if message.register else newest(message.record, wall)
                 return apply(
                     function, args, there if there.value is not None else EMPTY, wall
                 ).reply
@@ -345,8 +346,9 @@ def as_newest(run: Run, record: bytes, wall: WallMillis) -> Reply:
 
 def found_another(message: m.Message, run: Run, wall: WallMillis) -> bool:
     """Whether a second look found a value that its client must not be given."""
-    there = isinstance(message, m.Got) and bool(alive_in(message.record, wall))
-    return there and run.function not in ABOUT_KEYS
+    if not isinstance(message, m.Got) or message.register:
+        return False
+    return bool(alive_in(message.record, wall)) and run.function not in ABOUT_KEYS
 
 
 def alive_in(record: bytes, wall: WallMillis) -> list[Version]:

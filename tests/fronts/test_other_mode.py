@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import hiredis
 import pytest
 
+from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.redis import RedisConnection
+from kvnode.protocol.messages import Got
 from kvnode.sim.world.world import World
 from tests.harness.guests import Guest, Visit
+from tests.harness.hand import WALL, blob, version
 
 
 @pytest.fixture
@@ -65,3 +71,14 @@ def test_who_reads_a_key_while_it_is_written_for_the_first_time_hears_of_no_othe
         world.run(100)
     assert len(told) == 80
     assert {*map(str, told)} == {"None", "b'v'"}
+
+
+@pytest.mark.parametrize(("line", "told"), [(b"EXISTS k", b":0"), (b"GET k", b"$-1")])
+def test_a_value_that_one_owner_alone_accepted_does_not_exist(line: bytes, told: bytes) -> None:
+    """The second look meets it. It may never be chosen, and the next read may find nothing again."""
+    desk = Desk(RedisConnection(1), Cursors(Random(1)), lambda *_: None)
+    desk.connection.receive(line + b"\r\n")
+    for got in Got(1, 1, b""), Got(1, 1, blob(version(5, 0)), register=True):
+        desk.take(WALL)
+        desk.hear([got], WALL)
+    assert desk.take(WALL).output.strip() == told
