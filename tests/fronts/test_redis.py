@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+import tracemalloc
+
 import pytest
 
 from kvnode import config
@@ -298,3 +301,21 @@ def test_what_was_done_in_part_is_unsure(line: bytes, answers: list[Reply], word
         connection.take()
         connection.answer(number, answer)
     assert connection.take().output.split()[0] == word
+
+
+def test_a_long_number_that_is_none_is_refused_at_once() -> None:
+    """Each took a quarter of a second or more, and one round may have thousands."""
+    began = time.process_time()
+    told = talk(RedisConnection(1), *[f"INCRBYFLOAT k {'1' * 5_000}x"] * 10)
+    assert told == ["-ERR value is not a valid float"] * 10
+    assert time.process_time() - began < 0.5
+
+
+def test_a_long_pattern_costs_little_memory() -> None:
+    """Each three bytes of this one took 8 KB, and were kept."""
+    tracemalloc.start()
+    told = talk(RedisConnection(1), "HSET k f v", "HSCAN k 0 MATCH " + "[^]" * 10_000)
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert told[-1] == "*0"
+    assert peak < 20_000_000

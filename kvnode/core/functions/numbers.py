@@ -23,9 +23,9 @@ BAD_CURSOR = Problem("ERR invalid cursor")
 
 _INTEGER = re.compile(rb"-?[1-9][0-9]{0,18}|0")
 _CURSOR = re.compile(rb"[+-]?[0-9]{1,20}")
-_DECIMAL = re.compile(rb"[+-]?(?=\.?[0-9])([0-9]*)\.?([0-9]*)(?:[eE]([+-]?[0-9]+))?")
+_DECIMAL = re.compile(rb"[+-]?(?=\.?[0-9])([0-9]*+)\.?([0-9]*)(?:[eE]([+-]?[0-9]+))?")
 _HEX = re.compile(
-    rb"[+-]?0[xX](?=\.?[0-9a-fA-F])([0-9a-fA-F]*)\.?([0-9a-fA-F]*)(?:[pP]([+-]?[0-9]+))?"
+    rb"[+-]?0[xX](?=\.?[0-9a-fA-F])([0-9a-fA-F]*+)\.?([0-9a-fA-F]*)(?:[pP]([+-]?[0-9]+))?"
 )
 _INFINITY = re.compile(rb"[+-]?inf(inity)?", re.IGNORECASE)
 

@@ -13,11 +13,11 @@ from kvnode import config
 
 ANY, STAR = None, "*"
 
-Step = frozenset[int] | str | None
+Step = bytes | str | None
 """What one place of a pattern accepts: some bytes, any byte, or any number of them."""
 
 
-def _class(pattern: bytes, at: int) -> tuple[frozenset[int], int]:
+def _class(pattern: bytes, at: int) -> tuple[bytes, int]:
     """The bytes that `[...]` accepts, and where the pattern goes on. `at` is behind the bracket."""
     inverted = pattern[at : at + 1] == b"^"
     at += inverted
@@ -33,14 +33,15 @@ def _class(pattern: bytes, at: int) -> tuple[frozenset[int], int]:
         else:
             found.add(pattern[at])
             at += 1
-    return frozenset(set(range(256)) - found if inverted else found), at + 1
+    return bytes(set(range(256)) - found if inverted else found), at + 1
 
 
 @lru_cache(config.PATTERNS_KEPT)
-def _steps(pattern: bytes) -> tuple[Step, ...]:
+def _steps(pattern: bytes, most: int) -> tuple[Step, ...]:
+    """The first steps of a pattern."""
     steps: list[Step] = []
     at = 0
-    while at < len(pattern):
+    while at < len(pattern) and len(steps) < most:
         byte, at = pattern[at], at + 1
         match chr(byte):
             case "*":
@@ -52,10 +53,10 @@ def _steps(pattern: bytes) -> tuple[Step, ...]:
                 accepted, at = _class(pattern, at)
                 steps.append(accepted)
             case "\\" if at < len(pattern):
-                steps.append(frozenset((pattern[at],)))
+                steps.append(bytes((pattern[at],)))
                 at += 1
             case _:
-                steps.append(frozenset((byte,)))
+                steps.append(bytes((byte,)))
     return tuple(steps)
 
 
@@ -65,12 +66,13 @@ def matches(pattern: bytes, text: bytes) -> bool:
         return True
     if not text:
         return not pattern  # so says Redis, also of `**`
-    steps = _steps(pattern)
+    # At least every second step takes a byte, so a pattern that is cut here does not fit either way.
+    steps = _steps(pattern, 2 << len(text).bit_length())
     step = at = 0
     star, resumed = -1, 0  # the last `*`, and where the text behind it was last tried
     while at < len(text):
-        wanted = steps[step] if step < len(steps) else frozenset()
-        if wanted == STAR:
+        wanted = steps[step] if step < len(steps) else b""
+        if isinstance(wanted, str):
             star, resumed = step, at
             step += 1
         elif wanted is ANY or text[at] in wanted:
@@ -80,4 +82,4 @@ def matches(pattern: bytes, text: bytes) -> bool:
             step, at = star + 1, resumed
         else:
             return False
-    return all(left == STAR for left in steps[step:])
+    return all(left is STAR for left in steps[step:])
