@@ -43,6 +43,9 @@ PREPARED_MAX = 16_384
 """Keys that a node may write again in one trip, because their owners have promised the next ballot
 already. Writes of further keys take two trips."""
 
+PREPARED_BYTES_MAX = 32 * 1024 * 1024
+"""Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
+
 REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
 Then it takes a ballot of its own, which outbids a write under way."""

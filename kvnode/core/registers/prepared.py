@@ -47,24 +47,35 @@ class PreparedBallots:
     def __init__(self) -> None:
         self._ballots: OrderedDict[bytes, PreparedBallot] = OrderedDict()
         """The oldest first. Invariant: at most `PREPARED_MAX`."""
+        self._bytes = 0
+        """Invariant: the bytes of all their values."""
 
     def keep(self, key: bytes, prepared: PreparedBallot) -> None:
         """Remember a ballot for the next write of a key. The oldest ones are forgotten."""
-        self._ballots.pop(key, None)
-        if len(self._ballots) >= config.PREPARED_MAX:
-            self._ballots.popitem(last=False)
+        self._drop(key)
         self._ballots[key] = prepared
+        self._bytes += len(prepared.record[0].value or b"")
+        while len(self._ballots) > config.PREPARED_MAX or self._bytes > config.PREPARED_BYTES_MAX:
+            self._drop(next(iter(self._ballots)))
+
+    def _drop(self, key: bytes) -> PreparedBallot | None:
+        dropped = self._ballots.pop(key, None)
+        if dropped is not None:
+            self._bytes -= len(dropped.record[0].value or b"")
+        return dropped
 
     def take(self, key: bytes, until: Millis) -> PreparedBallot | None:
         """The ballot for a write of this key that may last until then. It is not given again."""
-        prepared = self._ballots.pop(key, None)
+        prepared = self._drop(key)
         return prepared if prepared is not None and until <= prepared.dies else None
 
     def forget(self, gone: Callable[[bytes], bool]) -> None:
         """Forget those of some keys: other owners may have to promise there now."""
         for key in list(filter(gone, self._ballots)):
-            del self._ballots[key]
+            self._drop(key)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert len(self._ballots) <= config.PREPARED_MAX, len(self._ballots)
+        kept = sum(len(one.record[0].value or b"") for one in self._ballots.values())
+        assert self._bytes == kept, f"{kept} bytes are kept, and {self._bytes} are counted"

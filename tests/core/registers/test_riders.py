@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
 from kvnode.core.functions.content import NOT_AN_INTEGER
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
 from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, Sent, blob, one, put, to, values, version
@@ -142,3 +143,13 @@ def test_flags_that_cannot_be_stored_do_not_close_the_key() -> None:
     giant = command(b"kv:write", b"v", b"0", b"%d" % (1 << 62), b"0", b"1")
     second = behind(hand, counting(hand), giant)
     assert replies(hand.say(N2, m.Accepted(second.rid))) == [NOT_AN_INTEGER]
+
+
+def test_prepared_ballots_do_not_keep_all_large_values() -> None:
+    """Each keeps its value. They were bounded by number alone: 16 GB with the largest pairs."""
+    ballots = PreparedBallots()
+    large = PreparedBallot(Ballot(2, 1), Ballot(1, 1), (version(1, 0, value=bytes(10**6)),), 1)
+    for i in range(100):
+        ballots.keep(b"%d" % i, large)
+    assert (ballots.take(b"0", 0) is None, ballots.take(b"99", 0) is None) == (True, False)
+    ballots.check_invariants()
