@@ -39,6 +39,7 @@ from kvnode.protocol.messages import Condition, Error, Put
 from kvnode.protocol.types import (
     Actor,
     Ballot,
+    Past,
     Record,
     Version,
     WallMillis,
@@ -70,13 +71,23 @@ def as_of(wall: WallMillis, current: Record, ballot: Ballot, since: WallMillis) 
     """
     if not current or not expired(current[0], wall):
         return current
-    past = authors_of(current, NOBODY, since)
+    return deletion(ballot, authors_of(current, NOBODY, since))
+
+
+def deletion(ballot: Ballot, past: Past) -> Record:
+    """A deletion that nobody asked for."""
     return (Version(actor=ballot.by, time=ballot.time, past=past, value=None),)
 
 
 def _may_be_before(ask: Put, deleted: WallMillis) -> bool:
     """Whether a write may have got its name before this deletion, which another clock has dated."""
     return time_to_wall(ask.number) <= deleted + 2 * config.CLOCK_AHEAD_MAX_MS
+
+
+def _outdated(ask: Put, current: Record) -> bool:
+    """Whether the name of a write was too old to be kept, by the clock that dated this value."""
+    kept_ms = config.ATTEMPTS_MS - config.BALLOT_LIFE_MS
+    return any(time_to_wall(v.time) - time_to_wall(ask.number) > kept_ms for v in current)
 
 
 def choose(
@@ -105,6 +116,9 @@ def choose(
             "so many others wrote the key meanwhile that nobody knows whether this write was made "
             "before"
         )
+        return Choice(error=Error.INDETERMINATE, problem=text)
+    if maybe_applied and _outdated(ask, current):
+        text = "clocks differ so much that the key may have forgotten this write"
         return Choice(error=Error.INDETERMINATE, problem=text)
     if not problem:
         return PROPOSE

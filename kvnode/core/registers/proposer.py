@@ -40,8 +40,7 @@ from itertools import filterfalse
 import msgspec
 
 from kvnode import config
-from kvnode.core.functions import GONE
-from kvnode.core.registers.choice import as_of, choose
+from kvnode.core.registers.choice import as_of, choose, deletion
 from kvnode.core.registers.effect import effect_of, version_of
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.poll import poll_for
@@ -338,17 +337,16 @@ class Proposer:
         limit = local.settings.max_pair_bytes
         effect = effect_of(one.writes, current, one.ballot, local.wall, limit)
         one.reply = effect.replies
-        content = effect.content
-        if content is None and one.maybe_applied and not current:
-            content = GONE  # or an owner that was not heard could bring our earlier proposal back
-        if content is None:
+        if effect.content is None:
+            if one.maybe_applied and not current:
+                current = deletion(one.ballot, {})  # or our earlier proposal could yet be chosen
             return self._accept(rid, one, current) if current else self._written(rid, one)
         if ask.function:
             one.replies[one.ballot] = effect.replies
         one.maybe_applied = True
         local.counters["strong_writes"] += 1
         past = authors_of(current, ask.author, since)
-        return self._accept(rid, one, (version_of(ask, content, one.ballot, past),))
+        return self._accept(rid, one, (version_of(ask, effect.content, one.ballot, past),))
 
     def _on_accepted(self, sender: NodeId, told: Accepted) -> None:
         """An owner has accepted the value."""
