@@ -20,7 +20,7 @@ from msgspec import Struct
 from kvctl.local.processes import end_with_parent
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.campaign import run
-from kvnode.sim.cases.case import Case, keep
+from kvnode.sim.cases.case import NATIVE, Case, keep
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
 
@@ -32,6 +32,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     minutes: int = 10
     profile: str = "rough"
     mode: str = "eventual"
+    clients: str = NATIVE
     rate: int = 20
     reshape: bool = False
     """Whether nodes join, leave and are replaced, even if the profile does not say so."""
@@ -49,6 +50,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
             mode=self.mode,
             rate=self.rate,
             reshape=self.reshape,
+            clients=self.clients,
         )
         faults = set(range(len(whole.faults))) if self.faults is None else numbers(self.faults)
         ops = {op.number for op in whole.ops} if self.ops is None else numbers(self.ops)
@@ -60,6 +62,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
             f"kvctl simulate --seed {seed} --nodes {self.nodes} --minutes {self.minutes}",
             f"--profile {self.profile} --mode {self.mode} --rate {self.rate}",
         ]
+        words += [f"--clients {self.clients}"] if self.clients != NATIVE else []
         words += ["--reshape"] if self.reshape else []
         faults, ops = (
             faults if faults is not None else self.faults,
@@ -82,7 +85,7 @@ def run_one(seed: int, wanted: Wanted) -> Verdict:
         scenario=wanted.profile,
         report=report,
         nodes=case.nodes,
-        keys=case.load.keys,
+        keys=case.load.keys if wanted.clients == NATIVE else len({op.key for op in case.ops}),
         took_s=time.perf_counter() - began,
         replay=wanted.replay(seed),
     )

@@ -79,6 +79,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
             "stale_reads": judged.stale_reads,
             "max_siblings": judged.max_siblings,
             "linearizable": judged.linearizable,
+            "histories": judged.registers,
             "trace_hash": report.trace_hash,
             "healed_s": None if report.healed_ms is None else report.healed_ms / 1000,
             "sim_s": None if report.sim_ms is None else report.sim_ms / 1000,

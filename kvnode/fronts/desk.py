@@ -9,9 +9,9 @@ may have been carried out is never told as if it had not been. Never: has a sock
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
 A key that was never written in mode `strong` may have a value of another mode. So a read that finds
-nothing is followed by a second one, which sees those values, too. If it finds one, the first read is
-repeated: the key may have been written just now. If that finds nothing again, the client is told of
-the value and not given it: nobody could say which of several siblings it should be.
+nothing is followed by a second one, which sees those values, too. If it finds one, the client is
+told of the value and not given it: nobody could say which of several siblings it should be. If it finds
+only a register, that is being written just now, and the first answer stands.
 """
 
 from __future__ import annotations
@@ -102,15 +102,6 @@ class SecondLook(NamedTuple):
     run: Run
 
 
-class LastLook(NamedTuple):
-    """The same read in mode `strong` once more, because the second one found a value."""
-
-    run: Run
-
-
-Look: TypeAlias = SecondLook | LastLook
-
-
 class Desk:
     """The questions of one connection to the node."""
 
@@ -118,9 +109,9 @@ class Desk:
         self.connection = connection
         self._cursors = cursors
         self._tell = tell
-        self._asked: dict[int, tuple[Question | Look, Reply]] = {}
+        self._asked: dict[int, tuple[Question | SecondLook, Reply]] = {}
         """Request id -> the question, and its reply if that is known already."""
-        self._looks: list[tuple[int, Look]] = []
+        self._looks: list[tuple[int, SecondLook]] = []
         """Reads that are to be followed by another look, each with its request id."""
         self._remembers = False
         """Whether the node is asked how each request went, since the first KV.STORY."""
@@ -138,7 +129,7 @@ class Desk:
             if (
                 self._remembers
                 and isinstance(message, m.Got | m.Written | m.Failed)
-                and not isinstance(question, SecondLook | LastLook)
+                and not isinstance(question, SecondLook)
             ):
                 self._story = message.story
             if type(message) is m.Written:
@@ -152,8 +143,6 @@ class Desk:
                     self.connection.answer(rid - 1, reply)
                 else:
                     self._looks.append((rid, SecondLook(question)))
-            elif type(question) is SecondLook and found_another(message, question.run, wall):
-                self._looks.append((rid, LastLook(question.run)))
             else:
                 self.connection.answer(rid - 1, self._reply(message, question, wall))
 
@@ -241,11 +230,10 @@ class Desk:
         self._asked[rid] = (run, known)
         return message
 
-    def _look_again(self, rid: int, look: Look) -> m.Get:
+    def _look_again(self, rid: int, look: SecondLook) -> m.Get:
         self._asked[rid] = (look, None)
-        mode = EVENTUAL if isinstance(look, SecondLook) else STRONG
         return m.Get(
-            rid=rid, key=look.run.key, r=DEFAULT, mode=mode, timeout_ms=config.FRONT_TIMEOUT_MS
+            rid=rid, key=look.run.key, r=DEFAULT, mode=EVENTUAL, timeout_ms=config.FRONT_TIMEOUT_MS
         )
 
     def _put(
@@ -281,7 +269,9 @@ class Desk:
 
     # ---- what came back --------------------------------------------------------------------
 
-    def _reply(self, message: m.Message, question: Question | Look, wall: WallMillis) -> Reply:
+    def _reply(
+        self, message: m.Message, question: Question | SecondLook, wall: WallMillis
+    ) -> Reply:
         match message, question:
             case m.Failed(), Run(_, function, args):
                 return problem_of(message, reads=only_reads(function, args))
@@ -289,14 +279,8 @@ class Desk:
                 return problem_of(message, reads=True)
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
-            case m.Got(), SecondLook(Run(_, function, args)):
-                # A register is shown as one owner accepted it: what the first read found stands.
-                there = EMPTY if message.register else newest(message.record, wall)
-                return apply(
-                    function, args, there if there.value is not None else EMPTY, wall
-                ).reply
-            case m.Got(), LastLook(run):
-                return as_given(run, message.record, wall) if message.record else OTHER_MODE
+            case m.Got(), SecondLook(run):
+                return at_second_look(run, message, wall)
             case m.Got(), Ask():
                 return tuple(version.value for version in alive_in(message.record, wall))
             case m.Scanned(), Walk():
@@ -344,11 +328,15 @@ def as_newest(run: Run, record: bytes, wall: WallMillis) -> Reply:
     return apply(run.function, run.args, newest(record, wall), wall).reply
 
 
-def found_another(message: m.Message, run: Run, wall: WallMillis) -> bool:
-    """Whether a second look found a value that its client must not be given."""
-    if not isinstance(message, m.Got) or message.register:
-        return False
-    return bool(alive_in(message.record, wall)) and run.function not in ABOUT_KEYS
+def at_second_look(run: Run, got: m.Got, wall: WallMillis) -> Reply:
+    """The reply to a read that found nothing in mode `strong`, and this in mode `eventual`."""
+    there = newest(got.record, wall)
+    # Of a register that mode shows what one owner has accepted, which may never be chosen.
+    if there.value is None or (got.register and len(decode_record(got.record)) == 1):
+        there = EMPTY
+    elif run.function not in ABOUT_KEYS:
+        return OTHER_MODE
+    return apply(run.function, run.args, there, wall).reply
 
 
 def alive_in(record: bytes, wall: WallMillis) -> list[Version]:

@@ -11,7 +11,7 @@ from kvnode.fronts.desk import Cursors, Desk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Got
 from kvnode.sim.world.world import World
-from tests.harness.guests import Guest, Visit
+from tests.harness.guests import Visit
 from tests.harness.hand import WALL, blob, version
 
 
@@ -63,11 +63,11 @@ def test_who_reads_a_key_while_it_is_written_for_the_first_time_hears_of_no_othe
     told: list[object] = []
     for i in range(40):
         key = b"k%d" % i
-        Guest(world, f"reader{i}", f"n{i % 3 + 1}").send(told.append, b"GET", key)
+        world.node(f"n{i % 3 + 1}").door.connect().send([(b"GET", key)], told.append)
         world.run(i % 10 / 2)
-        Guest(world, f"writer{i}", "n1").send(lambda _: None, b"SET", key, b"v")
+        world.node("n1").door.connect().send([(b"SET", key, b"v")], lambda _: None)
         world.run(i % 10 / 5)
-        Guest(world, f"later{i}", f"n{i % 3 + 1}").send(told.append, b"GET", key)
+        world.node(f"n{i % 3 + 1}").door.connect().send([(b"GET", key)], told.append)
         world.run(100)
     assert len(told) == 80
     assert {*map(str, told)} == {"None", "b'v'"}

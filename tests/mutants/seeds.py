@@ -32,10 +32,12 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
     mode = "quorum" if "quorum" in how else "eventual"
+    clients = "redis" if "redis" in how else "native"
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)
 
     def simulate(seed: int) -> list[Violation]:
-        judged = campaign.run(draw(seed, profile, minutes=minutes, mode=mode)).judgement
+        case = draw(seed, profile, minutes=minutes, mode=mode, clients=clients)
+        judged = campaign.run(case).judgement
         return [
             *judged.violations,
             *(Violation("unjudged", key, "nobody could read it") for key in judged.unjudged),

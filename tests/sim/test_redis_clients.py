@@ -1,97 +1,98 @@
-"""Redis clients against simulated nodes that are killed and cut off: what each is told fits into one
-order.
+"""Redis clients at simulated nodes: whatever breaks, what they are told fits into one order.
+
+kvctl simulate --clients redis --profile hostile --reshape --seed 1..100 --minutes 1     # more seeds
 """
 
 from __future__ import annotations
 
-from random import Random
+import json
 
-import hiredis
 import pytest
+from msgspec.structs import replace
 
-from kvnode.sim.judge.appends import FOREVER, AppendOp, violations_of
+from kvctl.cli import run as kvctl
+from kvctl.scenarios.simulating import Wanted
+from kvnode.protocol.consensus import Accept
+from kvnode.protocol.types import Ballot
+from kvnode.sim.cases.campaign import run
+from kvnode.sim.judge.redis import NO_REPLY, Told
 from kvnode.sim.world.world import World
-from tests.harness.guests import Guest
+from tests.harness.cases import later
+from tests.harness.guarding import world_of
+from tests.harness.hand import N1, blob, version
+from tests.harness.registers import accepted
+
+SIMULATE = ["simulate", "--clients", "redis", "--profile", "hostile", "--minutes", "1"]
 
 
-def op(
-    text: bytes | None, began: int, ended: int, shown: int | None, value: bytes = b""
-) -> AppendOp:
-    """An operation, in short."""
-    return AppendOp(text=text, shown=shown, value=value, invoked=began, ended=ended)
+def send(world: World, via: str, line: str) -> list[Told]:
+    """Send a command on a new connection. The list will get its reply."""
+    told: list[Told] = []
+    world.node(via).door.connect().send([tuple(line.encode().split())], told.append)
+    return told
 
 
-def test_the_judge_finds_each_kind_of_lie() -> None:
-    """One history that is right, and the same with one thing wrong at a time."""
-    right = [
-        op(b"a", 0, 10, 1),
-        op(b"b", 5, 20, 2),
-        op(None, 21, 22, 2, b"ab"),
-        op(b"d", 21, 30, 3),
-    ]
-    assert violations_of(right, b"abd") == []
-    lies = {
-        "lost": (right, b"ab"),
-        "done twice": (right, b"abdd"),
-        "a length that was not": ([*right, op(b"e", 31, 32, 3)], b"abde"),
-        "a read that went back": ([*right, op(None, 40, 41, 1, b"a")], b"abd"),
-        "a read of what never was": ([*right, op(None, 40, 41, 2, b"ax")], b"abd"),
-        "done before it was asked for": ([*right, op(b"e", 40, 41, 1)], b"eabd"),
-    }
-    for lie, (ops, final) in lies.items():
-        assert violations_of(ops, final), lie
+def ask(world: World, via: str, line: str) -> Told:
+    """The reply to a command."""
+    told = send(world, via, line)
+    world.run_until(lambda: bool(told))
+    return told[0]
 
 
-def told(text: bytes | None, began: int, ended: int, reply: object) -> AppendOp:
-    """An operation whose client got this reply."""
-    match reply:
-        case hiredis.ReplyError() if str(reply).startswith("UNSURE"):
-            return op(text, began, FOREVER, None)
-        case hiredis.ReplyError():
-            return AppendOp(text=text, failed=True, invoked=began, ended=ended)
-        case int():
-            return op(text, began, ended, reply)
-        case _:
-            value = reply if isinstance(reply, bytes) else b""
-            return op(text, began, ended, len(value), value)
+@pytest.mark.parametrize("more", ["--seed 19 --nodes 3", *later("--seed 4 --reshape")])
+def test_the_verdict_counts_what_was_judged(more: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each key has a history, and some outcomes in them are unknown."""
+    assert kvctl([*SIMULATE, *more.split(), "-o", "json"]) == 0
+    said = json.loads(capsys.readouterr().out)
+    assert (said["linearizable"], said["histories"]) == (True, said["keys"])
+    assert said["ops"] > said["acked"] > said["indeterminate"] > 0
 
 
-def history(seed: int, *, steps: int = 40) -> tuple[list[AppendOp], bytes]:
-    """Three clients append to one key and read it, while nodes break; and the value in the end."""
-    world, rng, ops = World(seed=seed), Random(seed), []
-    waiting: dict[int, tuple[bytes | None, int]] = {}
-    for step in range(steps):
-        for i in range(3):
-            text = b";%d.%d" % (step, i) if rng.random() < 0.7 else None
-            number, began = 3 * step + i, world.timeline.now
-            waiting[number] = (text, began)
-
-            def then(reply: object, number: int = number) -> None:
-                ops.append(told(*waiting.pop(number), world.timeline.now, reply))
-
-            words = (b"GET", b"list") if text is None else (b"APPEND", b"list", text)
-            Guest(world, f"r{number}", f"n{i + 1}").send(then, *words)
-        victim = f"n{step // 8 % 3 + 1}"
-        others = {name for name in world.nodes if name != victim}
-        match step % 8:
-            case 2:
-                world.crash(victim)
-            case 4:
-                world.restart(victim)
-            case 5:
-                world.partition({victim}, others, one_way=rng.random() < 0.5)
-            case 7:
-                world.heal()
-        world.run(rng.choice((20, 100, 400)))
-    world.heal()
-    world.run(8_000)
-    ops += [op(text, began, FOREVER, None) for text, began in waiting.values()]
-    return ops, world.wait(world.get("list", "n1", mode="strong")).values[0]
+def test_a_part_of_a_case_runs_the_same_each_time() -> None:
+    """Shrinking and the command that repeats a failure rest on that."""
+    wanted = Wanted(minutes=1, profile="hostile", mode="strong", clients="redis", ops="3-20")
+    case = replace(wanted.case(7), lasts_ms=2_000)
+    assert run(case) == run(case)
+    assert "--clients redis" in wanted.replay(7)
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
-def test_whatever_breaks_all_appends_and_reads_fit_into_one_order(seed: int) -> None:
-    """By the bytes that the clients were sent."""
-    ops, final = history(seed)
-    assert violations_of(ops, final) == []
-    assert sum(op.shown is not None for op in ops) > 50
+def test_redis_clients_are_judged_in_no_other_mode() -> None:
+    """To ask for one is a mistake of usage."""
+    assert kvctl([*SIMULATE, "--mode", "quorum"]) == 2
+
+
+def test_a_connection_lives_at_its_node() -> None:
+    """It goes by that node's clock, stands still with it, and dies with it."""
+    world = world_of(3)
+    assert ask(world, "n1", "SET k v EX 100") == b"OK"
+    world.wall_skew("n2", 5_000)
+    assert (ask(world, "n1", "TTL k"), ask(world, "n2", "TTL k")) == (100, 95)
+    world.pause("n2")
+    told = send(world, "n2", "PING")
+    world.run(100)
+    assert not told
+    world.crash("n2")
+    world.restart("n2")
+    world.run(100)
+    assert told == [NO_REPLY]
+
+
+@pytest.mark.parametrize(("line", "nothing"), [("GET k", None), ("EXISTS k", 0)])
+def test_a_first_write_that_is_half_done_is_no_value_of_another_mode(
+    line: str, nothing: Told
+) -> None:
+    """Only n1 has accepted it, and its disk is slow, so the other two say that there is nothing."""
+    world = world_of(3)
+    half = Accept(
+        rid=0,
+        epoch=1,
+        key=b"k",
+        ballot=Ballot(version(5, 1).time, 5),
+        record=blob(version(5, 1)),
+        deadline=world.wall_ms + 2_000,
+    )
+    world.disk("n1").commit = (1_000, 1_000)
+    world.node("n2").send([(N1, [half])])
+    world.run(5)
+    assert ask(world, "n1", line) == nothing
+    assert accepted(world) == [True, False, False]

@@ -189,6 +189,7 @@ BY_NAME: dict[str, Callable[[Slot], list[Candidate]]] = {
     "scenario run on": words("sim", "cluster"),
     "demo name": stories,
     "simulate profile": words(*PROFILES),
+    "simulate clients": words("native", "redis"),
     "config use name": contexts,
     "config set context": contexts,
     "fault heal fault": faults,

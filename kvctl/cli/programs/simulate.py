@@ -38,7 +38,13 @@ def simulate(
     nodes: Annotated[int, typer.Option(metavar="N", help="Nodes of the cluster.")] = 5,
     minutes: Annotated[int, typer.Option(metavar="N", help="Simulated minutes of work.")] = 10,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
-    mode: Annotated[str, typer.Option(metavar="MODE", help=f"{' or '.join(MODES)}.")] = "eventual",
+    mode: Annotated[
+        str | None,
+        typer.Option("--mode", metavar="MODE", help="eventual (default), quorum or strong."),
+    ] = None,
+    clients: Annotated[
+        str, typer.Option(metavar="C", help="native, or redis in mode strong.")
+    ] = "native",
     rate: Annotated[int, typer.Option(metavar="N", help="Operations a second.")] = 20,
     reshape: Annotated[
         bool, typer.Option("--reshape", help="Let nodes join, leave and be replaced.")
@@ -66,7 +72,8 @@ def simulate(
         nodes=_within("nodes", nodes, NODES_MAX),
         minutes=_within("minutes", minutes, MINUTES_MAX),
         profile=_word("profile", profile, PROFILES),
-        mode=_word("mode", mode, tuple(MODES)),
+        mode=_mode(mode, clients),
+        clients=_word("clients", clients, ("native", "redis")),
         rate=_within("rate", rate, RATE_MAX),
         reshape=reshape,
         faults=_list("faults", faults),
@@ -79,10 +86,12 @@ def simulate(
     for verdict in _run(seeds, wanted, cores):
         verdicts.append(verdict)
         if ctl.form == "jsonl":  # a run of hours should show its lines while it runs
-            ctl.show(_view([verdict]))
+            ctl.show(_view([verdict], clients))
             sys.stdout.flush()
     if ctl.form != "jsonl":
-        ctl.show(_view(verdicts))
+        ctl.show(_view(verdicts, clients))
+    if clients == "redis" and len(seeds) > 1:
+        ctl.note(_in_all(verdicts))
     failed = [verdict for verdict in verdicts if not verdict.passed]
     for verdict in failed[:20]:
         ctl.note(verdict.explain())
@@ -119,7 +128,7 @@ def _progress(text: str) -> None:
     sys.stderr.flush()
 
 
-def _view(verdicts: list[Verdict]) -> View:
+def _view(verdicts: list[Verdict], clients: str) -> View:
     from kvctl.output import Json, Table, View
 
     lines = tuple(verdict.as_json() for verdict in verdicts)
@@ -127,36 +136,57 @@ def _view(verdicts: list[Verdict]) -> View:
     if len(verdicts) > 1:
         bad = [verdict.seed for verdict in verdicts if not verdict.passed]
         data = {"seeds": len(verdicts), "passed": len(verdicts) - len(bad), "failed": bad}
-    columns = (
-        "SEED",
-        "VERDICT",
-        "OPS",
-        "ACKED",
-        "LOST",
-        "STALE",
-        "SIBLINGS",
-        "FAULTS",
-        "SIM S",
-        "EVENTS",
-        "TOOK S",
-    )
-    rows = tuple(
-        (
-            str(v.seed),
-            v.word,
-            str(v.judgement.operations),
-            str(v.judgement.acknowledged),
-            str(v.judgement.lost),
-            str(v.judgement.stale_reads),
-            str(v.judgement.max_siblings),
-            str(sum(v.report.faults.values())),
-            str((v.report.sim_ms or 0) // 1000),
-            str(v.report.events),
-            f"{v.took_s:.1f}",
-        )
-        for v in verdicts
-    )
+        data |= _sums(verdicts)
+    cells = [_cells(verdict, clients) for verdict in verdicts]
+    columns, rows = tuple(cells[0]), tuple(tuple(map(str, row.values())) for row in cells)
     return View("simulate", data, Table(columns, rows, frozenset(columns) - {"VERDICT"}), lines)
+
+
+def _cells(verdict: Verdict, clients: str) -> dict[str, object]:
+    """Column -> what the row of a seed shows there."""
+    judged, report = verdict.judgement, verdict.report
+    native = {
+        "OPS": judged.operations,
+        "ACKED": judged.acknowledged,
+        "LOST": judged.lost,
+        "STALE": judged.stale_reads,
+        "SIBLINGS": judged.max_siblings,
+    }
+    redis = {
+        "COMMANDS": judged.operations,
+        "ACKED": judged.acknowledged,
+        "UNKNOWN": judged.indeterminate,
+        "FAILED": judged.failed,
+        "JUDGED": judged.registers,
+    }
+    return {
+        "SEED": verdict.seed,
+        "VERDICT": verdict.word,
+        **(redis if clients == "redis" else native),
+        "FAULTS": sum(report.faults.values()),
+        "SIM S": (report.sim_ms or 0) // 1000,
+        "EVENTS": report.events,
+        "TOOK S": f"{verdict.took_s:.1f}",
+    }
+
+
+def _sums(verdicts: list[Verdict]) -> dict[str, int]:
+    judged = [verdict.judgement for verdict in verdicts]
+    return {
+        "ops": sum(one.operations for one in judged),
+        "indeterminate": sum(one.indeterminate for one in judged),
+        "histories": sum(one.registers for one in judged),
+        "not_judged": sum(len(one.unjudged) for one in judged),
+    }
+
+
+def _in_all(verdicts: list[Verdict]) -> str:
+    sums, passed = _sums(verdicts), sum(verdict.passed for verdict in verdicts)
+    return (
+        f"{passed} of {len(verdicts)} seeds pass: {sums['ops']} commands, "
+        f"{sums['indeterminate']} with an unknown outcome; "
+        f"{sums['histories']} histories judged, {sums['not_judged']} not judged"
+    )
 
 
 # ---- words of the command line -----------------------------------------------------------------
@@ -170,6 +200,14 @@ def _seeds(text: str) -> range:
     if last < first or last - first >= SEEDS_MAX:
         raise Usage(f"--seed {text!r}: from a lower to a higher one, at most {SEEDS_MAX} of them")
     return range(first, last + 1)
+
+
+def _mode(mode: str | None, clients: str) -> str:
+    if clients != "redis":
+        return _word("mode", "eventual" if mode is None else mode, tuple(MODES))
+    if mode not in (None, "strong"):
+        raise Usage("--clients redis are judged in mode strong: leave --mode out")
+    return "strong"
 
 
 def _within(name: str, number: int, most: int) -> int:

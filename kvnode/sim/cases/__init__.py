@@ -8,5 +8,6 @@ breaker.py     carries out the faults
 reshaping.py   operators who add, remove and replace nodes meanwhile, and a watch over the copies
 sides.py       the two sides of a network partition, and what each could serve
 registers.py   histories of mode `strong`, ready to be judged
+redis.py       Redis clients: their commands, and the verdict on the replies
 shrink.py      the smallest case that still fails
 """

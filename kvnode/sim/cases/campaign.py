@@ -20,7 +20,8 @@ from kvnode.protocol.authors import Name, judged
 from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_to_retry
 from kvnode.protocol.types import ALL, Record
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.case import AN_OWNER, Case, Kind, PlannedOp
+from kvnode.sim.cases.case import AN_OWNER, REDIS, Case, Kind, PlannedOp
+from kvnode.sim.cases.redis import RedisClients, judge_commands
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
@@ -225,7 +226,8 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
     settings = Settings(repair_interval_ms=case.repair_interval_ms)
     world = World(case.seed, nodes=case.nodes, n=case.n, settings=settings, tell=tell)
-    clients, breaker = Clients(world, case), Breaker(world, case.faults)
+    clients = RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)
+    breaker = Breaker(world, case.faults)
     operators, watch = Operators(world, case.changes), Watch(world, lost=case.disks_lost)
     broken: list[Violation] = []
     last_reads: dict[bytes, Record] = {}
@@ -240,7 +242,10 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         healed_ms = int(world.now_ms - mended)
         if case.load.mode == "strong":
             world.run_until(lambda: world.voting, HEALS_WITHIN_MS)
-            read_registers(world, case, broken)
+            if isinstance(clients, RedisClients):
+                clients.read_all(JUDGE, broken)
+            else:
+                read_registers(world, case, broken)
     except AssertionError as error:
         broken.append(Violation(_whose(error), b"", str(error) or _where(error)))
     final = world.final()  # before the reads, which would mend what they find
@@ -258,6 +263,10 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         clients.outcomes,
         breaker.counts,
     )
+    if isinstance(clients, RedisClients):
+        judgement = judge_commands(clients.history, case.faults)
+        judgement.violations[:0] = broken
+        report = replace(report, judgement=judgement, sides=[])
     return replace(
         report,
         changes=dict(sorted(operators.counts.items())),

@@ -16,6 +16,7 @@ from kvnode.protocol import faults as inside
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER = "any", "owner"
+NATIVE, REDIS = "native", "redis"
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):
@@ -67,6 +68,7 @@ class Kind(Enum):
     PUT = "put"
     DELETE = "delete"
     SCAN = "scan"
+    COMMANDS = "commands"
 
 
 class PlannedOp(Struct, frozen=True, kw_only=True):
@@ -92,6 +94,8 @@ class PlannedOp(Struct, frozen=True, kw_only=True):
     """Whether it is tried again when nobody knows what became of it, and that is safe."""
     via: int = 0
     """A random number that chooses the node, among those that seem up."""
+    commands: tuple[tuple[bytes, ...], ...] = ()
+    """What a Redis client sends in one packet."""
 
 
 class Load(Struct, frozen=True, kw_only=True):
@@ -114,6 +118,8 @@ class Load(Struct, frozen=True, kw_only=True):
     via: str = ANY_NODE
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library would send them."""
+    speaks: str = NATIVE
+    """The protocol of the clients: `native` or `redis`."""
 
 
 class Reshape(Struct, frozen=True, kw_only=True):

@@ -15,7 +15,8 @@ from random import Random
 
 from msgspec import Struct
 
-from kvnode.sim.cases.case import Case, Load, PlannedFault, Reshape, plan
+from kvnode.sim.cases.case import NATIVE, REDIS, Case, Load, PlannedFault, Reshape, plan
+from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.world.clock import derive
 
 
@@ -69,6 +70,7 @@ def draw(
     mode: str = "eventual",
     rate: int = 20,
     reshape: bool = False,
+    clients: str = NATIVE,
 ) -> Case:
     """The case of a seed. With `reshape` the shape of the cluster changes, whatever the profile
     says.
@@ -88,7 +90,8 @@ def draw(
         clients=shape.choice((3, 8, 16)),
         keys=shape.choice((5, 20, 100)),
         rate=rate,
-        mode=mode,
+        mode="strong" if clients == REDIS else mode,
+        speaks=clients,
         value_bytes=shape.choice((0, 0, 100, 1_000)),
         timeout_ms=shape.choice((500, 2_000)),
         single=not (wiped or replaced),  # where a disk is lost, one copy is no promise
@@ -107,6 +110,7 @@ def draw(
                 at_ms=at_ms, lasts_ms=shape.randint(500, 5_000), kind="wipe", nodes=(victim,)
             )
         )
+    planned = plan_commands if clients == REDIS else plan
     return Case(
         name=profile,
         seed=seed,
@@ -114,7 +118,7 @@ def draw(
         n=min(3, nodes),
         load=load,
         lasts_ms=lasts_ms,
-        ops=plan(derive(seed, "operations"), load, lasts_ms),
+        ops=planned(derive(seed, "operations"), load, lasts_ms),
         faults=tuple(sorted(faults, key=lambda fault: fault.at_ms)),
         changes=tuple(changes),
     )

@@ -7,5 +7,6 @@ story.py        all that is known of one key
 claims.py       nothing acknowledged is lost, nothing deleted or written over comes back, ...
 visibility.py   what `quorum` reads must see
 linear.py       whether a register of mode `strong` is linearizable
-appends.py      the same for a value that is only added to, as Redis clients do
+orders.py       the same for the commands of Redis clients
+redis.py        a small Redis, by which those are judged
 """

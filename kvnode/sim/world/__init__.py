@@ -6,6 +6,7 @@ machine.py    one node with its driver: starts, crashes, loses power, is paused
 disk.py       a disk that loses what was not synced, fills, and fails
 network.py    delays, losses, copies and cuts between nodes
 clients.py    clients, and what they saw
+door.py       the front door of a node, and the connections of Redis clients
 timeline.py   what happens next, and the hash of all that happened
 clock.py      virtual time, and random numbers for each part of the world
 debts.py      checks that no client waits for an answer that is overdue

@@ -23,7 +23,8 @@ class Debts:
     """The debts of a node in one boot."""
 
     def __init__(self) -> None:
-        self._owed: dict[tuple[Address, int], Get | Put | Scan] = {}
+        self._owed: dict[tuple[Address, int], tuple[Tenths, Get | Put | Scan]] = {}
+        """Client and request id -> when it is due, and what. A desk uses an answered id again."""
         self._due: list[tuple[Tenths, bytes, int]] = []
 
     # The tuples below are made once. A union of types would be built again at each call.
@@ -31,8 +32,9 @@ class Debts:
     def take_on(self, client: Address, message: Message, now: Tenths) -> None:
         """Note a message that arrived. A client's request is owed an answer."""
         if type(client) is bytes and isinstance(message, (Get, Put, Scan)) and message.timeout_ms:
-            self._owed[client, message.rid] = message
-            heappush(self._due, (now + tenths(message.timeout_ms) + SLACK, client, message.rid))
+            due = now + tenths(message.timeout_ms) + SLACK
+            self._owed[client, message.rid] = due, message
+            heappush(self._due, (due, client, message.rid))
 
     def pay(self, sends: Sends) -> None:
         """Note answers that leave, now or once they are durable."""
@@ -46,7 +48,7 @@ class Debts:
         """Check at the end of a turn that no answer is overdue."""
         while self._due and self._due[0][0] < now:
             _, client, rid = heappop(self._due)
-            ask = self._owed.get((client, rid))
-            assert ask is None, (
+            due, ask = self._owed.get((client, rid), (now, None))
+            assert due >= now, (
                 f"{client!r} was told nothing by its deadline, and a moment, of {ask}"
             )

@@ -32,6 +32,7 @@ from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.world.clock import SkewedClock, Tenths, derive, millis, tenths
 from kvnode.sim.world.debts import Debts
 from kvnode.sim.world.disk import SimDisk
+from kvnode.sim.world.door import SimDoor
 from kvnode.sim.world.network import Network
 from kvnode.sim.world.timeline import Timeline, Trace
 
@@ -75,6 +76,9 @@ class SimNode:
             name, around.timeline, around.trace, derive(around.seed, f"disk {name}")
         )
         self.disk.on_commit = self._wake
+        self.door = SimDoor(
+            name, around.timeline, around.trace, derive(around.seed, f"door {name}"), self._wake
+        )
         self._around = around
         self._first_ring = ring or around.ring
         self._founded = around.founded and ring is None
@@ -128,6 +132,7 @@ class SimNode:
         self.up, self.paused = False, False
         self._turn_at = 0
         self._inbox.clear()
+        self.door.close()
         self.disk.crash()
 
     def stop(self) -> None:
@@ -165,7 +170,7 @@ class SimNode:
         """Whether nothing is to be done until something comes from outside."""
         if not self.up:
             return True
-        busy = self._inbox or self._driver.waiting or self._driver.ready
+        busy = self._inbox or self.door.due or self._driver.waiting or self._driver.ready
         return not (busy or self.node.timed) and self.disk.settled
 
     # ---- turns -----------------------------------------------------------------------------
@@ -213,7 +218,7 @@ class SimNode:
         self._debts.check(self._timeline.now)
 
     def _patience(self) -> Tenths:
-        if self._inbox or self._driver.ready:
+        if self._inbox or self.door.due or self._driver.ready:
             return 1
         wait = min(config.POLL_MS_MAX, self.node.wake_at - millis(self._timeline.now))
         return max(1, tenths(wait))
@@ -222,7 +227,7 @@ class SimNode:
 
     def _received(self) -> list[tuple[Address, list[Message]]]:
         """What has arrived, up to a bound, control messages first."""
-        if not self._inbox:
+        if not self._inbox and not self.door.due:
             return []
         control: list[tuple[Address, list[Message]]] = []
         data: list[tuple[Address, list[Message]]] = []
@@ -241,7 +246,16 @@ class SimNode:
             for message in messages:
                 self._debts.take_on(sender, message, self._timeline.now)
             (control if type(messages[0]) in CONTROL else data).append((sender, messages))
-        return control + data
+        return control + data + self._at_the_door() if self.door.due else control + data
+
+    def _at_the_door(self) -> list[tuple[Address, list[Message]]]:
+        """What Redis clients ask. They are owed an answer like any other client."""
+        now = self._timeline.now
+        asked = self.door.receive(self.clock.wall(now))
+        for guest, messages in asked:
+            for message in messages:
+                self._debts.take_on(guest, message, now)
+        return asked
 
     def tell(self, control: Sends) -> list[NodeId]:
         """Hand over heartbeats and the like. The peers that could not be reached."""
@@ -252,6 +266,9 @@ class SimNode:
         lost: list[NodeId] = []
         network = self._around.network
         for to, messages in sends:
+            if to in self.door.guests:
+                self.door.hear(to, messages, self.clock.wall(self._timeline.now))
+                continue
             frames = encode_batches(self._greeting, messages)
             once = not REQUESTS.isdisjoint(map(type, messages))
             handed = network.send(self.name, to, frames, once=once)

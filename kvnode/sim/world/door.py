@@ -1,0 +1,156 @@
+"""The front door of a simulated node, and the wires on which Redis clients reach it.
+
+Promises: bytes go through the machines of real nodes (`kvnode/fronts`), in the node's turns and by
+its clock. A wire keeps the order of its bytes, cuts them anywhere, and ends with the node's process.
+Never: loses bytes of a wire that lasts, or limits them: buffers belong to `shell/doors.py`.
+
+    client ─► GuestWire.send ─► SimDoor.receive ─► Desk ─► the node's turn ─► SimDoor.hear ─► replies
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from random import Random
+
+import hiredis
+
+from kvnode.core.functions import Problem
+from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.redis import RedisConnection
+from kvnode.protocol.messages import Message
+from kvnode.protocol.types import Address, NodeId, WallMillis
+from kvnode.sim.judge.redis import NO_REPLY, ErrorReply, Told, Words
+from kvnode.sim.world.clock import Tenths
+from kvnode.sim.world.timeline import Act, Timeline, Trace
+
+TAKES: tuple[Tenths, Tenths] = (1, 20)
+"""Shortest and longest time that bytes take on a wire."""
+CUT_EACH = 4
+"""One packet in so many arrives in two parts."""
+NO_PROCESS = Problem("ERR a simulated node has no process to tell of")
+
+
+class GuestWire:
+    """One connection, as its client holds it."""
+
+    def __init__(self, timeline: Timeline, rng: Random, arrive: Callable[[bytes], None]) -> None:
+        self.open = True
+        """False once the client has learned that the connection is gone."""
+        self._timeline = timeline
+        self._rng = rng
+        self._arrive = arrive
+        self._reader = hiredis.Reader()
+        self._waiting: deque[Callable[[Told], None]] = deque()
+        self._last: Tenths = 0
+        """When the last bytes arrive that are on their way. No others pass them."""
+
+    def send(self, commands: Sequence[Words], then: Callable[[Told], None]) -> None:
+        """Send commands at once. `then` is called for each, with its reply or with `NO_REPLY`."""
+        assert self.open
+        self._waiting += [then] * len(commands)
+        data = b"".join(map(hiredis.pack_command, commands))  # type: ignore[arg-type]
+        cut = 0 if self._rng.randrange(CUT_EACH) else self._rng.randrange(len(data))
+        for part in filter(None, (data[:cut], data[cut:])):
+            self._carry(self._arrive, part)
+
+    def reply(self, data: bytes) -> None:
+        """The node sends bytes to the client."""
+        self._carry(self._read, data)
+
+    def close(self) -> None:
+        """The node ends the connection. What it has sent before still arrives."""
+        self._carry(self._closed)
+
+    def _carry(self, act: Act, *args: object) -> None:
+        self._last = max(self._last, self._timeline.now + self._rng.randint(*TAKES))
+        self._timeline.at(self._last, act, *args)
+
+    def _read(self, data: bytes) -> None:
+        self._reader.feed(data)
+        while (reply := self._reader.gets()) is not False:
+            assert self._waiting, f"{reply!r} is the reply to no command"
+            failed = isinstance(reply, hiredis.ReplyError)
+            self._waiting.popleft()(ErrorReply(str(reply)) if failed else reply)
+
+    def _closed(self) -> None:
+        self.open = False
+        while self._waiting:
+            self._waiting.popleft()(NO_REPLY)
+
+
+class SimDoor:
+    """The connections of one machine."""
+
+    def __init__(
+        self, node: NodeId, timeline: Timeline, trace: Trace, rng: Random, wake: Callable[[], None]
+    ) -> None:
+        """`wake` asks for a turn of the node."""
+        self._node = node
+        self._timeline = timeline
+        self._trace = trace
+        self._rng = rng
+        self._wake = wake
+        self._cursors = Cursors(rng)
+        self._number = 0
+        self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
+        self.due: list[tuple[Address, bytes | list[Message]]] = []
+        """For the node's next turn: bytes that have arrived, and what follows from answers."""
+
+    def connect(self) -> GuestWire:
+        """A new connection. The node must be up."""
+        self._number += 1
+        name = b"front:%d" % self._number
+        wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
+        desk = Desk(RedisConnection(self._number), self._cursors, lambda *_: NO_PROCESS)
+        self.guests[name] = desk, wire
+        return wire
+
+    def close(self) -> None:
+        """The process ends, and with it every connection and cursor."""
+        for _, wire in self.guests.values():
+            wire.close()
+        self.guests.clear()
+        self.due.clear()
+        self._cursors = Cursors(self._rng)
+
+    def receive(self, wall: WallMillis) -> list[tuple[Address, list[Message]]]:
+        """What clients ask of the node now."""
+        due, self.due = self.due, []
+        asked = []
+        for name, what in due:
+            messages = self._read(name, what, wall) if isinstance(what, bytes) else what
+            if messages:
+                asked.append((name, messages))
+        return asked
+
+    def hear(self, name: Address, messages: list[Message], wall: WallMillis) -> None:
+        """The node answers a client."""
+        self.guests[name][0].hear(messages, wall)
+        if following := self._serve(name, wall):
+            self.due.append((name, following))
+
+    def _arrive(self, name: Address, data: bytes) -> None:
+        if name in self.guests:
+            self._note(name, self._node, data)
+            self.due.append((name, data))
+            self._wake()
+
+    def _read(self, name: Address, data: bytes, wall: WallMillis) -> list[Message]:
+        self.guests[name][0].connection.receive(data)
+        return self._serve(name, wall)
+
+    def _serve(self, name: Address, wall: WallMillis) -> list[Message]:
+        """Send what is due to the client, and return what is due to the node."""
+        desk, wire = self.guests[name]
+        errand = desk.take(wall)
+        assert not errand.closes, f"{self._node} sends a client away with {errand.output!r}"
+        if output := errand.output:
+            self._note(self._node, name, output)
+            wire.reply(output)
+        return errand.messages
+
+    def _note(self, sender: Address, to: Address, data: bytes) -> None:
+        self._trace.frame(sender, to, data)
+        if self._trace.reads_along:
+            self._trace.line(f"{sender!r} > {to!r}: {data!r}")
