@@ -54,6 +54,16 @@ UNANSWERED_MAX = 1024
 """Commands of one connection that may wait for their replies. Beyond it the node reads no more from
 that client until some are answered."""
 
+QUEUED_MAX = 2_048
+"""Most commands of a transaction, which one turn carries out. Together they may have
+`COMMAND_BYTES_MAX`. A longer one is discarded."""
+
+KEYS_MAX = 16_384
+"""Most keys of one command, such as MGET. All of them are asked for at once, so more are refused."""
+
+REPEATED_BYTES_MAX = 64 * 1024
+"""By how much the reply to HMGET may be longer than its hash, because it names fields several times."""
+
 TOGETHER_MAX = 128
 """Most pipelined commands on one key that are carried out in one round of consensus."""
 

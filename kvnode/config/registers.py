@@ -39,6 +39,9 @@ STRONG_LINE_MAX = 64
 RIDERS_MAX = 1_024
 """The same for commands of Redis and memcached clients, which share one round."""
 
+RIDING_ARGUMENTS_MAX = 4_096
+"""A round takes no more riders once they have so many arguments together: one turn applies them all."""
+
 PREPARED_MAX = 16_384
 """Keys that a node may write again in one trip, because their owners have promised the next ballot
 already. Writes of further keys take two trips."""

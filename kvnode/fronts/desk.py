@@ -373,7 +373,7 @@ def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
     match failed.error:
         case m.Error.UNAVAILABLE:
             return Problem(f"CLUSTERDOWN {text}")
-        case m.Error.OVERLOADED | m.Error.INDETERMINATE:
+        case m.Error.OVERLOADED | m.Error.INDETERMINATE | m.Error.REFUSED:
             return Problem(f"TRYAGAIN {text}")
         case _:
             return Problem(f"ERR {text}")

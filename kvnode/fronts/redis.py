@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from kvnode import config
 from kvnode.core.functions import FUNCTIONS, Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer
@@ -43,6 +44,9 @@ ASKED = {
 }  # fmt: skip
 """Commands that go to the node as they are, subcommands included, unless the connection knows the
 answer."""
+
+ARGUMENT_BYTES = 48
+"""What Python needs to keep an argument, beside its bytes."""
 
 EXECABORT = Problem("EXECABORT Transaction discarded because of previous errors.")
 QUEUED = Simple("QUEUED")
@@ -95,6 +99,7 @@ class RedisConnection(Connection):
         self.mode = self._first_mode
         self._queue: list[tuple[Spec, Command]] | None = None
         """The commands since MULTI."""
+        self._queued_bytes = 0
         self._spoilt = False
         """Whether one of them was wrong."""
         self._watched: dict[bytes, Reply] = {}
@@ -136,6 +141,8 @@ class RedisConnection(Connection):
             self._pipeline.add(run, self._packer())
             return
         spec = look_up(command)
+        if isinstance(spec, Spec):
+            spec = self._too_much(spec, command) or spec
         if isinstance(spec, Problem):
             self._spoilt = True
             request: Request = Known(spec)
@@ -147,6 +154,18 @@ class RedisConnection(Connection):
         # After the command, because HELLO answers in the version that it has chosen.
         executes = isinstance(spec, Spec) and spec.name == "exec"
         self._pipeline.add(request, self._packer(executes=executes))
+
+    def _too_much(self, spec: Spec, command: Command) -> Problem | None:
+        """Why a command, or the transaction that it joins, would hold the node up for too long."""
+        if len(command) > config.KEYS_MAX and len(spec.keys(command)) > config.KEYS_MAX:
+            return Problem(f"ERR a command has at most {config.KEYS_MAX} keys here")
+        if self._queue is None or spec.name in AT_ONCE:
+            return None
+        self._queued_bytes += sum(map(len, command)) + len(command) * ARGUMENT_BYTES
+        if len(self._queue) >= config.QUEUED_MAX or self._queued_bytes > config.COMMAND_BYTES_MAX:
+            most = f"{config.QUEUED_MAX} commands and {config.COMMAND_BYTES_MAX >> 20} MB"
+            return Problem(f"ERR a transaction has at most {most} here")
+        return None
 
     def _moved(self, command: Command) -> Problem | None:
         """Where a cluster client should send this command instead, if its keys have one slot.
@@ -331,7 +350,7 @@ class RedisConnection(Connection):
     def _multi(self, args: Args) -> Request:
         if self._queue is not None:
             return Known(Problem("ERR MULTI calls can not be nested"))
-        self._queue, self._spoilt = [], False
+        self._queue, self._queued_bytes, self._spoilt = [], 0, False
         return Known(OK)
 
     def _exec(self, args: Args) -> Request:

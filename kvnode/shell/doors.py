@@ -111,6 +111,8 @@ class Doors:
         self._guests: dict[int, Guest] = {}
         """Descriptor -> connection."""
         self.guests: dict[ClientId, Guest] = {}
+        self.bugs: list[Exception] = []
+        """Each has cost a client its connection. The loop takes them out, and reports them."""
         self._cursors = Cursors(rng)
         self._tell = tell
         self._number = 0
@@ -200,7 +202,10 @@ class Doors:
             if events & OUT:
                 self._flush(guest, now)
             if events & (IN | BROKEN) and fd in self._guests:
-                messages = self._read(guest, now, wall)
+                try:
+                    messages = self._read(guest, now, wall)
+                except Exception as bug:  # noqa: BLE001 -- only this connection's state is in doubt
+                    messages = self._drop(guest, bug)
                 if messages:
                     yield guest.name, messages
 
@@ -273,8 +278,11 @@ class Doors:
         guest = self.guests.get(name)
         if guest is None:
             return  # it has left
-        guest.desk.hear(messages, wall)
-        following = self._serve(guest, now, wall)
+        try:
+            guest.desk.hear(messages, wall)
+            following = self._serve(guest, now, wall)
+        except Exception as bug:  # noqa: BLE001 -- as in `receive`
+            following = self._drop(guest, bug)
         if following:
             self._asked.append((name, following))
 
@@ -303,6 +311,12 @@ class Doors:
         if events != guest.events:
             guest.events = events
             self._epoll.modify(fd, events)
+
+    def _drop(self, guest: Guest, bug: Exception) -> list[Message]:
+        """End a connection for a bug of ours. It asks the node nothing more."""
+        self.bugs.append(bug)
+        self._close(guest)
+        return []
 
     def _close(self, guest: Guest) -> None:
         fd = guest.socket.fileno()

@@ -162,6 +162,11 @@ class Loop:
             self._tell_of_cut(self._transport.unread.watch(node.local.now), config.UNREAD_MS_MAX)
         if self._doors is not None:
             self._doors.on_turn(node.local.now, node.local.wall)
+            while self._doors.bugs:
+                why = self._bugs.write(self._doors.bugs.pop())
+                node.local.event(
+                    "nonsense", f"a client was disconnected for a bug in kvnode, {why}"
+                )
             if cut := self._doors.cut_deaf(node.local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
         if node.shaping.neighbours != self._neighbours:

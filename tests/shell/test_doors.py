@@ -57,6 +57,18 @@ def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
     doors.close()
 
 
+def test_a_bug_in_a_front_door_costs_one_connection() -> None:
+    """It stopped the node, and the client's next try the next node."""
+    (port,) = free_ports(1)
+    doors = Doors(Random(1), lambda connection, ask: 1 // 0)
+    doors.open("redis", "127.0.0.1", port, RedisConnection)
+    with socket.create_connection(("127.0.0.1", port), 10) as client:
+        client.sendall(b"TIME\r\n")
+        assert eventually(lambda: not list(doors.receive(0, 0)) and bool(doors.bugs))
+        assert client.recv(1) == b""
+    doors.close()
+
+
 def test_a_door_that_only_this_machine_can_reach_is_not_told_to_others() -> None:
     """A cluster client on another machine would knock at its own."""
     assert told_door("10.0.0.1:7001", "127.0.0.1:8001") == ""

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from kvnode import config
 from kvnode.core.functions.content import (
     GONE,
     HASH,
@@ -66,7 +67,10 @@ def hget(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 def hmget(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HMGET."""
     held = fields(content)
-    return Outcome(tuple(held.get(name) for name in args))
+    found = tuple(held.get(name) for name in args)
+    if sum(map(len, filter(None, found))) > len(content.value or b"") + config.REPEATED_BYTES_MAX:
+        return Outcome(Problem("ERR the reply would be too long: name each field once"))
+    return Outcome(found)
 
 
 def hgetall(content: Content, args: Sequence[bytes], now: int) -> Outcome:

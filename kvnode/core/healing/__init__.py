@@ -2,7 +2,8 @@
 
 If a put cannot reach an owner, another node, the fallback, keeps the record on its own disk as a
 hint (`hintstore.py`). It drops the hint once the owner has confirmed that it holds the record
-(`hints.py`). Anti-entropy finds what no hint covers: owners compare hash trees and send each other
+(`hints.py`), or after hours once most other owners hold it. Only an operator drops one sooner.
+Anti-entropy finds what no hint covers: owners compare hash trees and send each other
 what differs.
 
     hints.py         hinted handoff: keep, deliver, drop
@@ -17,6 +18,6 @@ what differs.
     agreement.py     since when all owners of a partition hold the same: what may be forgotten
     scrubber.py      reads everything now and then, so that no damage stays unseen
     reaper.py        drops a tombstone once no copy of what it deleted can come back. Mode `strong`
-                     has a reaper of its own, in `core/registers`
+                     has a reaper of its own, in `core/registers`. The scrubber shows both what is dead
     wiring.py        hands each of these what it needs of the others
 """

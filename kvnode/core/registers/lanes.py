@@ -80,7 +80,9 @@ class Lanes:
         if rides(first):
             # They share the earliest deadline, which must not cost any of them most of its time.
             deadline, slack = first.deadline, (first.deadline - now) / 3
-            while line and rides(line[0]) and abs(line[0].deadline - deadline) < slack:
+            room = config.RIDING_ARGUMENTS_MAX
+            while room > 0 and line and rides(line[0]) and abs(line[0].deadline - deadline) < slack:
+                room -= len(line[0].writes[0].args)
                 riders.append(line.popleft())
                 first.deadline = min(first.deadline, riders[-1].deadline)
         first.riders = tuple(riders)

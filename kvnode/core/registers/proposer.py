@@ -232,13 +232,14 @@ class Proposer:
         return self._ballots.above(max(one.highest, one.ballot))
 
     def _accept(self, rid: int, one: Round, record: Record, problem: str = "") -> None:
+        blob = encode_record(record)  # first: should it raise, the deadline still ends this round
         del self._rounds[rid]
         one.proposed, one.problem = record, problem
         # Who is outbid has others beside him, who would only outbid a prepared ballot.
         ahead = isinstance(one.ask, Put) and record[0].value is not None and one.tries <= 1
         one.next = self._ballots.above(one.ballot) if ahead else NO_BALLOT
         rid = self._open(one, ACCEPT)
-        epoch, blob = self._local.routes.epoch_of(one.ask.key), encode_record(record)
+        epoch = self._local.routes.epoch_of(one.ask.key)
         left = max(0, one.deadline - self._local.now)
         for node in one.poll.waiting:
             order = Accept(
