@@ -4,6 +4,7 @@ world.py      `World`: all that a test or a case does to a cluster, in its own w
 ground.py     what a simulated and a real cluster have in common for clients
 machine.py    one node with its driver: starts, crashes, loses power, is paused
 disk.py       a disk that loses what was not synced, fills, and fails
+tree.py       the hash tree of that disk, which computes nothing twice
 network.py    delays, losses, copies and cuts between nodes
 clients.py    clients, and what they saw
 door.py       the front door of a node, and the connections of Redis clients

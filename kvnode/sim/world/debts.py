@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
-from kvnode.core.state.outbox import Sends
+from kvnode.core.state.outbox import Turn
 from kvnode.protocol.messages import Failed, Get, Got, Message, Put, Scan, Scanned, Written
 from kvnode.protocol.types import Address
 from kvnode.sim.world.clock import Tenths, tenths
@@ -36,16 +36,15 @@ class Debts:
             self._owed[client, message.rid] = due, message
             heappush(self._due, (due, client, message.rid))
 
-    def pay(self, sends: Sends) -> None:
-        """Note answers that leave, now or once they are durable."""
+    def pay(self, turn: Turn, now: Tenths) -> None:
+        """Note the answers of a turn, which leave now or once they are durable. Then check that no
+        answer is overdue.
+        """
         if self._owed:
-            for client, messages in sends.items():
+            for client, messages in (*turn.sends.items(), *turn.acks.items()):
                 for message in messages:
                     if isinstance(message, (Got, Written, Failed, Scanned)):
                         self._owed.pop((client, message.rid), None)
-
-    def check(self, now: Tenths) -> None:
-        """Check at the end of a turn that no answer is overdue."""
         while self._due and self._due[0][0] < now:
             _, client, rid = heappop(self._due)
             due, ask = self._owed.get((client, rid), (now, None))

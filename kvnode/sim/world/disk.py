@@ -25,6 +25,7 @@ from kvnode.core.values.versions import NO_ACTOR, Held, held_of, merge_held
 from kvnode.protocol.types import Record
 from kvnode.sim.world.clock import Tenths, tenths
 from kvnode.sim.world.timeline import Timeline, Trace
+from kvnode.sim.world.tree import RememberingTree
 
 Writes = dict[bytes, Held]
 DISK_ID_BITS = 63
@@ -94,6 +95,7 @@ class SimDisk(Contents):
         """Begin a boot with what is on the platter. Actors of earlier boots are forgotten."""
         self._opened += 1
         self.clear()
+        self.tree = RememberingTree()
         self.write({key: _of_no_actor(held) for key, held in self._platter.items()})
         self.write_registers(self._platter_registers)
         self.facts |= self._platter_facts

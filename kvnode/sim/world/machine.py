@@ -213,9 +213,7 @@ class SimNode:
             self._around.on_ring(node.ring)
         if another or turn.number % CHECKED_EACH == 0:
             node.check_invariants()
-        self._debts.pay(turn.sends)
-        self._debts.pay(turn.acks)
-        self._debts.check(self._timeline.now)
+        self._debts.pay(turn, self._timeline.now)
 
     def _patience(self) -> Tenths:
         if self._inbox or self.door.due or self._driver.ready:
@@ -243,8 +241,9 @@ class SimNode:
                 assert greeting.cluster_id == self._around.ring.cluster_id
             if self._around.trace.reads_along:
                 self._around.trace.line(f"{sender!r} > {self.name}: {messages}")
-            for message in messages:
-                self._debts.take_on(sender, message, self._timeline.now)
+            if type(sender) is bytes:
+                for message in messages:
+                    self._debts.take_on(sender, message, self._timeline.now)
             (control if type(messages[0]) in CONTROL else data).append((sender, messages))
         return control + data + self._at_the_door() if self.door.due else control + data
 

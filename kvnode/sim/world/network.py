@@ -21,6 +21,9 @@ from collections.abc import Collection, Iterable
 from random import Random
 from typing import NamedTuple, Protocol
 
+from msgspec import Struct
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.protocol.faults import spoilt
 from kvnode.protocol.types import Address
@@ -39,7 +42,7 @@ class Port(Protocol):
         ...
 
 
-class Parcel(NamedTuple):
+class Parcel(Struct, frozen=True, gc=False):
     """A frame on its way."""
 
     sender: Address
@@ -157,7 +160,7 @@ class Network:
             late += tenths(config.FAULT_OVERTAKEN_MS)
         if chance(100) < weather.corruption:
             self.spoilt += 1
-            parcel = parcel._replace(frame=spoilt(parcel.frame, parcel.frame[0] + 1, self._rng))
+            parcel = replace(parcel, frame=spoilt(parcel.frame, parcel.frame[0] + 1, self._rng))
         self._ship(parcel, late)
 
     def _ship(self, parcel: Parcel, late: Tenths = 0) -> None:
@@ -168,7 +171,7 @@ class Network:
 
     def _arrive(self, parcel: Parcel) -> None:
         self.in_flight -= 1
-        sender, to, frame, _ = parcel
+        sender, to, frame = parcel.sender, parcel.to, parcel.frame
         if self._cut and (sender, to) in self._cut:
             return self._into_cut(parcel)
         port = self._ports[to]

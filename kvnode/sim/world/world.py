@@ -160,15 +160,13 @@ class World(Ground):
         """Whether nothing is pending, every member is up and holds the latest ring, and no copy is
         left over.
         """
+        # This is asked after every event, so the cheap questions come first.
+        if self.ring.moves or self.ring.leaving:
+            return False
         members = [self.nodes[member.id] for member in self.ring.members]
-        done = not self.ring.moves and not self.ring.leaving
-        return done and all(
-            n.up
-            and n.node.ring == self.ring
-            and not n.node.shaping.leftovers.count
-            and not self.strays(n.name)
-            for n in members
-        )
+        if any(not n.up or n.node.shaping.leftovers.count for n in members):
+            return False
+        return all(n.node.ring == self.ring and not self.strays(n.name) for n in members)
 
     def strays(self, name: str) -> list[bytes]:
         """The keys on a node's disk that it owns neither now nor next."""
