@@ -143,10 +143,10 @@ def test_the_judge_knows_no_world_and_a_world_no_case() -> None:
 
 
 def test_every_package_is_installed() -> None:
-    """A folder of modules that the list in pyproject does not name would be missing in a wheel."""
-    told = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["packages"]
-    found = {str(Path(path).parent).replace("/", ".") for path in SOURCES}
-    assert found == set(told) - {"kvctl_demo"}
+    """A wheel has all packages below the folders that pyproject names, unless it has a list."""
+    told = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]
+    assert "packages" not in told
+    assert {Path(path).parts[0] for path in SOURCES} == told["package-dir"].keys() - {"kvctl_demo"}
 
 
 TOOLS = (
