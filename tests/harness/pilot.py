@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from functools import cache, wraps
 from pathlib import Path
 
+from textual.app import App
 from textual.events import Key
 from textual.pilot import Pilot
 
@@ -26,7 +27,7 @@ they go."""
 
 
 QUIET_TURNS = 5
-"""KeyQueue of the loop in a row in which nobody had anything to do."""
+"""Turns of the loop in a row in which nobody had anything to do."""
 
 
 def awaited(test: Callable[..., Coroutine[None, None, None]]) -> Callable[..., None]:
@@ -141,16 +142,25 @@ async def settled(pilot: Pilot[None], seconds: float = 10.0) -> None:
     """Wait until all that was begun is done and painted: the loop has nothing left but timers and
     the world.
     """
-    loop, app = asyncio.get_running_loop(), pilot.app
+    assert await rests(pilot.app, seconds), "it never rests"
+
+
+async def rests(app: App[None], seconds: float) -> bool:
+    """Let an app work until it has settled. False if it fails, or does not settle in this time."""
+    loop = asyncio.get_running_loop()
     end = time.monotonic() + seconds
     quiet = 0
     while quiet < QUIET_TURNS:
-        assert time.monotonic() < end and app._exception is None, "it never rests"
-        if app.animator._animations or app.animator._scheduled:
+        if time.monotonic() > end or app._exception is not None:
+            return False
+        moving = app.animator._animations or app.animator._scheduled or app._resize_timer
+        if moving:
             await asyncio.sleep(0.01)
         await asyncio.sleep(0)
-        app.screen._on_timer_update()  # what would be painted at the next sixtieth of a second
+        if app.screen_stack:
+            app.screen._on_timer_update()  # what would be painted at the next sixtieth of a second
         quiet = 0 if loop._ready else quiet + 1  # type: ignore[attr-defined]
+    return True
 
 
 async def until(pilot: Pilot[None], true: Callable[[], bool], seconds: float = 10.0) -> None:
