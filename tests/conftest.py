@@ -6,12 +6,12 @@ session: only processes that are recorded in these homes, by pid and start time.
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,7 +21,7 @@ import pytest
 from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from tests.harness.procs import free_ports
-from tests.harness.warm import Warm
+from tests.harness.warm import warm
 
 COMMAND_S = 60
 SPARE = 4
@@ -34,6 +34,9 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
+
+# Tests make many objects and few circles. By itself Python looks for circles after 700 new objects.
+gc.set_threshold(50_000, 10, 10)
 
 
 class Ran(NamedTuple):
@@ -64,12 +67,6 @@ class Ran(NamedTuple):
         return json.loads(self.err.splitlines()[-1])
 
 
-@cache
-def warm() -> Warm:
-    """What all commands of this session are started from."""
-    return Warm()
-
-
 class Kvctl:
     """`kvctl` with a home of its own."""
 
@@ -86,13 +83,16 @@ class Kvctl:
         words = [os.fsdecode(word) for word in args]
         return Ran(*warm().run(words, self.env | env, stdin, COMMAND_S))
 
-    def up(self, nodes: int = 3, *flags: str) -> Ran:
-        """A cluster on ports that nobody else gets, with some to spare for nodes that are added."""
+    def up(self, nodes: int = 3, *flags: str, forked: bool = True) -> Ran:
+        """A cluster on ports that nobody else gets, with some to spare for nodes that are added.
+        Unless its nodes are `forked`, kvctl starts them in its own way.
+        """
         fronts = "--fronts" in flags
         beside = (REDIS_PORTS, MEMCACHED_PORTS) if fronts else ()
         first = free_ports(nodes + SPARE, in_a_row=True, beside=beside)[0]
         doors = () if fronts else ("--no-fronts",)
-        ran = self("up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags)
+        words = ["up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags]
+        ran = Ran(*warm().run(words, self.env, b"", COMMAND_S, forks_nodes=forked))
         assert ran.code == 0, ran.errors
         return ran
 
@@ -147,6 +147,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     long = [item for item in items if item.get_closest_marker("slow")]
     items[:] = [item for item in items if not item.get_closest_marker("slow")]
     config.hook.pytest_deselected(items=long)
+
+
+def pytest_collection_finish() -> None:
+    """Modules and tests live to the end, so the garbage collector need not look at them again."""
+    gc.freeze()
 
 
 def pytest_sessionfinish() -> None:

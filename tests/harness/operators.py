@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +28,7 @@ from kvnode.protocol.codec import (
 from kvnode.protocol.types import NodeId
 from tests.conftest import SPARE, eventually
 from tests.harness.procs import free_ports
+from tests.harness.warm import Started, start_node
 
 M = TypeVar("M")
 
@@ -38,7 +38,7 @@ class Processes:
 
     def __init__(self, path: Path, settings: str = "") -> None:
         self.path = path
-        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.running: dict[str, Started] = {}
         self.addresses: dict[str, str] = {}
         self._flags: dict[str, list[str]] = {}
         self._config = path / "settings.toml"
@@ -54,18 +54,15 @@ class Processes:
             self._flags[name] = ["--bootstrap", text, "-q", str(q)]
             self.start(name)
 
-    def join(self, name: str, *flags: str, by: str = "") -> subprocess.Popen[bytes]:
+    def join(self, name: str, *flags: str, by: str = "") -> Started:
         """One more, outside."""
         self.addresses[name] = self._spare.pop(0)
         self._flags[name] = ["--join", by or self.addresses["n1"], *flags]
         return self.start(name)
 
-    def start(self, name: str, *flags: str) -> subprocess.Popen[bytes]:
+    def start(self, name: str, *flags: str) -> Started:
         """Start a node, for the first time or again."""
         command = [
-            sys.executable,
-            "-m",
-            "kvnode",
             "run",
             "--name",
             name,
@@ -78,9 +75,7 @@ class Processes:
             *self._flags[name],
             *flags,
         ]
-        log = (self.path / f"{name}.log").open("ab")
-        self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
-        log.close()
+        self.running[name] = start_node(command, self.path / f"{name}.log")
         return self.running[name]
 
     def kill(self, name: str) -> None:

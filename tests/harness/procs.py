@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import signal
-import subprocess
-import sys
 import time
 from pathlib import Path
 from types import TracebackType
@@ -12,6 +10,7 @@ from typing import Self
 
 from kvctl import Client, KvError
 from kvctl.local.reserve import Reservation
+from tests.harness.warm import Started, start_node
 
 START_S = 60.0
 
@@ -36,7 +35,7 @@ class Cluster:
             zip(self.names, (f"127.0.0.1:{port}" for port in free_ports(nodes)), strict=True)
         )
         self._flags = flags
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Started] = {}
 
     def __enter__(self) -> Self:
         try:
@@ -68,19 +67,9 @@ class Cluster:
     def start(self, name: str, *, wrap: tuple[str, ...] = ()) -> None:
         """Start a node that is not running."""
         bootstrap = ",".join(f"{n}={a}" for n, a in self.addresses.items())
-        with (self.home / f"{name}.log").open("ab") as log:
-            node = [
-                sys.executable,
-                "-m",
-                "kvnode",
-                "run",
-                "--name",
-                name,
-                "--listen",
-                self.addresses[name],
-            ]
-            rest = ["--bootstrap", bootstrap, "--data", str(self.home / name), *self._flags]
-            self.processes[name] = subprocess.Popen([*wrap, *node, *rest], stdout=log, stderr=log)
+        node = ["run", "--name", name, "--listen", self.addresses[name]]
+        rest = ["--bootstrap", bootstrap, "--data", str(self.home / name), *self._flags]
+        self.processes[name] = start_node([*node, *rest], self.home / f"{name}.log", wrap)
 
     def kill(self, name: str) -> None:
         """SIGKILL, and reap."""
@@ -125,6 +114,7 @@ class Cluster:
                 code = self.processes[name].poll()
                 assert code is None, f"{name} ended with {code}: {self.log(name)[-2000:]}"
             assert time.monotonic() < deadline, f"not up: {wanted}; logs under {self.home}"
+            time.sleep(0.02)  # the nodes need the processor more
 
     def close(self) -> None:
         """End every process that was started."""

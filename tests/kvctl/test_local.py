@@ -46,7 +46,7 @@ def faults(kvctl: Kvctl) -> list[dict[str, str | None]]:
 def test_up_down_up_down_wipe(kvctl: Kvctl) -> None:
     """The life of a cluster: five nodes in under 5 s, data that stays, nothing left behind."""
     begun = time.monotonic()
-    kvctl.up(5)
+    kvctl.up(5, forked=False)
     took = time.monotonic() - begun
     assert took < 5 or (os.getloadavg()[0] > (os.cpu_count() or 1) and took < 20), f"{took:.1f} s"
     assert kvctl("put", "k", "v", "-w", "all").code == 0
