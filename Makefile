@@ -17,12 +17,17 @@ setup: .venv/.done
 	@touch .venv/.done
 	@echo 'Done. Next: . .venv/bin/activate && kvctl up'
 
+# Without bytecode each process that a test starts would compile what was edited since `make setup`.
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-reorder
+# One more than two cores, because tests of real nodes mostly wait.
+WORKERS ?= 3
+
 test: setup
-	$(BIN)/pytest -n 2 --dist loadfile --no-loadscope-reorder
+	$(PYTEST) -n $(WORKERS)
 
 # Everything, and more seeds: half an hour to an hour.
 test-all: setup
-	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(BIN)/pytest -n 2 --dist loadfile --no-loadscope-reorder
+	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n 2
 
 demo: setup
 	$(BIN)/kvctl demo tour

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
+from hypothesis import HealthCheck, settings
 
 from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
@@ -27,6 +28,7 @@ COMMAND_S = 60
 SPARE = 4
 """Ports after those of a cluster, for nodes that are added."""
 HOMES: list[Path] = []
+LONG_FOLDERS = ("live", "console", "sim", "kvctl", "shell", "tests")
 
 # A job that a shell runs in the background has Ctrl-C ignored, and one under nohup SIGHUP. So would all
 # that the tests start.
@@ -37,6 +39,10 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 
 # Tests make many objects and few circles. By itself Python looks for circles after 700 new objects.
 gc.set_threshold(50_000, 10, 10)
+
+# A law holds on a busy machine, too.
+settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("patient")
 
 
 class Ran(NamedTuple):
@@ -140,8 +146,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update", action="store_true", help="rewrite the transcripts")
 
 
+def mix(items: list[pytest.Item]) -> None:
+    """Order the files for several workers. The long folders give a file each in turn, so that tests
+    which wait run beside tests which compute. Short files come last, and all workers end together.
+    """
+    files = dict.fromkeys(item.path for item in items)
+    turns = {
+        path: turn
+        for folder in LONG_FOLDERS
+        for turn, path in enumerate(path for path in files if path.parent.name == folder)
+    }
+    items.sort(key=lambda item: turns.get(item.path, len(files)))
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave the long runs to `make test-all`, but for those that are asked for by name."""
+    if hasattr(config, "workerinput"):
+        mix(items)
     if os.environ.get("TEST_ALL") or any("::" in word for word in config.args):
         return
     long = [item for item in items if item.get_closest_marker("slow")]

@@ -197,9 +197,7 @@ def patched(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[st
     """A mode that shows a bug, where it shows, and a copy of kvnode that has it."""
     file, text, instead, mode, where = BUGS[request.param]
     copy = tmp_path / "patched"
-    shutil.copytree(
-        Path(kvnode.__file__).parent, copy / "kvnode", ignore=shutil.ignore_patterns("__pycache__")
-    )
+    shutil.copytree(Path(kvnode.__file__).parent, copy / "kvnode")  # with its bytecode
     source = (copy / "kvnode" / file).read_text()
     assert source.count(text) == 1
     (copy / "kvnode" / file).write_text(source.replace(text, instead))
