@@ -100,10 +100,14 @@ async def test_screens(
 
 
 @awaited
-async def test_pages_and_dialogs(snapshot: SnapshotAssertion) -> None:
+async def test_pages_and_dialogs(
+    snapshot: SnapshotAssertion, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Pages and dialogs have a picture at the small size, and so has the overview of a healthy
     cluster.
     """
+    # The picture shows the form before its dry run, however long the machine takes to draw it.
+    monkeypatch.setattr("kvctl.console.widgets.orderform.PAUSE_S", 3_600)
     visits = {name: (SPLIT, keys) for name, keys in PAGES.items()} | {"calm": (8, ("1",))}
     for name, picture in (await drawn((80, 24), visits)).items():
         assert snapshot(name=name, extension_class=SVGImageExtension) == picture
