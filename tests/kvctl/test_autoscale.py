@@ -11,10 +11,11 @@ from kvctl.facts.autoscale import Decision, Do, Limits, LoadMeter, Observation, 
 from kvnode.core.placement.plan import plan_of
 from kvnode.protocol.messages import Change, ChangeKind
 from kvnode.protocol.types import NodeId
+from tests.harness.cases import many
 from tests.harness.reports import N3, cluster, report
 from tests.harness.shapes import FIVE, JOIN, five, moves
 
-LAWS = settings(max_examples=200, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(70, 200), deadline=None, print_blob=True)
 MB = 10**6
 LIMITS = Limits(least=3, most=5, high_bytes=20 * MB, low_bytes=5 * MB, cooldown_s=30)
 

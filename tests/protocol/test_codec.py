@@ -26,9 +26,13 @@ from kvnode.protocol.codec import (
     encode_greeting,
 )
 from kvnode.protocol.types import TIME_MAX, Version, decode_record, encode_record
+from tests.harness.cases import many
 
 LAWS = settings(
-    max_examples=60, deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
+    max_examples=many(25, 60),
+    deadline=None,
+    print_blob=True,
+    suppress_health_check=[HealthCheck.too_slow],
 )
 
 HELLO = Greeting(version=PROTOCOL_VERSION, cluster_id=7, role=NODE, name="n1", boot=3)
@@ -110,7 +114,7 @@ def test_every_message_survives_the_wire(kind: type[m.Wire]) -> None:
     """Every field of every type, over the whole range its type allows."""
 
     @given(ANY[kind])
-    @settings(LAWS, max_examples=25)
+    @settings(LAWS, max_examples=many(10, 25))
     def check(message: m.Wire) -> None:
         read = Decoder(m.Message).read(frame([message]))
         assert read is not None
@@ -185,7 +189,7 @@ def test_a_frame_cut_anywhere_is_nothing() -> None:
 
 
 @given(st.data())
-@settings(LAWS, max_examples=300)
+@settings(LAWS, max_examples=many(100, 300))
 def test_a_damaged_frame_is_nothing_or_a_frame_and_never_an_exception(data: st.DataObject) -> None:
     """Any byte may flip on the way."""
     damaged = bytearray(SOME)
@@ -195,7 +199,7 @@ def test_a_damaged_frame_is_nothing_or_a_frame_and_never_an_exception(data: st.D
 
 
 @given(st.binary(max_size=300), st.booleans())
-@settings(LAWS, max_examples=300)
+@settings(LAWS, max_examples=many(100, 300))
 def test_noise_is_nothing(noise: bytes, introduced: bool) -> None:
     """A port scanner, an HTTP client, a stray Redis: no exception, whatever they say."""
     check_read(raw(noise) if introduced else noise)
@@ -228,7 +232,7 @@ _tagged = st.tuples(
 
 
 @given(st.lists(_tagged | _msgpack, max_size=4))
-@settings(LAWS, max_examples=100)
+@settings(LAWS, max_examples=many(40, 100))
 def test_well_formed_msgpack_of_the_wrong_shape_is_nothing(batch: list[object]) -> None:
     """A newer, older or hostile peer: known tags with unknown fields."""
     check_read(raw(msgspec.msgpack.encode(batch)))

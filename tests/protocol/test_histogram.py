@@ -16,8 +16,9 @@ from kvnode.protocol.histogram import (
     coarse_counts,
     coarse_percentiles_ms,
 )
+from tests.harness.cases import many
 
-LAWS = settings(max_examples=150, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 _us = st.one_of(st.integers(0, 200), st.integers(0, 10_000_000), st.integers(0, MAX_US))
 
 

@@ -11,6 +11,7 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.protocol.messages import Error, Failed, Written
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
+from tests.harness.cases import some
 
 
 def run(world: World, name: bytes, *args: bytes, via: str = "n1", **more: object) -> Call:
@@ -64,7 +65,7 @@ def test_a_function_in_another_mode_is_refused(world: World) -> None:
     assert (told.failed.error, told.failed.maybe_applied) == (Error.INVALID, False)
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", some(range(1, 7), 1, 2))
 def test_under_faults_the_counter_is_exact_but_for_unknown_outcomes(seed: int) -> None:
     """Nodes are killed and cut off in turn. No two increments get one answer, and the sum is what
     was acknowledged, and perhaps some of what nobody knows.

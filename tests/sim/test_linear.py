@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable, step
+from tests.harness.cases import many
 
 
 def op(client: str, what: str, invoked: int, ended: int, **more: object) -> RegisterOp:
@@ -137,7 +138,7 @@ def histories(draw: st.DrawFn) -> list[RegisterOp]:
     return ops
 
 
-@settings(max_examples=1_000, deadline=None)
+@settings(max_examples=many(300, 1_000), deadline=None)
 @given(histories())
 def test_it_says_what_trying_every_order_says(ops: list[RegisterOp]) -> None:
     """On every small history."""

@@ -21,7 +21,7 @@ from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import Ballot
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
-from tests.harness.cases import many
+from tests.harness.cases import later, many
 from tests.harness.short_registers import CROWD, SPLIT, RegisterShape, run_strong
 
 OFTEN = Settings(repair_interval_ms=2_000)
@@ -285,7 +285,7 @@ def test_registers_that_nobody_repairs_never_converge(
     world = World(seed=1, settings=OFTEN)
     miss_a_write(world, "k")
     with pytest.raises(AssertionError, match="converged False"):
-        world.converge()
+        world.converge(many(30_000, 120_000))
 
 
 def the_first_value_told_wins(patch: pytest.MonkeyPatch) -> None:
@@ -325,7 +325,9 @@ BUSY = RegisterShape(
 )
 
 
-@pytest.mark.parametrize("plant", [the_first_value_told_wins, repair_proposes_without_promises])
+@pytest.mark.parametrize(
+    "plant", [*later(the_first_value_told_wins), repair_proposes_without_promises]
+)
 def test_a_careless_repair_is_found_by_seeds(
     plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

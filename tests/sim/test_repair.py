@@ -12,6 +12,7 @@ from kvnode.core.liveness.recovery import Recovery
 from kvnode.protocol.messages import Error
 from kvnode.protocol.types import ALL
 from kvnode.sim.world.world import World
+from tests.harness.cases import some
 from tests.harness.repairs import fill, plant, repair, three, totals
 from tests.harness.stories import values
 
@@ -134,7 +135,7 @@ def test_replicas_become_whole_with_nobody_reading_and_nobody_asking() -> None:
     assert more["keys_compared"] == 0, "it goes quiet once all is equal"
 
 
-@pytest.mark.parametrize("after", range(1, 9))
+@pytest.mark.parametrize("after", some(range(1, 9), 1, 4, 7))
 def test_an_exchange_that_is_cut_at_any_step_is_made_good_by_the_next(after: int) -> None:
     """The link breaks after the first message, the second, ...; nothing is lost or left half
     done.

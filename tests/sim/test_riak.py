@@ -9,7 +9,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol.messages import Error
 from kvnode.sim.world.world import World
@@ -185,20 +187,24 @@ def test_a_node_on_a_new_disk_mints_under_no_actor_of_its_old_life() -> None:
 # ---- old tombstones (kv679_tombstone) ----------------------------------------------------------
 
 
-def test_a_tombstone_is_reaped_everywhere_and_the_key_can_be_written_again() -> None:
+@pytest.mark.parametrize("grace_ms", [30_000, *later(GRACE_MS)])
+def test_a_tombstone_is_reaped_everywhere_and_the_key_can_be_written_again(
+    grace_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The good case: after the grace nothing of the key is left on any disk, and it begins anew."""
-    world, cast = stage(HASTY)
+    monkeypatch.setattr(config, "CLOCK_AHEAD_MAX_MS", grace_ms // 2)
+    world, cast = stage(replace(HASTY, grace_ms=grace_ms, write_deadline_ms=grace_ms // 2))
     world.wait(world.put("k", "old", via=cast.first))
     world.wait(world.delete("k", via=cast.second))
-    world.run(GRACE_MS)
+    world.run(grace_ms)
     assert values(world.replicas("k")) == {key: [None] for key in cast[:3]}, (
         "reaped before its time"
     )
 
-    world.run(600_000)
+    world.run(5 * grace_ms)
     assert values(world.replicas("k")) == {key: [] for key in cast[:3]}
     world.wait(world.put("k", "new", via=cast.third))
-    world.run(GRACE_MS)
+    world.run(grace_ms)
     assert read_all(world).values == [b"new"]
 
 
@@ -255,22 +261,29 @@ def test_a_tombstone_of_a_crashed_owner_is_waited_for_and_kills_no_new_value() -
     assert read_all(world).values == [b"new"]
 
 
-def test_an_owner_that_missed_the_delete_and_was_away_past_the_grace_does_not_undo_it() -> None:
+@pytest.mark.parametrize("grace_ms", [60_000, *later(GRACE_MS)])
+def test_an_owner_that_missed_the_delete_and_was_away_past_the_grace_does_not_undo_it(
+    grace_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Deleted values come back after an outage longer than the grace (Cassandra's gc_grace): not
     here, the tombstone waits for every owner.
     """
-    world, cast = stage(Settings(grace_ms=GRACE_MS, scrub_interval_ms=1_000, hint_bytes=0))
+    monkeypatch.setattr(config, "CLOCK_AHEAD_MAX_MS", grace_ms // 2)
+    settings = Settings(
+        grace_ms=grace_ms, write_deadline_ms=grace_ms // 2, repair_interval_ms=grace_ms // 2
+    )
+    world, cast = stage(replace(settings, scrub_interval_ms=1_000, hint_bytes=0))
     world.wait(world.put("k", "old", via=cast.first, w=3))
     world.settle()
     world.crash(cast.third)
     world.run(3_000)
     world.wait(world.delete("k", via=cast.first))
-    world.run(3 * GRACE_MS)
+    world.run(3 * grace_ms)
 
     world.restart(cast.third)
     mend(world)
     assert read_all(world).values == []
-    world.run(6 * GRACE_MS)
+    world.run(6 * grace_ms)
     assert values(world.replicas("k")) == {key: [] for key in cast[:3]}
 
 

@@ -27,7 +27,7 @@ from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Error
 from kvnode.sim.world.world import World
-from tests.harness.cases import later, some
+from tests.harness.cases import later, many, some
 from tests.harness.hand import N2, N3, Hand
 from tests.harness.stories import FIVE
 
@@ -183,8 +183,8 @@ def test_whoever_proposes_and_whatever_is_lost_an_epoch_has_one_ring(first: int)
     """Two proposers at a time, cut links, slow clocks, disks wiped or set back, one after the
     other.
     """
-    decided = 0
-    for seed in range(first, first + 10):
+    decided, seeds = 0, many(4, 10)
+    for seed in range(first, first + seeds):
         rng, rings = Random(seed), Rings(seed, 5 if seed % 2 else 3)
         world = rings.world
         world.run(3_000)
@@ -233,7 +233,7 @@ def test_whoever_proposes_and_whatever_is_lost_an_epoch_has_one_ring(first: int)
                         f"seed {seed}: two rings of {ring.epoch}"
                     )
         decided += len(rings.chosen)
-    assert decided > 50
+    assert decided > 5 * seeds
 
 
 def test_members_that_meet_another_ring_of_their_epoch_stop() -> None:

@@ -116,7 +116,7 @@ def test_what_is_wrong_is_said_with_its_place(was: str, becomes: str, told: str)
     assert told in str(wrong.value)
 
 
-@pytest.mark.parametrize("name", some(shipped(), "everything", "registers", "wiped-node"))
+@pytest.mark.parametrize("name", some(shipped(), "everything", "registers"))
 def test_a_shipped_scenario_passes(name: str) -> None:
     """With the seed of its file."""
     verdict = run_in_sim(name, None)

@@ -14,7 +14,7 @@ import pytest
 
 from kvctl.cli import run as kvctl
 from kvnode.core.values.consensus import Register
-from tests.harness.cases import some
+from tests.harness.cases import many, some
 from tests.harness.plants import a_write_is_made_again, reads_do_not_complete_what_they_show
 
 SHORT = ["simulate", "--mode", "strong", "--minutes", "1", "-o", "json"]
@@ -50,7 +50,7 @@ def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
 PLANTED: dict[Callable[[pytest.MonkeyPatch], None], tuple[range, int]] = {
     reads_do_not_complete_what_they_show: (range(6, 11), 100),
     a_write_is_made_again: (range(1, 3), 200),
-    promises_bind_nobody: (range(1, 6), 60),
+    promises_bind_nobody: (range(1, 6), many(15, 60)),
 }
 """Each bug, seeds of which one at least shows it, and at how many operations a second."""
 

@@ -13,6 +13,7 @@ from kvnode.core.liveness.detector import Arrivals
 from kvnode.core.placement.transitions import departed
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId
+from tests.harness.cases import many
 from tests.harness.hand import N1, N2, N3, N4, N5, WALL, Hand, ring_of
 
 FIVE = ring_of("n1 n2 n3 n4 n5")
@@ -172,7 +173,7 @@ TABLE = st.lists(
 
 
 @given(TABLE, st.randoms(use_true_random=False))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=many(25, 60), deadline=None)
 def test_gossip_may_come_late_twice_and_in_any_order(table: list[m.Alive], rng: Random) -> None:
     """Entries only grow, by life and then by heartbeat."""
     known = []
@@ -223,7 +224,7 @@ def test_silence_is_suspicious_after_1650_ms_of_beats_each_quarter_second() -> N
 
 
 @given(st.lists(st.integers(1, 1_000), min_size=10, max_size=150))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=many(25, 60), deadline=None)
 def test_the_longer_the_silence_the_greater_phi(gaps: list[int]) -> None:
     """And it is suspicious from some moment on, for ever."""
     arrivals, now = beaten(gaps)

@@ -25,9 +25,10 @@ from kvnode.protocol.names import valid_name
 from kvnode.protocol.ring import SLOTS, Member, Ring, hash_slot, majority, partition_of, shift_of
 from kvnode.protocol.shares import exact_shares
 from kvnode.protocol.types import NodeId
+from tests.harness.cases import many
 from tests.harness.hand import N1, N2, ring_of
 
-LAWS = settings(max_examples=120, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(40, 120), deadline=None, print_blob=True)
 
 # ---- where a key lives -------------------------------------------------------------------------
 

@@ -10,9 +10,10 @@ from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.peers import Peers
 from kvnode.protocol.messages import EventList
+from tests.harness.cases import many
 from tests.harness.hand import N1, N2, N3, WALL, through_the_wire
 
-LAWS = settings(max_examples=150, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 SLICE = config.DEADLINE_SLICE_MS
 
 

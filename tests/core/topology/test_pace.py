@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.topology.pace import Pace
+from tests.harness.cases import many
 
 MB = 1_000_000
 
@@ -35,7 +36,7 @@ def test_no_more_comes_than_the_throttle_lets_through_and_hardly_less() -> None:
     st.lists(st.tuples(st.integers(1, 10**6), st.floats(1, 5_000)), max_size=60),
     st.integers(10**5, 10**8),
 )
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=many(70, 200), deadline=None)
 def test_whatever_comes_no_second_has_more_than_the_throttle_and_one_batch(
     batches: list[tuple[int, float]], limit: int
 ) -> None:

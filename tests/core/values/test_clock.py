@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.core.values.clock import COUNTER_BITS, HybridClock
 from kvnode.protocol.types import time_to_wall
+from tests.harness.cases import many
 
 WALL = 1_790_000_000_000
-LAWS = settings(max_examples=200, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(70, 200), deadline=None, print_blob=True)
 
 
 def clock_at(wall: int) -> HybridClock:

@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.protocol.context import PREFIX, BadContext, decode_context, encode_context, join
 from kvnode.protocol.types import TIME_MAX, Past, Version
+from tests.harness.cases import many
 
-LAWS = settings(max_examples=200, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(70, 200), deadline=None, print_blob=True)
 _time = st.integers(0, TIME_MAX)
 _pasts = st.dictionaries(_time, _time, max_size=12)
 

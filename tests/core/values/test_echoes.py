@@ -16,6 +16,7 @@ from kvnode.core.values.versions import as_read, held_of, live, merge
 from kvnode.protocol.authors import Name
 from kvnode.protocol.context import join
 from kvnode.protocol.types import Past, Record, Version, decode_record
+from tests.harness.cases import many
 from tests.harness.versions import minter
 
 ANN, BOB = Name(1, 10), Name(2, 20)
@@ -127,7 +128,7 @@ _versions = st.builds(
 
 
 @given(st.lists(_versions, min_size=1, max_size=6, unique_by=lambda v: v.actor))
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=many(150, 400), deadline=None)
 def test_a_record_always_has_a_version_that_is_no_echo(versions: list[Version]) -> None:
     """Whatever the pasts say, circles of any length too: what was acknowledged cannot hide itself
     away.

@@ -10,12 +10,13 @@ from hypothesis import strategies as st
 
 from kvnode.core.values.hashtree import LEAVES, NOTHING, HashTree, Span, leaf_hash, leaf_of, span_of
 from kvnode.protocol.ring import Partition, partition_of
+from tests.harness.cases import many
 
 KEYS = st.binary(min_size=1, max_size=8)
 DIGESTS = st.binary(min_size=16, max_size=16)
 WHOLE = Span(0, LEAVES)
 QS = st.sampled_from([16, 32, 256, 2048, 16384])
-LAWS = settings(max_examples=80, deadline=None)
+LAWS = settings(max_examples=many(30, 80), deadline=None)
 
 
 def tree_of(contents: dict[bytes, bytes]) -> HashTree:

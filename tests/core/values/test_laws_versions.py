@@ -37,9 +37,10 @@ from kvnode.protocol.types import (
     decode_record,
     encode_record,
 )
+from tests.harness.cases import many
 from tests.harness.versions import WALL, dot, dots, minter, plainly_merged
 
-LAWS = settings(max_examples=150, deadline=None, print_blob=True)
+LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 
 
 # ---- an example --------------------------------------------------------------------------------

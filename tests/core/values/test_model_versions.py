@@ -23,6 +23,7 @@ from hypothesis.stateful import (
 from kvnode.core.values.versions import Held, covers, held_of, merge_held
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.types import Past, Version
+from tests.harness.cases import many
 from tests.harness.versions import KEY, WALL, Dot, dot, dots, minter, plainly_merged
 
 # ---- the model ---------------------------------------------------------------------------------
@@ -214,7 +215,7 @@ class OneKeyBootGoesOn(OneKey):
 
 TestOneKey = OneKey.TestCase
 TestOneKey.settings = settings(
-    max_examples=200, stateful_step_count=40, deadline=None, print_blob=True
+    max_examples=many(70, 200), stateful_step_count=40, deadline=None, print_blob=True
 )
 
 
