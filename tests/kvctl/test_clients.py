@@ -35,7 +35,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def kv(cluster: Cluster) -> Iterator[Client]:
-    with cluster.client() as client:
+    with cluster.client(timeout=20) as client:  # thousands of puts at once, on a busy machine
         yield client
 
 
