@@ -18,6 +18,7 @@ from kvctl_demo.readback import read_back
 
 from kvctl import Client, KvError, NotFound
 from tests.conftest import Kvctl, Ran, eventually
+from tests.harness.cases import ALL
 from tests.harness.procs import free_ports
 
 KEYS = {b"kept:%05d" % i: b"v" * 400 for i in range(2_000)}
@@ -26,6 +27,8 @@ SLOWLY = "transfer_bytes_per_s = 150000\n"
 VERY_SLOWLY = "20KB/s"
 """Half a minute at the least: the disk is full before all is there, however long a command takes.
 """
+IMPATIENT = "import kvnode.config as c; c.JOIN_S_MAX = 1; from kvnode.__main__ import main; main()"
+"""A node that gives up after a second when nobody answers."""
 
 
 @pytest.fixture(scope="module")
@@ -174,8 +177,7 @@ def test_who_may_not_stand_outside_ends_with_one_clear_line(
     ran = subprocess.run(
         [
             sys.executable,
-            "-m",
-            "kvnode",
+            *(("-c", IMPATIENT) if "--join" in flags and not ALL else ("-m", "kvnode")),
             "run",
             "--name",
             name,
