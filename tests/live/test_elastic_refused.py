@@ -139,6 +139,7 @@ def test_the_same_plan_committed_by_two_operators_at_once_is_done_once(four: Kvc
     another kind.
     """
     assert four("cluster", "join", "n5").code == 0
+    assert eventually(lambda: four("cluster", "plan").code == 0), "n5 hears of the last ring"
     plan = four("cluster", "plan", "-o", "json").json["plan"]
     epoch = four("status", "-o", "json").json["epoch"]
     told: list[Ran] = []
