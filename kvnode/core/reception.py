@@ -12,6 +12,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
+from kvnode import config
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
@@ -40,6 +41,8 @@ class Reception:
         """A get of a client, or one that a member has forwarded."""
         if self.admission.pressed and glance and not self.admission.admits(sender, ask):
             return None
+        if self.glances.load >= config.PENDING_MAX:
+            return self.admission.refuse(sender, ask)
         routes, mode = self._local.routes, ask.mode
         partition = hash_slot(ask.key) >> routes.shift
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]

@@ -20,6 +20,8 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
+import psutil
+
 from tests.mutants.listing import (
     Ended,
     Fate,
@@ -209,7 +211,16 @@ def _scratch(home: Path) -> Iterator[Path]:
     try:
         yield scratch
     finally:
+        _end_strays(scratch)
         shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _end_strays(scratch: Path) -> None:
+    """End what still runs from the copy in this folder. To leave processes behind may be the bug."""
+    for process in psutil.process_iter(["environ"]):
+        if (process.info["environ"] or {}).get("PYTHONPATH") == str(scratch / "source"):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.kill()
 
 
 def _environment(copy: Path) -> dict[str, str]:
@@ -217,7 +228,7 @@ def _environment(copy: Path) -> dict[str, str]:
     asked = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("KVSIM_", "PYTEST_"))
+        if not name.startswith(("KVSIM_", "PYTEST_", "PYTHONDONTWRITEBYTECODE"))
     }
     every_case = {"TEST_ALL": "1"}
     return asked | every_case | {"PYTHONPATH": str(copy), "COLUMNS": "400", "PYTHONHASHSEED": "0"}

@@ -82,7 +82,7 @@ class Glances:
         self._filling: dict[tuple[tuple[NodeId, ...], int, int], Glancing] = {}
         """Owners, mode and R -> the glance that gets of this turn join. Invariant: empty between
         turns, because a question that has left takes no more keys."""
-        self._load = 0
+        self.load = 0
         """Invariant: the number of gets in all glances."""
 
     # ---- asking ----------------------------------------------------------------------------
@@ -93,7 +93,7 @@ class Glances:
         peers: the other owners of its key.
         """
         local, key, mode, r = self._local, ask.key, ask.mode, ask.r
-        if ask.story or 0 < ask.timeout_ms <= config.HURRIED_MS or self._load >= config.PENDING_MAX:
+        if ask.story or 0 < ask.timeout_ms <= config.HURRIED_MS:
             return False
         if mode == STRONG:
             kept = self._outbox.durable_register(key)
@@ -124,7 +124,7 @@ class Glances:
         one.gets[len(one.gets)] = (client, ask, got)
         one.question.keys.append(key)
         one.question.digests.append(digest)
-        self._load += 1
+        self.load += 1
         return True
 
     def _begin(self, peers: tuple[NodeId, ...], mode: int, r: int) -> Glancing | None:
@@ -215,8 +215,8 @@ class Glances:
     def _answer(self, one: Glancing) -> None:
         local, send, count = self._local, self._outbox.send, len(one.gets)
         del self._under_way[one.question.rid]
-        self._load -= count
-        assert self._load >= 0, "a get has ended twice"
+        self.load -= count
+        assert self.load >= 0, "a get has ended twice"
         for client, _, got in one.gets.values():
             send(client, got)
         local.latency.record(int((local.now - one.started) * 1000), count)
@@ -227,7 +227,7 @@ class Glances:
         """Have a get read in full, in what is left of its time."""
         local = self._local
         client, ask, _ = one.gets.pop(place)
-        self._load -= 1
+        self.load -= 1
         local.counters["glanced_in_vain"] += 1
         left = one.started + local.settings.lasts(ask.timeout_ms) - local.now
         self._read_in_full(client, with_time_left(ask, max(1, left)))
@@ -265,7 +265,7 @@ class Glances:
         for one in self._under_way.values():
             assert 0 < one.need <= len(one.asked), f"{one.need} of {one.asked} are to answer"
             counted += len(one.gets)
-        assert self._load == counted, f"{counted} gets wait, and {self._load} are counted"
+        assert self.load == counted, f"{counted} gets wait, and {self.load} are counted"
 
     @property
     def clients(self) -> list[Address]:
