@@ -80,16 +80,35 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     allow_faults: bool = True
     """Whether the nodes accept faults that are set on purpose. They listen on loopback only."""
     fronts: bool = False
-    """Whether each node lets clients of Redis and memcached in."""
+    """Whether each node lets clients of Redis or memcached in."""
+    redis_above: int = REDIS_PORTS
+    """How far the port for Redis clients is above that of each node; 0 if there is none."""
+    memcached_above: int = MEMCACHED_PORTS
+    """The same for memcached clients."""
     config: str = ""
     """The path of a settings file for every node. Empty for none."""
     founding: str = ""
     """The founding text, if one of the founders has left. Empty while all of them are here."""
 
+    @property
+    def base_port(self) -> int:
+        """The port of the first founder."""
+        return int(self.bootstrap.partition(",")[0].rpartition(":")[2])
+
+    @property
+    def above(self) -> dict[str, int]:
+        """Protocol -> how far its port is above that of each node, for the doors that are open."""
+        both = {"redis": self.redis_above, "memcached": self.memcached_above}
+        return {name: above for name, above in both.items() if above and self.fronts}
+
+    def doors(self, node: NodeSpec) -> dict[str, str]:
+        """Protocol -> the address at which a node lets its clients in."""
+        return {name: door_address(node.address, above) for name, above in self.above.items()}
+
     def listens(self, *nodes: NodeSpec) -> list[str]:
         """Every address on which these nodes listen: for us, and for other clients."""
-        doors = (REDIS_PORTS, MEMCACHED_PORTS) if self.fronts else ()
-        return [door_address(node.address, above) for above in (0, *doors) for node in nodes]
+        doors = [address for node in nodes for address in self.doors(node).values()]
+        return [node.address for node in nodes] + doors
 
     @property
     def bootstrap(self) -> str:
@@ -241,9 +260,8 @@ class Cluster:
             *(word for flag in flags.items() for word in flag),
         ]
         command += ["--allow-faults"] * spec.allow_faults
-        if spec.fronts:
-            command += ["--redis", door_address(node.address, REDIS_PORTS)]
-            command += ["--memcached", door_address(node.address, MEMCACHED_PORTS)]
+        for protocol, address in spec.doors(node).items():
+            command += [f"--{protocol}", address]
         process = processes.spawn(command, directory, directory / "stderr")
         write_whole(directory / "pid.json", process)
         return process

@@ -70,6 +70,18 @@ def up(
             help="Let clients of Redis and memcached in, 1000 and 2000 ports above (default: yes).",
         ),
     ] = None,
+    redis: Annotated[
+        int | None,
+        typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for Redis clients."),
+    ] = None,
+    memcached: Annotated[
+        int | None,
+        typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for memcached clients."),
+    ] = None,
+    no_redis: Annotated[bool, typer.Option("--no-redis", help="Keep Redis clients out.")] = False,
+    no_memcached: Annotated[
+        bool, typer.Option("--no-memcached", help="Keep memcached clients out.")
+    ] = False,
     wait: Annotated[
         bool, typer.Option("--wait/--no-wait", help="Wait until all nodes agree.")
     ] = True,
@@ -83,6 +95,10 @@ def up(
     from kvctl.local import cluster as local
 
     begun = time.monotonic()
+    doors = {
+        "redis": door_port("redis", redis, shut=no_redis or fronts is False),
+        "memcached": door_port("memcached", memcached, shut=no_memcached or fronts is False),
+    }
     asked: dict[str, int | str | None] = {
         "nodes": nodes,
         "n": n,
@@ -92,14 +108,15 @@ def up(
         "config": settings,
         "allow_faults": allow_faults,
         "fronts": fronts,
+        **doors,
     }
     if (local.cluster_path(name) / "cluster.json").exists():
         cluster = local.load(name)
         if not cluster.running():
             # These are no properties of the data, so each start may choose other values.
-            chosen = {"allow_faults": allow_faults, "fronts": fronts}
-            chosen = {name: value for name, value in chosen.items() if value is not None}
-            cluster.spec = msgspec.structs.replace(cluster.spec, **chosen)
+            cluster.spec = with_doors(cluster.spec, doors, fronts=fronts)
+            if allow_faults is not None:
+                cluster.spec = msgspec.structs.replace(cluster.spec, allow_faults=allow_faults)
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
@@ -109,7 +126,7 @@ def up(
                 f"{again} starts it as it is; kvctl up --name OTHER makes another one",
             )
     else:
-        cluster = local.Cluster(new_spec(name, asked))
+        cluster = local.Cluster(with_doors(new_spec(name, asked), doors, fronts=fronts))
     running = cluster.running()
     if running:
         ctl.note(f"cluster {name} runs already")
@@ -121,9 +138,45 @@ def up(
     advise(ctl, cluster)
 
 
+def door_port(protocol: str, port: int | None, *, shut: bool) -> int | None:
+    """The port that the flags give to a door of n1: 0 for none, None if they are silent. Raises `Usage`."""
+    if shut and port:
+        raise Usage(f"--{protocol} opens a door that another flag keeps shut")
+    return 0 if shut else port
+
+
+def with_doors(
+    spec: ClusterSpec, ports: dict[str, int | None], *, fronts: bool | None
+) -> ClusterSpec:
+    """The cluster with the doors that the flags name. The others stay as they are. Raises `Usage`."""
+    import msgspec
+
+    from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+
+    usual = {"redis": REDIS_PORTS, "memcached": MEMCACHED_PORTS}
+    above = (usual if fronts else {}) | spec.above
+    above |= {
+        name: port and port - spec.base_port for name, port in ports.items() if port is not None
+    }
+    spec = msgspec.structs.replace(
+        spec,
+        fronts=any(above.values()),
+        redis_above=above.get("redis", 0),
+        memcached_above=above.get("memcached", 0),
+    )
+    used = [int(address.rpartition(":")[2]) for address in spec.listens(*spec.nodes)]
+    nodes = f"{len(spec.nodes)} nodes from port {spec.base_port} on"
+    if max(used) > 65535:
+        raise Usage(f"{nodes} need port {max(used)}: the last one is 65535")
+    twice = [port for port in used if used.count(port) > 1]
+    if twice or spec.base_port in ports.values():
+        raise Usage(f"{nodes} would use port {min(twice, default=spec.base_port)} twice")
+    return spec
+
+
 def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
     """The description of a new cluster, from the flags. Raises `Usage`."""
-    from kvctl.local.cluster import MEMCACHED_PORTS, ClusterSpec, NodeSpec
+    from kvctl.local.cluster import ClusterSpec, NodeSpec
     from kvnode.protocol.names import name_problem
     from kvnode.protocol.ring import Q_MAX, Q_MIN
 
@@ -142,10 +195,6 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         raise Usage(name_problem(name))
     if not Q_MIN <= q <= Q_MAX or q & (q - 1):
         raise Usage(f"-q must be a power of two, {Q_MIN}..{Q_MAX}, not {q}")
-    fronts = asked["fronts"] is not False
-    last = port + count - 1 + MEMCACHED_PORTS * fronts
-    if last > 65535:
-        raise Usage(f"{count} nodes from port {port} on need port {last}: the last one is 65535")
     if durability not in DURABILITIES:
         raise Usage(f"--durability must be one of {', '.join(DURABILITIES)}, not {durability!r}")
     settings = str(asked["config"] or "")
@@ -162,7 +211,7 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         durability=durability,
         config=config,
         allow_faults=allowed,
-        fronts=fronts,
+        fronts=True,
     )
 
 
@@ -176,10 +225,13 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "n": spec.n,
         "q": spec.q,
         "durability": spec.durability,
-        "base_port": int(founders[0].rpartition(":")[2]),
+        "base_port": spec.base_port,
         "config": spec.config,
         "allow_faults": spec.allow_faults,
         "fronts": spec.fronts,
+        "redis": 0,
+        "memcached": 0,
+        **{protocol: spec.base_port + above for protocol, above in spec.above.items()},
     }
     if asked["config"]:
         asked["config"] = str(Path(str(asked["config"])).absolute())
@@ -249,8 +301,6 @@ def up_view(cluster: Cluster, took_ms: int) -> View:
 
 def advise(ctl: Ctl, cluster: Cluster) -> None:
     """Print what to try next."""
-    from kvctl.local.cluster import REDIS_PORTS, door_address
-
     down = [node.name for node in cluster.spec.nodes if cluster.process(node.name) is None]
     for name in down:
         ctl.note(f"{name} is down: kvctl node start {name}")
@@ -259,8 +309,9 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
             f"n={cluster.spec.n} with {len(cluster.spec.nodes)} nodes: a key has only so many "
             f"copies"
         )
-    if cluster.spec.fronts and cluster.running():
-        port = door_address(cluster.addresses[0], REDIS_PORTS).rpartition(":")[2]
+    door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
+    if door and cluster.running():
+        port = door.rpartition(":")[2]
         ctl.note(f"Redis clients can come in, too: redis-cli -p {port}")
     with suppress(KvError):
         _warn_of_another(ctl, cluster)
