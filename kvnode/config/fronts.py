@@ -59,10 +59,14 @@ QUEUED_MAX = 2_048
 `COMMAND_BYTES_MAX`. A longer one is discarded."""
 
 KEYS_MAX = 16_384
-"""Most keys of one command, such as MGET. All of them are asked for at once, so more are refused."""
+"""Most keys of one command, such as MGET. One turn makes the requests for all, so more are refused."""
 
 REPEATED_BYTES_MAX = 64 * 1024
 """By how much the reply to HMGET may be longer than its hash, because it names fields several times."""
+
+ASKED_MAX = 256
+"""Requests of one connection that the node works on at a time. Further ones wait at the desk, so that
+one long pipeline or MGET is not refused as overload."""
 
 TOGETHER_MAX = 128
 """Most pipelined commands on one key that are carried out in one round of consensus."""
@@ -78,3 +82,6 @@ FLUSH_KEYS = 100
 
 MEMCACHED_KEY_MAX = 250
 """Longest key of a memcached client, as in memcached. Its libraries refuse longer ones, too."""
+
+PREFIXES_MAX = 1_000
+"""Prefixes of keys for which `stats detail` of memcached counts. Further ones are not counted."""

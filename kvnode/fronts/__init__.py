@@ -18,5 +18,6 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     resp.py          the Redis protocol: bytes to commands, replies to bytes
     memcached.py     one connection of a memcached client
     meta.py          the meta commands of memcached
+    tally.py         what memcached clients have done, for `stats`
     memctext.py      the memcached protocol: bytes to lines with their data
 """

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from kvnode.config import GUESTS_MAX, Settings
 from kvnode.core.functions import Pairs, Problem, Reply
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer, real
@@ -38,6 +39,7 @@ class Visitor(NamedTuple):
     number: int
     name: bytes
     address: str
+    library: Mapping[bytes, bytes]
 
 
 class Guests(Protocol):
@@ -62,13 +64,16 @@ class About:
         guide: Guide,
         clock: Callable[[], int],
         *,
-        allow_flush: bool,
+        settings: Settings,
+        processor: Callable[[], tuple[float, float]],
         sleep: Callable[[float], None] | None = None,
     ) -> None:
-        """`clock` gives microseconds since 1970. `allow_flush`: whether clients may delete all keys.
+        """`clock` gives microseconds since 1970. `processor` gives the seconds of user and system time.
         `sleep` stops the node for some seconds; None on nodes that allow no faults.
         """
-        self._allow_flush, self._sleep = allow_flush, sleep
+        self._settings, self._processor, self._sleep = settings, processor, sleep
+        self._forgotten = 0
+        """The requests before the last CONFIG RESETSTAT."""
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
         self._guide = guide
@@ -90,12 +95,15 @@ class About:
                 return majority(self._ring().n) - 1
             case b"INFO", sections:
                 return self._info({section.decode("latin-1").lower() for section in sections})
-            case b"STATS", _:
-                return self._stats()
-            case b"CLIENT", (b"INFO" | b"LIST" as which, *_):
-                shown = [
-                    v for v in self._guests().visitors if which == b"LIST" or v.number == number
-                ]
+            case b"STATS", words:
+                rows = self._limits() if words else self._stats()
+                return Pairs(tuple((k.encode(), str(v).encode()) for k, v in rows.items()))
+            case b"CONFIG", (b"RESETSTAT",):
+                self._forgotten = sum(self._report().took)
+                return OK
+            case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
+                filters = words if which == b"LIST" else [b"ID", b"%d" % number]
+                shown = listed(self._guests().visitors, filters)
                 return "".join(map(_line, shown)).encode()
             case b"CLIENT", (b"KILL", address):
                 text = address.decode("latin-1").lower()
@@ -107,7 +115,7 @@ class About:
             case b"CLIENT", (b"KILL", *words):
                 return self._end(chosen(self._guests().visitors, words, number))
             case b"FLUSHALL", _:
-                return OK if self._allow_flush else NO_FLUSH
+                return OK if self._settings.allow_flush else NO_FLUSH
             case b"DEBUG", (b"SLEEP", seconds) if self._sleep is not None:
                 self._sleep(min(max(float(real(seconds) or 0), 0.0), SLEEP_S_MAX))
                 return OK
@@ -124,10 +132,22 @@ class About:
             self._guests().dismiss(visitor.number)
         return len(visitors)
 
-    def _stats(self) -> Reply:
+    def _limits(self) -> dict[str, object]:
+        """What `stats settings` of memcached tells."""
+        return {
+            "maxbytes": 0,
+            "maxconns": GUESTS_MAX,
+            "evictions": "off",
+            "cas_enabled": "yes",
+            "binding_protocol": "ascii",
+            "item_size_max": self._settings.max_pair_bytes,
+            "flush_enabled": "yes" if self._settings.allow_flush else "no",
+        }
+
+    def _stats(self) -> dict[str, object]:
         """What `stats` of memcached tells."""
         report = self._report()
-        rows: dict[str, object] = {
+        return {
             "pid": report.pid,
             "uptime": report.uptime_ms // 1000,
             "time": self._clock() // 1_000_000,
@@ -139,7 +159,6 @@ class About:
             "threads": 1,
             "evictions": 0,
         }
-        return Pairs(tuple((name.encode(), str(value).encode()) for name, value in rows.items()))
 
     def _info(self, wanted: set[str]) -> bytes:
         everything = not wanted or wanted & {"all", "default", "everything"}
@@ -152,11 +171,13 @@ class About:
 
     def _sections(self) -> dict[str, Mapping[str, object]]:
         report, ring = self._report(), self._ring()
-        asked = sum(report.took)
+        asked = sum(report.took) - self._forgotten
+        user, system = self._processor()
         return {
             "Server": {
                 "redis_version": REDIS_VERSION,
                 "redis_mode": "standalone",
+                "arch_bits": 64,  # clients read from it how large numbers may be
                 "server_name": "kvnode",
                 "kvnode_version": report.version,
                 "run_id": f"{report.disk_id:040x}",
@@ -169,9 +190,24 @@ class About:
             "Persistence": {"loading": 0, "aof_enabled": 1, "aof_last_write_status": "ok"},
             "Stats": {"total_commands_processed": asked},
             "Replication": {"role": "master", "connected_slaves": ring.n - 1},
+            "CPU": {"used_cpu_sys": f"{system:.6f}", "used_cpu_user": f"{user:.6f}"},
             "Cluster": {"cluster_enabled": 1},
             "Keyspace": {"db0": f"keys={report.keys},expires=0,avg_ttl=0"} if report.keys else {},
         }
+
+
+def listed(visitors: Sequence[Visitor], words: Sequence[bytes]) -> Sequence[Visitor]:
+    """The connections that CLIENT LIST names by its filter."""
+    match words:
+        case [] | [b"TYPE", b"NORMAL"]:
+            return visitors
+        case [b"TYPE", b"MASTER" | b"REPLICA" | b"SLAVE" | b"PUBSUB"]:
+            return ()
+        case [b"ID", *given] if given:
+            numbers = {integer(word, Problem("ERR Invalid client ID")) for word in given}
+            return [v for v in visitors if v.number in numbers]
+        case _:
+            raise Refused(SYNTAX)
 
 
 def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> list[Visitor]:
@@ -187,6 +223,8 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
                 visitors = [v for v in visitors if v.number == number]
             case b"ADDR", _:
                 visitors = [v for v in visitors if v.address == text]
+            case b"TYPE", _:
+                visitors = listed(visitors, (name, value))
             case b"SKIPME", b"YES" | b"NO":
                 spared = own if value == b"YES" else None
             case _:
@@ -196,4 +234,6 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
 
 def _line(visitor: Visitor) -> str:
     name = visitor.name.decode("latin-1")
-    return f"id={visitor.number} addr={visitor.address} name={name} db=0\n"
+    told = [b"%b=%b" % (word, visitor.library.get(word, b"")) for word in (b"lib-name", b"lib-ver")]
+    library = b" ".join(told).decode("latin-1")
+    return f"id={visitor.number} addr={visitor.address} name={name} db=0 {library}\n"

@@ -44,6 +44,10 @@ LAYOUT = {
 }
 """Settings of how Redis lays out values in memory. They change no answer, so any value is accepted."""
 
+HTTP = {b"post", b"host:"}
+"""Words that end a connection. Any web page can make a browser send a request here, and its body must
+not be taken for commands."""
+
 NO_DATABASE = Problem("ERR DB index is out of range")
 NO_PASSWORD = Problem(
     "ERR AUTH <password> called without any password configured for the default user. "

@@ -37,6 +37,8 @@ class Connection(ABC):
         """Which connection of the node this is."""
         self.name = b""
         """What the client calls itself, if its protocol lets it."""
+        self.library: dict[bytes, bytes] = {}
+        """What CLIENT SETINFO told: `lib-name` and `lib-ver`."""
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
@@ -54,6 +56,10 @@ class Connection(ABC):
     @abstractmethod
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
+
+    def end(self) -> None:
+        """The client sends no more. What it has sent is still carried out and answered."""
+        self._closing = True
 
     def answer(self, number: int, reply: Reply) -> None:
         """The node's answer to a question."""

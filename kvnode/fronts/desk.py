@@ -16,6 +16,7 @@ only a register, that is being written just now, and the first answer stands.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import NamedTuple, TypeAlias
@@ -113,6 +114,8 @@ class Desk:
         """Request id -> the question, and its reply if that is known already."""
         self._looks: list[tuple[int, SecondLook]] = []
         """Reads that are to be followed by another look, each with its request id."""
+        self._held: deque[m.Message] = deque()
+        """Messages of `_asked` that have not gone to the node yet."""
         self._remembers = False
         """Whether the node is asked how each request went, since the first KV.STORY."""
         self._story: m.Story | None = None
@@ -168,6 +171,8 @@ class Desk:
                     self.connection.answer(number, message)
                     known = True
             if not known:
+                if self._held or len(self._asked) > config.ASKED_MAX:
+                    messages = self._with_room(messages)
                 return Errand(messages, output, due.closes)
 
     # ---- asking ----------------------------------------------------------------------------
@@ -229,6 +234,13 @@ class Desk:
             message = self._put(rid, run, content or EMPTY, wall)
         self._asked[rid] = (run, known)
         return message
+
+    def _with_room(self, messages: list[m.Message]) -> list[m.Message]:
+        """These messages join the line. Returns those from its head that may go to the node now."""
+        held = self._held
+        held += messages
+        room = config.ASKED_MAX - (len(self._asked) - len(held))
+        return [held.popleft() for _ in range(min(room, len(held)))]
 
     def _look_again(self, rid: int, look: SecondLook) -> m.Get:
         self._asked[rid] = (look, None)

@@ -14,13 +14,14 @@ from functools import partial
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import Refused
-from kvnode.core.functions.memcached import BAD_EXPIRY, BAD_LINE, signed
+from kvnode.core.functions.memcached import BAD_EXPIRY, BAD_LINE, signed, unsigned
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, first_problem
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.keyed import flush
 from kvnode.fronts.memctext import CommandLine, Lines, error_line
 from kvnode.fronts.meta import META
 from kvnode.fronts.pipeline import Packer
+from kvnode.fronts.tally import Tally
 
 MEMCACHED_VERSION = "1.6.18"
 """The version whose meaning this is. Libraries ask for it."""
@@ -30,6 +31,8 @@ DELETE_USAGE = Problem(
     "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]",
 )
 NO_DELAY = Problem("CLIENT_ERROR flush_all works at once or not at all here")
+NO_SLABS = Problem("CLIENT_ERROR there are no slabs here")
+NO_LIMIT = Problem("CLIENT_ERROR nothing is evicted here, so there is no limit to set")
 
 Words = Sequence[bytes]
 
@@ -37,8 +40,10 @@ Words = Sequence[bytes]
 class MemcachedConnection(Connection):
     """Lines in, lines out."""
 
-    def __init__(self, number: int) -> None:
+    def __init__(self, number: int, tally: Tally | None = None) -> None:
+        """`tally` is shared with the other connections of the node."""
         super().__init__(number)
+        self._tally = tally or Tally()
         self._lines = Lines()
 
     def receive(self, data: bytes) -> None:
@@ -46,12 +51,27 @@ class MemcachedConnection(Connection):
         if self._closing:
             return
         for line in self._lines.feed(data):
-            if line.words == [b"quit"]:
+            if line.words == [b"quit"] or _is_http(line):
                 self._closing = True
                 return
-            request, packer = _read(line)
-            self._pipeline.add(request, packer)
+            if line.words[:1] == [b"stats"]:
+                self._pipeline.add(self._stats(tuple(line.words[1:])), show)
+            else:
+                request, packer = _read(line)
+                self._pipeline.add(request, partial(self._counted, request, packer))
         self._closing = self._lines.broken
+
+    def _stats(self, words: tuple[bytes, ...]) -> Request:
+        return Then(Ask(b"STATS", words), lambda told: Known(self._tally.stats(words, told)))
+
+    def _counted(self, request: Request, packer: Packer, reply: Reply) -> bytes:
+        self._tally.count(request, reply)
+        return packer(reply)
+
+
+def _is_http(line: CommandLine) -> bool:
+    """Any web page can make a browser send a request here, and its body must not be taken for commands."""
+    return bool(line.words) and line.words[-1].startswith(b"HTTP/") and line.words[0].isupper()
 
 
 def show(reply: Reply) -> bytes:
@@ -97,7 +117,7 @@ def _read(line: CommandLine) -> tuple[Request, Packer]:
             ask = PLAIN[name](words[:-1] if quiet else words)
         return (Known(UNKNOWN), show) if ask is None else (ask, _silent if quiet else show)
     except Refused as refused:
-        return Known(refused.problem), show
+        return Known(refused.problem), _silent if quiet and name in PLAIN else show
 
 
 def _key(word: bytes) -> bytes:
@@ -187,6 +207,20 @@ def _flush_all(words: Words) -> Request:
     return flush()
 
 
+def _verbosity(words: Words) -> Request:
+    if not words:
+        return Known(UNKNOWN)
+    unsigned(words[0])
+    return Known(Simple("OK"))
+
+
+def _slabs(words: Words) -> Request:
+    """`slabs automove` and `slabs reassign` are read as memcached reads them, and refused."""
+    for number in words[1:2]:
+        signed(number)
+    return Known(NO_SLABS)
+
+
 PLAIN: dict[bytes, Callable[[Words], Request]] = {
     b"delete": _delete,
     b"incr": _with_number(b"mc:incr"),
@@ -194,7 +228,8 @@ PLAIN: dict[bytes, Callable[[Words], Request]] = {
     b"touch": _with_number(b"mc:touch"),
     b"flush_all": _flush_all,
     b"mn": lambda words: Known(Simple("MN")),
-    b"stats": lambda words: Ask(b"STATS", tuple(words)),
-    b"verbosity": lambda words: Known(Simple("OK") if words else UNKNOWN),
+    b"slabs": _slabs,
+    b"verbosity": _verbosity,
+    b"cache_memlimit": lambda words: Known(NO_LIMIT),
     b"version": lambda words: Known(Simple(f"VERSION {MEMCACHED_VERSION}")),
 }

@@ -17,6 +17,9 @@ from kvnode.core.functions.memcached import BAD_LINE, signed, unsigned
 STORAGE = {b"set", b"add", b"replace", b"append", b"prepend", b"cas"}
 """Commands with data, in the classic protocol."""
 
+BINARY = b"\x80"
+"""The first byte of the binary protocol. Its clients send no line end, and would wait for ever."""
+
 LENGTH_MAX = (1 << 31) - 3
 """Longest data that memcached believes in: with its line end it has 31 bits."""
 
@@ -51,6 +54,8 @@ class Lines:
         self._buffer = bytearray()
         self._waiting: tuple[list[bytes], int] | None = None
         """A command whose data is not there yet, and how long that is."""
+        self._spoken = False
+        """Whether there has been a line."""
         self._skipped = 0
         """Bytes that are still to be dropped, of data that was too large."""
 
@@ -71,6 +76,9 @@ class Lines:
             return None
         if self._waiting is not None:
             return self._with_data(*self._waiting)
+        if self._buffer.startswith(BINARY) and not self._spoken:
+            self.broken = True
+            return None
         end = self._buffer.find(b"\n")
         if end < 0:
             many = self._buffer.lstrip(b" ").startswith((b"get ", b"gets "))
@@ -79,6 +87,7 @@ class Lines:
             return None
         words = bytes(self._buffer[:end]).removesuffix(b"\r").split(b" ")
         del self._buffer[: end + 1]
+        self._spoken = True
         return self._begin([word for word in words if word])
 
     def _begin(self, words: list[bytes]) -> CommandLine | None:

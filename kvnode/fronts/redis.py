@@ -92,8 +92,7 @@ class RedisConnection(Connection):
     def _begin_anew(self) -> None:
         """The state of a new connection, and after RESET."""
         self.name = b""
-        self.library: dict[bytes, bytes] = {}
-        """What CLIENT SETINFO told: `lib-name` and `lib-ver`."""
+        self.library = {}
         self.version = 2
         """Of the protocol."""
         self.mode = self._first_mode
@@ -144,6 +143,9 @@ class RedisConnection(Connection):
         if isinstance(spec, Spec):
             spec = self._too_much(spec, command) or spec
         if isinstance(spec, Problem):
+            if command[0].lower() in answers.HTTP:
+                self._closing = True
+                return
             self._spoilt = True
             request: Request = Known(spec)
         elif self._queue is not None and spec.name not in AT_ONCE:

@@ -70,7 +70,7 @@ class Door:
 class Guest:
     """One connection."""
 
-    __slots__ = ("closes", "desk", "door", "events", "moved_at", "name", "out", "socket")
+    __slots__ = ("closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "socket")
 
     def __init__(self, connection: socket.socket, name: ClientId, desk: Desk, door: Door) -> None:
         self.socket = connection
@@ -82,6 +82,8 @@ class Guest:
         self.moved_at: Millis = 0
         """When it last took any, while there are some."""
         self.events = IN
+        self.ended = False
+        """Whether the client has closed its side."""
         self.closes = False
         """Whether the connection ends once the replies have left."""
 
@@ -98,7 +100,7 @@ class Guest:
             host, port = self.socket.getpeername()[:2]
         except OSError:
             host, port = "gone", 0
-        return Visitor(connection.number, connection.name, f"{host}:{port}")
+        return Visitor(connection.number, connection.name, f"{host}:{port}", connection.library)
 
 
 class Doors:
@@ -246,10 +248,15 @@ class Doors:
             return []
         except OSError:
             data = b""
-        if not data:
+        if guest.ended:  # nobody listened, so the connection is broken
             self._close(guest)
             return []
         speaker = guest.desk.connection
+        if not data:
+            guest.ended = True
+            speaker.end()
+            self._watch(guest)
+            return self._serve(guest, now, wall)
         before = speaker.commands
         speaker.receive(data)
         guest.door.commands += speaker.commands - before
@@ -306,7 +313,7 @@ class Doors:
         if fd not in self._guests:
             return
         listens = len(guest.out) <= config.UNSENT_BYTES_MAX and not guest.desk.connection.full
-        events = (IN if listens else 0) | (OUT if guest.out else 0)
+        events = (IN if listens and not guest.ended else 0) | (OUT if guest.out else 0)
         (self._unread.add if guest.out else self._unread.discard)(fd)
         if events != guest.events:
             guest.events = events

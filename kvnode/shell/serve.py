@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import os
 import random
 import secrets
 import signal
@@ -30,6 +31,7 @@ from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.tally import Tally
 from kvnode.protocol.messages import Event
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import MODES, NodeId
@@ -152,9 +154,10 @@ def open_doors(
     """Let other clients in: protocol -> address. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
     mode = MODES[node.local.settings.redis_mode]
+    tally = Tally()
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: RedisConnection(number, guide.better, mode),
-        "memcached": MemcachedConnection,
+        "memcached": lambda number: MemcachedConnection(number, tally),
     }
     about = About(
         report=node.report,
@@ -162,7 +165,8 @@ def open_doors(
         guests=lambda: doors,
         guide=guide,
         clock=lambda: time.time_ns() // 1_000,
-        allow_flush=node.local.settings.allow_flush,
+        settings=node.local.settings,
+        processor=lambda: os.times()[:2],
         sleep=time.sleep if allow_faults else None,
     )
     rng = random.Random(secrets.randbits(64))

@@ -11,10 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE, Problem
+from kvnode.core.functions import TOO_LARGE, Pairs, Problem
 from kvnode.fronts.asking import Run
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.tally import Tally
 from tests.harness.dialogue import read_dialogue
 from tests.harness.memcached_server import memcached_server, needs_memcached
 from tests.harness.one_dict import OneDict
@@ -170,3 +171,26 @@ def test_random_commands_have_the_replies_of_memcached(seed: int, tmp_path: Path
         for _ in range(3_000):
             line = random_line(draw)
             assert node.serve(connection, line) == theirs.ask(line), f"seed {seed}: {line!r}"
+
+
+def test_stats_count_what_all_clients_of_a_node_were_answered() -> None:
+    """Hits and misses of each key, also by prefix, until somebody resets them."""
+    node, tally = OneDict(), Tally()
+
+    def send(data: bytes) -> bytes:
+        return node.serve(MemcachedConnection(1, tally), data)
+
+    def counted() -> dict[object, object]:
+        told = tally.stats((), Pairs(()))
+        assert isinstance(told, Pairs)
+        return {name: number for name, number in told.items if number}
+
+    send(b"stats detail on\r\nset a:1 0 0 1 noreply\r\nx\r\nget a:1 a:2\r\n")
+    send(b"mg a:1 v\r\ncas a:1 0 0 1 5\r\ny\r\nincr a:1 1\r\ndelete b\r\n")
+    assert counted() == {
+        b"cmd_get": 3, b"get_hits": 2, b"get_misses": 1, b"cmd_set": 2, b"cas_badval": 1,
+        b"delete_misses": 1,
+    }  # fmt: skip
+    assert send(b"stats detail dump\r\n") == b"PREFIX a get 3 hit 2 set 2 del 0\r\nEND\r\n"
+    assert send(b"stats reset\r\nstats slabs\r\nstats x\r\n") == b"RESET\r\nEND\r\nERROR\r\n"
+    assert counted() == {}
