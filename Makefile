@@ -3,6 +3,7 @@ PYTHON ?= python3
 BIN := .venv/bin
 
 .PHONY: setup test test-all demo bench bench-peers numbers shape reshape overload storm detection kill-rounds strong healing mutants fuzz lint types check clean console-numbers pictures async redis-suite
+.PHONY: redis-py-suite memcached-suite pymemcache-suite cluster-clients web-apps
 
 setup: .venv/.done
 
@@ -80,9 +81,25 @@ healing: setup
 mutants: setup
 	$(BIN)/python -m tests.mutants
 
-# Redis' own tests, which are not in here: make redis-suite REDIS=/path/to/redis-7.2.4
+# Tests and clients of others, which are not in here: make redis-suite REDIS=/path/to/redis-7.2.4
+# With ARGS=--peer the four suites test the installed redis-server or memcached instead.
 redis-suite: setup
-	$(BIN)/python -m tests.tools.redis_suite $(REDIS)
+	$(BIN)/python -m tests.tools.suites.redis_tcl $(REDIS) $(ARGS)
+
+redis-py-suite: setup
+	$(BIN)/python -m tests.tools.suites.redis_py $(REDIS_PY) $(ARGS)
+
+memcached-suite: setup
+	$(BIN)/python -m tests.tools.suites.memcached_perl $(MEMCACHED) $(ARGS)
+
+pymemcache-suite: setup
+	$(BIN)/python -m tests.tools.suites.pymemcache_py $(PYMEMCACHE) $(ARGS)
+
+cluster-clients: setup
+	$(BIN)/python -m tests.tools.suites.cluster_clients $(IOREDIS)
+
+web-apps: setup
+	$(BIN)/python -m tests.tools.suites.web_apps $(WEB)
 
 fuzz: setup
 	$(BIN)/python -m tests.tools.fuzz
