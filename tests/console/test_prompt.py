@@ -31,8 +31,8 @@ async def test_tab_completes_up_remembers_and_no_letter_leaves_the_line(
         await pilot.press("space", "k", "tab")
         await until(pilot, lambda: prompt.value == "fault kill ")
         await pilot.press("tab", *"hpk")
+        await until(pilot, lambda: prompt.value.endswith("hpk"))
         assert app.focused is prompt
-        assert prompt.value.endswith("hpk")
         prompt.value = "hints ls"
         await pilot.press("enter")
         await until(pilot, lambda: runner.lines == ["kvctl hints ls"])

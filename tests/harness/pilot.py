@@ -159,7 +159,9 @@ async def rests(app: App[None], seconds: float) -> bool:
         await asyncio.sleep(0)
         if app.screen_stack:
             app.screen._on_timer_update()  # what would be painted at the next sixtieth of a second
-        quiet = 0 if loop._ready else quiet + 1  # type: ignore[attr-defined]
+        # A key that waits for a thread, as tab does for its completions, leaves the loop idle.
+        typing = isinstance(app, Console) and app._turns._busy
+        quiet = 0 if loop._ready or typing else quiet + 1  # type: ignore[attr-defined]
     return True
 
 
