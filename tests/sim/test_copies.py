@@ -103,3 +103,30 @@ def test_a_damaged_copy_waits_for_a_dead_owner_until_an_operator_gives_that_up()
     assert any(isinstance(done, Done) and done.count for done in told)
     world.run_until(lambda: not world.ring.moves)
     assert read_all(world).values == [b"v"]
+
+
+def test_a_fallback_that_has_delivered_a_write_does_not_bury_it_under_its_next_ones() -> None:
+    """No owner is in reach. Ann's write is kept here for all three, Bob's for the first one only, who
+    comes by and takes it. Ann goes on from her own receipts, and has never seen Bob's value.
+    """
+    world = world_of(5)
+    first, via = world.owners("k")[0], world.stranger("k")
+    (other,) = set(world.names) - {via, *world.owners("k")}
+
+    def reaching(*these: str) -> None:
+        world.heal()
+        world.partition({via, *these}, set(world.names) - {via, *these})
+        world.run(4_000)
+
+    reaching()
+    ann = world.wait(world.put("k", "ann", via=via, w=1, client="ann"))
+    reaching(other)
+    assert world.wait(world.put("k", "bob", via=via, w=2, client="bob")).written
+    reaching(first)
+    reaching()
+    for _ in range(2):
+        ann = world.wait(world.put("k", "ann", via=via, w=1, client="ann", context=ann.context))
+    world.heal()
+    world.converge()
+
+    assert set(read_all(world).values) == {b"ann", b"bob"}

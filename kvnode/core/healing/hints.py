@@ -28,7 +28,7 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Hint, Unreadable
-from kvnode.core.values.versions import Held, merge_held
+from kvnode.core.values.versions import NO_ACTOR, Held, merge_held
 from kvnode.protocol.messages import (
     DeliverHints,
     Done,
@@ -131,6 +131,17 @@ class Hints:
         """What this node keeps of a key that it does not own: the merge of its hints."""
         routes = self._local.routes
         return self.kept.record(key, routes.holders(routes.partition(key)))
+
+    def forget_actor(self, key: bytes) -> None:
+        """A version of this key was minted that no hint has yet. Only the hints that get it may lend
+        their actor to the next one: the others may stay longer, and a receipt for what is minted over
+        them would cover a version that its writer never saw.
+        """
+        for kept in self.kept.of.values():
+            hint = kept.hints.get(key)
+            if hint is not None:
+                held = msgspec.structs.replace(hint.held, actor=NO_ACTOR)
+                kept.hints[key] = Hint(held, hint.since)
 
     def on_ring(self, changed: Collection[int]) -> None:
         """Some partitions have other owners now: hints for an owner that lost its place are kept for

@@ -233,6 +233,7 @@ class Writer:
             outbox.when_durable(self._on_own_written, rid)
             return self._send(rid, quorum, None)
         quorum.lose(ME)
+        self._keeper.forget_actor(ask.key)
         self._send(rid, quorum, mint.held)
         return self.ledger.settle(rid, quorum, local.me, "there is no room for more hints")
 

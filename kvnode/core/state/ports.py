@@ -49,6 +49,10 @@ class Keeper(Protocol):
         """What is kept of a key that this node does not own."""
         ...
 
+    def forget_actor(self, key: bytes) -> None:
+        """A version of this key was minted that no hint has yet."""
+        ...
+
     def miss(self, partition: int, owner: NodeId) -> None:
         """An owner missed a write that nobody keeps for it."""
         ...
