@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.liveness.tenures import Tenures
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Tenure
@@ -389,3 +390,27 @@ def test_a_copy_is_always_recognised_once_someone_is_there_who_knows_more(
             within_ms=90_000,
         )
         assert found.count(name) == 1
+
+
+def with_too_old_a_copy() -> World:
+    """n2 is down, and its disk was put back from a copy that is older than half the grace."""
+    settings = Settings(grace_ms=20_000, deadline_ms=1_000, write_deadline_ms=2_000)
+    world = World(seed=1, settings=settings)
+    world.network.holds_cut = 0.0
+    world.run(1_000)
+    backup = world.backup("n2")
+    world.run(11_000)
+    assert world.wait(world.put("l", "v", via="n1")).written
+    world.run(MARKED_MS)
+    world.restore("n2", backup)
+    return world
+
+
+def test_too_old_a_copy_is_no_younger_for_being_started(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A supervisor starts it again each time that it stops, more often than a disk keeps tenures."""
+    monkeypatch.setattr(config, "TENURES_MAX", 2)
+    world = with_too_old_a_copy()
+    for start in range(4):
+        world.restart("n2")
+        world.run(1_000)
+        assert not world.node("n2").up, f"it goes on after {start} stops"

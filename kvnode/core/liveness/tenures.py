@@ -59,6 +59,8 @@ class History(Struct, frozen=True, array_like=True):
     """Everything that tenures up to this number wrote may be lost here, and recovery knows it."""
     settled: bool
     """Whether a majority of the other members has vouched for this disk at some time."""
+    heard: int = 0
+    """The number of the last tenure that enough members have confirmed; 0 if that is the last one."""
 
 
 class Tenures:
@@ -94,6 +96,11 @@ class Tenures:
             self._own[last.number] = last
         self._before = self._own[max(self._own)] if self._own else NONE
         """The tenure that other members remember of this node, if nothing was lost."""
+        self._heard = self._own.get(history.heard, self._before)
+        """The last tenure before this boot that enough members have confirmed. A copy is as old as
+        that, however often it was started since."""
+        self._unheard = self._heard != NONE
+        """Whether the next boot must go by that one as well."""
         self._lost = history.lost
         self._settled = history.settled
         self._mine = self._begin(max([self._lost, *self._own]) + 1)
@@ -232,7 +239,7 @@ class Tenures:
         # A copy lacks all that happened since, also while this node was down. A power cut takes
         # the last moments only.
         until = tenure.at if self._cut else max(tenure.at, local.steady)
-        missed = until - self._before.at if self._before != NONE else 0
+        missed = until - self._heard.at if self._before != NONE else 0
         if missed > local.settings.grace_ms // 2:
             # What was deleted since the copy was made may have been reaped everywhere, and this copy
             # would bring it back.
@@ -249,6 +256,7 @@ class Tenures:
             ):  # a second member remembers more than this disk does, if for less long
                 self.halt = why
             if self.halt or self._witnesses.awaited:
+                self._note_unheard(unheard=True)
                 return self._stand_aside(
                     f"{sender} alone says that this disk is too old a copy: others are asked"
                 )
@@ -327,6 +335,11 @@ class Tenures:
             self._note()
             self._on_confirmed()
 
+    def _note_unheard(self, *, unheard: bool) -> None:
+        if unheard != self._unheard:
+            self._unheard = unheard
+            self._note()
+
     def _note(self) -> None:
         assert self._mine.number > self._lost, "all that this process writes would count as lost"
         self._noted = True
@@ -334,7 +347,10 @@ class Tenures:
         self._own = {
             number: self._own[number] for number in sorted(self._own)[-config.TENURES_MAX :]
         }
-        history = History(tuple(self._own.values()), self._lost, self._settled)
+        heard = self._heard.number if self._unheard else 0
+        if heard:
+            self._own[heard] = self._heard
+        history = History(tuple(self._own.values()), self._lost, self._settled, heard)
         self._outbox.note(HISTORY, msgspec.msgpack.encode(history))
         self._outbox.note(LATEST, msgspec.msgpack.encode(self._mine))
 
@@ -386,3 +402,5 @@ class Tenures:
             self.halt = self.halt or self._witnesses.verdict
             if not self.halt and not awaited:
                 self._stand_aside("")
+                if self._unheard and self.heard_by(routes.others):
+                    self._note_unheard(unheard=False)
