@@ -14,8 +14,11 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.liveness.tenures import Tenures
+from kvnode.core.values.versions import held_of
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Tenure
 from kvnode.protocol.messages import (
+    Alive,
+    Beat,
     ChangeKind,
     Committed,
     Error,
@@ -29,7 +32,7 @@ from kvnode.protocol.messages import (
 from kvnode.protocol.types import NodeId
 from kvnode.sim.world.world import World
 from tests.harness.cases import later, many
-from tests.harness.hand import CLIENT, N2, N3, N4, WALL, Hand, one, put
+from tests.harness.hand import CLIENT, N2, N3, N4, WALL, Hand, one, put, remembered, version
 
 MARKED_MS = 2_500
 """After so long others know how far a member got."""
@@ -414,3 +417,23 @@ def test_too_old_a_copy_is_no_younger_for_being_started(monkeypatch: pytest.Monk
         world.restart("n2")
         world.run(1_000)
         assert not world.node("n2").up, f"it goes on after {start} stops"
+
+
+def test_too_old_a_copy_that_began_without_a_network_spreads_nothing() -> None:
+    """It has a hint that was delivered, deleted and reaped since. All others count as down. When one
+    of them is heard, it has not been asked about this disk yet.
+    """
+    before = Hand()
+    introduced(before)
+    before.node.hints.keep(N2, b"k", held_of((version(1, 0),)))
+    before.wait(1)
+    before.commit()
+    hand = Hand(store=before.store, seed=2, founded=False)
+    hand.suspect(N2, N3)
+    hand.wait(300)
+    hand.say(N2, Beat(Alive(N2, 1, 1, wall_ms=hand.wall, steady_ms=hand.wall, epoch=1)))
+
+    assert not hand.wait(100)
+
+    remembered(hand, N2)
+    assert hand.wait(300)

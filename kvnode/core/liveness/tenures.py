@@ -318,7 +318,9 @@ class Tenures:
     def _look_if_known(self) -> None:
         """If a disk is a copy from the past, some member in reach says so, as soon as it is asked."""
         others, silent = self._local.routes.others, self._local.peers.suspected
-        self._local.standing.known = self.heard_by(others) or self.confirmed | silent >= {*others}
+        # While nobody is in reach there is nobody to bring up to date, and the first one is asked first.
+        all_in_reach = bool(self.confirmed) and self.confirmed | silent >= {*others}
+        self._local.standing.known = self.heard_by(others) or all_in_reach
 
     def _look_who_is_slow(self, now: Millis) -> None:
         """A member that did not answer may count as down by now, or has had its time."""
