@@ -27,7 +27,7 @@ from kvnode.sim.world.clients import Call
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
 from tests.harness.hand import N4, Hand, ring_of
-from tests.harness.reshaping import FORCE, JOIN, committed
+from tests.harness.reshaping import FORCE, JOIN, REPLACE, committed
 
 SHORT = Settings(deadline_ms=1_000, write_deadline_ms=2_000)
 
@@ -212,3 +212,28 @@ def test_a_member_whose_clock_was_set_back_is_heard_again_after_some_seconds() -
     hand.say(N4, MovesReady((), hand.wall))
 
     assert hand.counters["ignored_overtaken_moves_ready"] == 1
+
+
+@pytest.mark.usefixtures("hasty")
+@pytest.mark.parametrize("dies", [True, False])
+def test_a_source_that_was_away_for_long_is_asked_again(dies: bool) -> None:
+    """n2 is dead, and n4 takes its place: it needs both other owners. n3 or its link to n4 dies
+    before it has answered, and is back when n4 has lost patience with it.
+    """
+    world = World(seed=1, settings=SHORT)
+    world.network.holds_cut = 0.0
+    world.add("n4")
+    world.crash("n2")
+    world.run(4_000)
+    committed(world, "n1", (REPLACE, "n2", "n4"))
+    taker = world.node("n4").node.shaping.taking
+    world.run_until(lambda: any(taken.source == "n3" for taken in taker._asked.values()))
+    world.partition({"n3"}, {"n4"})
+    if dies:
+        world.crash("n3")
+    world.run(5_000)
+    world.heal()
+    if dies:
+        assert not taker._unheard, "it would be done without, also where it alone has a write"
+        world.restart("n3")
+    world.run_until(lambda: not world.ring.moves, within_ms=30_000)

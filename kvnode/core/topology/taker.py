@@ -212,19 +212,25 @@ class Taker:
         since = self._unheard.get(node, self._local.now)
         return self._down(node) or self._local.now - since >= config.SOURCE_PATIENCE_MS
 
+    def _enough(
+        self, old: tuple[NodeId, ...], lost: NodeId | None, out: Callable[[NodeId], bool]
+    ) -> list[NodeId]:
+        """The owner that loses its place, or else the others that are not out, if they are most."""
+        if lost is not None and not out(lost):
+            return [lost]
+        me = self._local.me
+        others = [o for o in old if o not in (me, lost) and not out(o)]
+        return others if len(others) + (me in old) >= majority(len(old)) else []
+
     def _sources(self, taken: Taken) -> list[NodeId]:
         """The nodes whose copies are needed. None: it has to wait, and `waiting` says for what."""
         local, routes = self._local, self._local.routes
         old, lost = routes.owners[taken.partition], routes.pending[taken.partition].lost
-        if lost is not None and not self._gone(lost):
-            sources = [lost]
-        else:
-            sources = [o for o in old if o not in (local.me, lost) and not self._gone(o)]
-            if len(sources) + (local.me in old) < majority(len(old)):
-                taken.waiting = (
-                    f"{lost or 'an owner'} is down, and too few of the other owners are up"
-                )
-                return []
+        # A source that cannot be done without is asked on, or nobody would notice that it is back.
+        sources = self._enough(old, lost, self._gone) or self._enough(old, lost, self._down)
+        if not sources:
+            taken.waiting = f"{lost or 'an owner'} is down, and too few of the other owners are up"
+            return []
         behind = [o for o in sources if self._epoch_of(o) < taken.since]
         fenced = sum(o == local.me or self._epoch_of(o) >= taken.since for o in old)
         if behind or fenced < majority(len(old)):
@@ -241,6 +247,8 @@ class Taker:
         """Take the next steps of a few partitions; tell the steward which are ready."""
         if not self._taken:
             return
+        # One that is down for everybody gets new patience when it is back.
+        self._unheard = {node: at for node, at in self._unheard.items() if not self._down(node)}
         active = 0 if now >= self._not_before else config.TRANSFERS_ACTIVE_MAX
         for taken in self._taken.values():
             if active >= config.TRANSFERS_ACTIVE_MAX:
