@@ -237,3 +237,16 @@ def test_a_source_that_was_away_for_long_is_asked_again(dies: bool) -> None:
         assert not taker._unheard, "it would be done without, also where it alone has a write"
         world.restart("n3")
     world.run_until(lambda: not world.ring.moves, within_ms=30_000)
+
+
+@pytest.mark.usefixtures("hasty")
+def test_a_node_joins_although_it_loses_a_source_between_copy_and_proof() -> None:
+    """No batch is left to ask that source for. It is up for everybody else."""
+    world = World(seed=1, settings=SHORT)
+    world.add("n4")
+    world.run(1_500)
+    committed(world, "n1", (JOIN, "n4", ""))
+    taken = world.node("n4").node.shaping.taking._taken
+    world.run_until(lambda: bool(taken) and taken[max(taken)].proving is not None)
+    world.partition({"n4"}, {str(taken[max(taken)].proving)})
+    world.run_until(lambda: not world.ring.moves, within_ms=30_000)

@@ -311,6 +311,8 @@ class Taker:
                 # Tried again until an exchange ends. While one is under way, no other one begins.
                 taken.due = now + config.TRANSFER_RETRY_MS
                 if self._prove(taken.partition, source):
+                    if taken.proving == source:  # the last one did not end
+                        self._unheard.setdefault(source, now)
                     taken.proving = source
                 return
         self._note(taken, held=True)
@@ -431,6 +433,7 @@ class Taker:
 
     def on_exchanged(self, partition: int, peer: NodeId) -> None:
         """An exchange has ended: it proves the copy, if this partition waited for it."""
+        self._unheard.pop(peer, None)
         taken = self._taken.get(partition)
         if taken is not None and taken.proving == peer:
             taken.proven.add(peer)
