@@ -323,6 +323,8 @@ class Node:
         if abs(jump) > config.SKEW_MS:
             self.membership.on_clock_jump(int(jump))
         if first:
+            if self._recovery.cut and self.shaping.taking.timed:
+                self.shaping.taking.on_lost()  # its notes were synced, and later writes were not
             self.shaping.topology.go_on()
         outbox = local.outbox
         if durable > outbox.durable:

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.values.store import CUT
 from kvnode.protocol.messages import (
     AskPlan,
     CommitPlan,
@@ -250,3 +251,22 @@ def test_a_node_joins_although_it_loses_a_source_between_copy_and_proof() -> Non
     world.run_until(lambda: bool(taken) and taken[max(taken)].proving is not None)
     world.partition({"n4"}, {str(taken[max(taken)].proving)})
     world.run_until(lambda: not world.ring.moves, within_ms=30_000)
+
+
+def test_a_next_owner_that_lost_its_end_with_the_power_does_not_say_that_all_is_there(
+    moving: Moving,
+) -> None:
+    """Below durability `fsync` its note that it holds everything is synced, and a later write is not.
+    The second owner misses that write.
+    """
+    world = moving.world
+    world.partition({moving.second}, world.nodes.keys() - {moving.second})
+    assert world.wait(moving.put("v", "quorum")).written
+    world.crash("n6")
+    del world.disk("n6")._platter[f"{{{moving.key}}}quorum".encode()]
+    world.disk("n6")._platter_facts[CUT] = b"2"
+    world.restart("n6")
+
+    moving.left_alone()
+
+    assert moving.read("quorum") in (None, [b"v"])

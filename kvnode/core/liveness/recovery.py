@@ -109,6 +109,11 @@ class Recovery:
         return self._local.routes.peers[partition] or ()
 
     @property
+    def cut(self) -> bool:
+        """Whether the end of the last boot may have taken acknowledged writes."""
+        return self._cut
+
+    @property
     def whole(self) -> bool:
         """Whether this disk has held everything that it should, and lost nothing since."""
         return not self._amnesiac and (self._founded or bool(self._outbox.fact(WHOLE)))
