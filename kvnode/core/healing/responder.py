@@ -102,6 +102,8 @@ class Responder:
         if known is None or known.rid != ask.rid:
             if self._busy(sender, partition) or not self._local.standing.known:
                 return self._outbox.send(sender, ReplicaRefused(ask.rid, BUSY))
+            if ask.step > 1:  # what was found alike before may have been on another disk
+                return self._outbox.send(sender, ReplicaRefused(ask.rid, "it did not begin here"))
             self._began[partition, sender] = BegunByPeer(
                 ask.rid, self._local.proven_wall, self._local.now
             )

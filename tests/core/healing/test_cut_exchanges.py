@@ -161,3 +161,14 @@ def test_the_end_of_one_exchange_does_not_hide_the_other_one() -> None:
     asks(N2, 8)
     hand.say(N5, m.ExchangeDone(7, 1, PARTITION))
     assert asks(N5, 9) == m.ReplicaRefused(9, BUSY)
+
+
+def test_an_exchange_whose_beginning_this_boot_has_not_seen_proves_nothing() -> None:
+    """The roots were compared with what this node held before it lost its disk. The other side goes
+    on with the one branch that differed then, and is done.
+    """
+    hand = Hand(FIVE)
+    branch = m.SpanHash(*ROOT.parts()[0], b"")
+    hand.say(N5, m.CompareTree(rid=7, step=2, epoch=1, partition=PARTITION, spans=(branch,)))
+    hand.say(N5, m.ExchangeDone(7, 1, PARTITION))
+    assert not finished(hand)
