@@ -62,6 +62,10 @@ class Rerouting:
         gained = {p for p in changed if peers[p] is not None and before.peers[p] is None}
         unproven = self._recovery.on_ring({p for p in gained if not self._has(p, before)})
         self._registering.on_ring(changed, unproven)
+        if not self._local.standing.known:  # this disk may be a copy from before it owned them
+            unheard = {p for p in gained - unproven if peers[p]}
+            self._recovery.wait_for_owners(unheard)
+            self._registering.rejoin.wait_for_owners(unheard)
         self._exchanges.on_ring(changed)
         self._reaper.on_ring(changed)
         self._hints.on_ring(changed)

@@ -270,3 +270,32 @@ def test_a_next_owner_that_lost_its_end_with_the_power_does_not_say_that_all_is_
     moving.left_alone()
 
     assert moving.read("quorum") in (None, [b"v"])
+
+
+def test_a_copy_from_before_a_flip_does_not_count_before_the_other_owners_were_asked(
+    moving: Moving,
+) -> None:
+    """n6 has been an owner since the copy was made. The second owner missed its last writes, and is
+    the first to tell it of the ring. Those who remember more are slow to answer.
+    """
+    world = moving.world
+    world.run(2_100)  # all have been told how far it got
+    copy = world.backup("n6")
+    world.run_until(lambda: "n6" in world.owners(moving.key))
+    world.run(50)
+    world.partition({moving.second}, world.nodes.keys() - {moving.second})
+    assert all(world.wait(moving.put("v", mode)).written for mode in ("quorum", "strong"))
+    world.run(2_100)
+
+    world.restore("n6", copy)
+    world.heal()
+    world.partition({moving.second, "n6"}, world.nodes.keys() - {moving.second, "n6"})
+    world.restart("n6")
+    world.run(500)
+
+    assert world.node("n6").node.ring == world.node(moving.second).node.ring
+    standing = world.node("n6").local.standing
+    at = partition_of(moving.key.encode(), world.ring.q)
+    votes = standing.votes(at)
+    assert moving.read("quorum") in (None, [b"v"])
+    assert not votes

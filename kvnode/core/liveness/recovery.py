@@ -187,6 +187,12 @@ class Recovery:
         self.on_confirmed()
         return unproven
 
+    def wait_for_owners(self, partitions: set[int]) -> None:
+        """Count in these partitions only once enough other owners know of this boot."""
+        self._held |= partitions
+        self._set(self.partitions | partitions)
+        self.on_confirmed()
+
     def wanted(self) -> list[tuple[int, NodeId]]:
         """The exchanges that are still needed to prove this node complete."""
         lacking = self.partitions - self._held

@@ -157,6 +157,12 @@ class Rejoin:
         if known != before:
             self._outbox.note(VOTELESS, msgspec.msgpack.encode(sorted(known)))
 
+    def wait_for_owners(self, partitions: set[int]) -> None:
+        """Vote in these partitions only once enough other owners know of this boot."""
+        self._standing.unheard |= partitions
+        self._standing.voteless |= partitions
+        self.vote_where_sure()
+
     def on_tick(self, now: Millis) -> None:
         """See who vouches for this disk; once all old ballots are dead, ask for registers."""
         local = self._local
