@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import msgspec
+
 from kvnode.core.requests.quorum import PutQuorum
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper
@@ -58,7 +60,11 @@ class StandIns:
     def _keep_here(self, rid: int, quorum: PutQuorum, owner: NodeId, own: Held | None) -> bool:
         """Keep the record on this node. False if there is no room."""
         held = own if own is not None else merge_held(None, quorum.record)
-        if not self._keeper.keep(owner, quorum.key, held):
+        try:
+            if not self._keeper.keep(owner, quorum.key, held):
+                return False
+        except msgspec.ValidationError:  # too many siblings, together with what is kept already
+            self._keeper.miss(self._local.routes.partition(quorum.key), owner)
             return False
         self._note(quorum, owner, self._local.me)
         if own is not None:

@@ -26,6 +26,7 @@ from tests.harness.hand import (
     blob,
     get,
     one,
+    put,
     to,
     values,
     version,
@@ -271,3 +272,16 @@ def test_a_hint_that_would_merge_into_more_than_a_record_can_be_is_refused() -> 
         )
     assert isinstance(one(N5, sent, m.ReplicaRefused), m.ReplicaRefused)
     assert hand.counters["malformed_records"] == 1
+
+
+def test_a_hint_that_cannot_grow_stops_no_node_whose_put_runs_out_of_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A timer keeps the write for the owner that did not answer."""
+    monkeypatch.setattr(config, "SIBLINGS_CAP", 2)
+    hand = Hand()
+    full = blob(version(1, 1), version(2, 1))
+    hand.say(N2, m.KeepHint(rid=2, epoch=1, owner=N3, key=KEY, record=full, deadline=LATER))
+    hand.say(CLIENT, put(KEY))
+    hand.wait(1_100)
+    assert hand.counters["hints_missed"] == 1
