@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 
 import msgspec
 
@@ -133,13 +134,14 @@ class HintStore:
     # ---- what is there ---------------------------------------------------------------------
 
     def record(self, key: bytes, owners: Collection[NodeId]) -> Held | None:
-        """The merge of all hints of a key for any of these owners."""
+        """The merge of all hints of a key for any of these owners, as many as fit one record."""
         found: Held | None = None
         for owner in owners:
             kept = self.of.get(owner)
             hint = kept.hints.get(key) if kept is not None else None
             if hint is not None:
-                found = hint.held if found is None else merge_held(found, hint.held.blob)
+                with suppress(msgspec.ValidationError):
+                    found = hint.held if found is None else merge_held(found, hint.held.blob)
         return found
 
     def owners_of(self, key: bytes) -> tuple[NodeId, ...]:

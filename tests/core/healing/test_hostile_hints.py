@@ -285,3 +285,18 @@ def test_a_hint_that_cannot_grow_stops_no_node_whose_put_runs_out_of_time(
     hand.say(CLIENT, put(KEY))
     hand.wait(1_100)
     assert hand.counters["hints_missed"] == 1
+
+
+def test_hints_that_cannot_be_merged_stop_no_node_that_stands_in(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The owners are lost while a get is forwarded. It is answered from one of the hints."""
+    monkeypatch.setattr(config, "SIBLINGS_CAP", 1)
+    hand, key = Hand(FIVE), keys_of(N2, N4, N3)[0]
+    for actor, owner in enumerate((N2, N4), 1):
+        record = blob(version(actor, 1))
+        hand.say(
+            N5, m.KeepHint(rid=2, epoch=1, owner=owner, key=key, record=record, deadline=LATER)
+        )
+    hand.say(CLIENT, get(key, r=1))
+    assert one(CLIENT, hand.lose(N2, N4, N3) + hand.commit(), m.Got).record
