@@ -305,14 +305,13 @@ class Reader:
         return self._outbox.reply(quorum.client, got, volatile=quorum.volatile)
 
     def take_in(self, key: bytes, seen: Held) -> bool:
-        """Merge what a read saw into this node's own copy. False if that copy is damaged."""
+        """Merge what a read saw into this node's own copy. False if that copy is damaged, or would
+        have too many siblings.
+        """
         try:
-            own = self._outbox.read(key)
-        except Unreadable:
+            self._outbox.merge(key, seen.blob)
+        except (Unreadable, msgspec.ValidationError):
             return False
-        merged = merge_held(own, seen.blob)
-        if merged is not own:
-            self._outbox.write(key, merged)
         return True
 
     # ---- what goes wrong -------------------------------------------------------------------

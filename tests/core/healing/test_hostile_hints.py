@@ -300,3 +300,18 @@ def test_hints_that_cannot_be_merged_stop_no_node_that_stands_in(
         )
     hand.say(CLIENT, get(key, r=1))
     assert one(CLIENT, hand.lose(N2, N4, N3) + hand.commit(), m.Got).record
+
+
+def test_a_read_repair_that_does_not_fit_stops_no_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One owner answers a get, and the other one never does. When a timer ends the read, this node's
+    copy has got a sibling too many.
+    """
+    monkeypatch.setattr(config, "SIBLINGS_CAP", 1)
+    hand = Hand()
+    read = one(N2, hand.say(CLIENT, get(KEY, r=2)), m.ReadReplica)
+    hand.wait(50)
+    hand.say(N2, m.ReplicaRead(read.rid, blob(version(1, 1))))
+    hand.keep(KEY, (version(2, 1),))
+    hand.wait(1_100)
+    hand.commit()
+    assert hand.holds(KEY) == (version(2, 1),)
