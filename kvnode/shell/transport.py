@@ -305,8 +305,10 @@ class Transport:
         if dealer is None:
             self.counters["lost"] += len(messages)
             return False
-        if peer in self._kept and not self.retry():
-            return self._keep_all(peer, dealer, messages)
+        if peer in self._kept:
+            self.retry()
+            if peer in self._kept:  # what waits for others does not matter
+                return self._keep_all(peer, dealer, messages)
         told = self._told[peer]
         if told.full and told.look():
             self.counters["lost"] += len(messages)

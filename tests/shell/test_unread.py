@@ -16,6 +16,7 @@ from kvnode.protocol.messages import ReplicaRead
 from kvnode.protocol.types import NodeId
 from tests.conftest import eventually
 from tests.harness.hand import ring_of
+from tests.harness.procs import free_ports
 from tests.harness.wire import ANSWER, SHARE, Wire
 
 
@@ -165,3 +166,21 @@ def test_a_descriptor_that_is_used_again_is_another_connection(wire: Wire) -> No
         )
         wire.transport.counters.clear()
     assert len(unread.lines) < 5
+
+
+def test_a_peer_that_is_back_is_reached_while_frames_wait_for_another_one(
+    wire: Wire, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """n2 and n3 were down, and n3 stays so. A busy loop sends, and has no time to `retry`."""
+    monkeypatch.setattr(config, "KEPT_MS", 60_000)
+    ring = ring_of()
+    back, dead = (
+        replace(member, address=f"127.0.0.1:{port}")
+        for member, port in zip(ring.members[1:], free_ports(2), strict=True)
+    )
+    wire.transport.join_ring(replace(ring, members=(ring.members[0], back, dead)))
+    say = [(member.id, [ReplicaRead(1, b"")]) for member in (back, dead)]
+    assert wire.transport.send(say) == ["n2", "n3"]
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as peer:
+        peer.bind(f"tcp://{back.address}")
+        assert eventually(lambda: not wire.transport.send(say[:1]))
