@@ -362,3 +362,18 @@ def test_a_tombstone_stays_until_no_copy_of_a_disk_without_it_is_accepted() -> N
     world.run(5_000)
     assert world.node(third).up
     assert back(world) == []
+
+
+@pytest.mark.parametrize("mode", ["quorum", "eventual"])
+def test_a_get_in_the_first_moment_of_an_old_copy_brings_nothing_back(mode: str) -> None:
+    """Its first commit takes 50 ms, and only then are the others asked about this disk."""
+    world = World(1, settings=SHORT)
+    put = world.wait(world.put("k", "v", via="n1", w=ALL))
+    copy = world.backup("n3")
+    delete(world, put)
+    passes(world)
+    world.restore("n3", copy)
+    world.restart("n3")
+    world.disk("n3").stall(50)
+    world.get("k", via="n3", mode=mode)
+    assert back(world, 1_000) == []

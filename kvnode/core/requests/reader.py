@@ -179,6 +179,8 @@ class Reader:
             if recovering and local.routes.partition(ask.key) in recovering:
                 quorum.lose(ME)
                 quorum.tell(local.me, local.now, RECOVERING, ok=False)
+                if then is None and not local.standing.known:  # it may be deleted and reaped
+                    quorum.held, quorum.digest = None, ABSENT
             else:
                 quorum.asked = quorum.answered = 1 << len(peers)
                 quorum.have = 1

@@ -35,6 +35,8 @@ class ReadRepair:
         stale = quorum.stale()
         if not stale or quorum.held is None or not quorum.done or quorum.then is not None:
             return  # a write is on its way to all of them anyway
+        if not local.standing.known:
+            return  # this disk may be a copy from the past, with what was deleted and reaped since
         if local.now - self._mending_since >= 1_000:
             self._mending_since, self._mended = local.now, 0
         if self._mended + len(stale) > config.READ_REPAIRS_PER_S:
