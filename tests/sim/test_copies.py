@@ -130,3 +130,13 @@ def test_a_fallback_that_has_delivered_a_write_does_not_bury_it_under_its_next_o
     world.converge()
 
     assert set(read_all(world).values) == {b"ann", b"bob"}
+
+
+def test_a_damaged_copy_without_other_owners_goes_when_an_operator_gives_it_up() -> None:
+    """Until then its key cannot be written, and a cluster of one node cannot grow."""
+    world = world_of(1)
+    assert world.wait(world.put("k", "v", via="n1")).written
+    world.disk("n1").damage(b"k")
+    assert world.wait(world.put("k", "w", via="n1")).failed
+    world.ask("n1", WaiveVotes(world.clients.next_number()))
+    assert world.wait(world.put("k", "w", via="n1")).written

@@ -61,7 +61,7 @@ class Healer:
         self._waived: frozenset[NodeId] = frozenset()
         """Members that were down when an operator gave up what they alone hold."""
         self._stuck: set[bytes] = set()
-        """Keys that could not be healed, because not all owners answered."""
+        """Keys that could not be healed, because not all other owners answered, or there is none."""
         self._healing: set[bytes] = set()
         """Keys that are being healed. Invariant: each has a quorum that is not done, or the key would
         never be healed again."""
@@ -70,6 +70,8 @@ class Healer:
 
     def heal(self, key: bytes, peers: tuple[NodeId, ...]) -> None:
         """This node's copy of a key is damaged. peers: the key's other owners."""
+        if not peers:
+            self._wait_for_waiver(key)
         if key in self._healing or not peers or len(self._healing) >= config.HEALING_MAX:
             return
         self._local.event(
@@ -94,6 +96,7 @@ class Healer:
         gone = self._given_up()
         out = ", ".join(p for p in peers if p in self._local.peers.avoided and p not in gone)
         if out or not peers:
+            self._wait_for_waiver(ask.key)
             missing = f"{out} cannot be reached" if out else "there is no other owner"
             text = f"this owner's copy of the key is damaged, and {missing}"
             return self.ledger.refuse(client, ask, Error.UNAVAILABLE, text, "kvctl status")
@@ -139,11 +142,15 @@ class Healer:
 
     def waive(self, silent: frozenset[NodeId]) -> set[int]:
         """An operator gives up what only these members hold, which are down. Returns the partitions
-        of the damaged copies that waited for them.
+        of the damaged copies that waited for them. Those that have no other owner go.
         """
         self._waived = silent
         partition = self._local.routes.partition
         waiting: set[int] = {partition(key) for key in self._stuck}
+        for key in sorted(self._stuck):
+            if self._local.routes.peers[partition(key)] == () and not self._whole(key):
+                self._local.event("unreadable", f"an operator gave up the only copy of {key!r}")
+                self._outbox.erase(key)
         self._stuck.clear()
         return waiting
 
@@ -187,6 +194,9 @@ class Healer:
 
     def _give_up(self, key: bytes) -> None:
         self._healing.discard(key)
+        self._wait_for_waiver(key)
+
+    def _wait_for_waiver(self, key: bytes) -> None:
         if len(self._stuck) < config.HEALING_MAX:
             self._stuck.add(key)
 
