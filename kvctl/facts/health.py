@@ -76,6 +76,15 @@ def joined(answers: Sequence[ClusterReport]) -> ClusterReport:
     )
 
 
+def waivable(report: NodeReport) -> str:
+    """What `repair waive` would give up on a node; empty if nothing waits there."""
+    counts = {
+        "partitions": max(report.voteless, report.recovering),
+        "damaged keys": report.holes + report.counters.get("unhealed", 0),
+    }
+    return " and ".join(f"{count} {what}" for what, count in counts.items() if count)
+
+
 def reports_of(cluster: ClusterReport) -> list[NodeReport]:
     """The reports of the members that answered."""
     return [report for report in cluster.reports if report is not None]

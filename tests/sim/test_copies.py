@@ -4,6 +4,9 @@ there.
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from kvctl.facts.health import waivable
 from kvnode.config import Settings
 from kvnode.protocol.messages import ChangeKind, Committed, Done, WaiveVotes
 from kvnode.protocol.types import ALL
@@ -140,3 +143,15 @@ def test_a_damaged_copy_without_other_owners_goes_when_an_operator_gives_it_up()
     assert world.wait(world.put("k", "w", via="n1")).failed
     world.ask("n1", WaiveVotes(world.clients.next_number()))
     assert world.wait(world.put("k", "w", via="n1")).written
+
+
+def test_a_waiver_goes_to_a_node_where_only_a_damaged_copy_waits() -> None:
+    """It counts and votes in all its partitions. The same holds of a damaged register."""
+    world = world_of(3)
+    world.disk("n1").damage(b"k")
+    world.crash("n3")
+    world.get("k", via="n1")
+    world.run(3_000)
+    damaged, well = (world.node(name).node.report() for name in ("n1", "n2"))
+    assert waivable(damaged) == waivable(replace(well, holes=1)) == "1 damaged keys"
+    assert not waivable(well)

@@ -183,17 +183,15 @@ def waive(ctl: Ctl, yes: Yes = False, dry_run: DryRun = False) -> None:
 
     The other nodes then count and vote again.
     """
-    from kvctl.facts.health import reports_of, silent
+    from kvctl.facts.health import reports_of, silent, waivable
     from kvctl.operate.orders import obeyed, obeyed_view
     from kvnode.protocol.requests import WaiveVotes
 
     told = ctl.look()
-    lost = {
-        r.id: max(r.voteless, r.recovering) for r in reports_of(told) if r.voteless or r.recovering
-    }
+    lost = {r.id: waivable(r) for r in reports_of(told) if waivable(r)}
     what = (
         f"give up what lost disks held "
-        f"({', '.join(f'{n} partitions of {node}' for node, n in lost.items())})"
+        f"({', '.join(f'{some} of {node}' for node, some in lost.items())})"
     )
     if not lost:
         what = (

@@ -279,6 +279,8 @@ class Healer:
 
     def on_tick(self, now: Millis) -> None:
         """Give up copies whose owners did not all answer in time."""
+        if self._local.counters["unhealed"] != len(self._stuck):
+            self._local.counters["unhealed"] = len(self._stuck)  # tells `kvctl` whom to ask
         if self._waived:
             self._waived &= self._local.peers.suspected  # who is back is waited for the next time
         for _, quorum in self.ledger.expire(now):
