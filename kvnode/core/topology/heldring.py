@@ -247,4 +247,9 @@ class HeldRing:
         others = self._local.routes.others
         if now >= self._next_ask and others:
             self._next_ask = now + config.RING_ASK_MS
-            self._ask(self._local.rng.choice(others))
+            local, ring = self._local, self._local.routes.ring
+            peer = local.rng.choice(others)
+            self._ask(peer)
+            if peer in local.peers.suspected and ring.epoch > 1:
+                # It may be up, with a ring in which it finds no member of today to ask.
+                local.outbox.tell(peer, RingTold(ring))

@@ -361,3 +361,13 @@ def test_a_put_that_one_owner_may_have_made_stays_a_second_attempt() -> None:
     hand.hear(second, m.RingTold(replace(hand.ring, epoch=3, since=(3,) * hand.ring.q)))
     hand.suspect(N1, N2, N3)
     assert [failed.maybe_applied for failed in to(CLIENT, hand.commit())] == [True]
+
+
+def test_a_silent_member_is_told_the_ring_without_asking() -> None:
+    """n2 founded the cluster alone, and begins again on a new disk. It knows no address to ask at,
+    and would go on as an empty cluster of one.
+    """
+    hand = Hand(replace(ring_of("n1 n2"), epoch=3))
+    hand.wait(1)
+    hand.suspect(N2)
+    assert to(N2, hand.wait(config.RING_ASK_MS)) == [m.RingTold(hand.ring)]
