@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import TIME_MAX, NodeId, Version
+from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.store import DURABILITIES, Engine
 from tests.harness.cases import later
@@ -388,6 +389,15 @@ def test_a_wrong_leaf_is_mended(engine: Engine) -> None:
     assert engine.mend_leaf(leaf_of(b"a"))
     assert not engine.mend_leaf(leaf_of(b"a"))
     assert_tree_is_exact(engine, [], "mended")
+
+
+def test_a_register_that_has_only_promised_is_found_by_its_leaf(engine: Engine) -> None:
+    """The tree does not show it."""
+    promised = encode_register(Register(Ballot(1, 1), NO_BALLOT, b""))
+    engine.submit(1, {}, Aside({}, {}, {b"k": promised}))
+    leaf = leaf_of(b"k")
+    assert list(engine.register_leaves(leaf, leaf + 1)) == [leaf]
+    assert not list(engine.register_leaves(0, leaf))
 
 
 # ---- hints and facts ---------------------------------------------------------------------------

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.store import CUT
 from kvnode.protocol.messages import (
     AskPlan,
@@ -23,7 +24,7 @@ from kvnode.protocol.messages import (
     StageChange,
 )
 from kvnode.protocol.ring import partition_of
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Version, encode_record
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
@@ -299,3 +300,32 @@ def test_a_copy_from_before_a_flip_does_not_count_before_the_other_owners_were_a
     votes = standing.votes(at)
     assert moving.read("quorum") in (None, [b"v"])
     assert not votes
+
+
+def test_a_promise_for_a_key_without_a_value_moves_with_its_partition() -> None:
+    """Two owners promised a ballot of a clock that is ahead, and one of them accepted its value. The
+    other one is replaced. A lower ballot must not be chosen then: the old value would win over it.
+    """
+    world = World(seed=1, settings=SHORT)
+    world.network.holds_cut = 0.0
+    world.add("n4")
+    world.run(1_500)
+    world.crash("n1", "n2")
+    ballot = Ballot(world.wall_ms + 30_000 << 16, 7)
+    old = encode_record((Version(7, ballot.time, {}, b"old"),))
+    for name, kept in (
+        ("n1", Register(ballot, ballot, old)),
+        ("n2", Register(ballot, NO_BALLOT, b"")),
+    ):
+        world.disk(name)._platter_registers[b"k"] = encode_register(kept)
+    world.restart("n2")
+    world.run(3_000)
+    committed(world, "n3", (REPLACE, "n2", "n4"))
+    world.run_until(lambda: not world.ring.moves)
+    world.run(500)
+    assert world.wait(world.put("k", "new", "n3", mode="strong")).written
+
+    world.restart("n1")
+    world.run(3_000)
+
+    assert world.wait(world.get("k", "n1", mode="strong")).values == [b"new"]

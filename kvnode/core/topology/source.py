@@ -9,6 +9,8 @@ Input: AskBatch. The other side is `taker.py`.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from heapq import merge
+from itertools import groupby
 
 from kvnode import config
 from kvnode.core.state.floors import floor_of
@@ -59,8 +61,11 @@ class Source:
         registers: list[KeptRegister] = []
         damaged: list[bytes] = []
         size, following, last = 0, end, b""
-        for leaf in store.tree.held_from(ask.leaf, end):
-            if size >= ask.bytes_max or len(rows) + len(registers) >= config.TRANSFER_KEYS_MAX:
+        # A register that has only promised is not in the tree.
+        leaves = merge(store.tree.held_from(ask.leaf, end), store.register_leaves(ask.leaf, end))
+        for walked, (leaf, _) in enumerate(groupby(leaves)):
+            work = max(walked, len(rows) + len(registers))
+            if size >= ask.bytes_max or work >= config.TRANSFER_KEYS_MAX:
                 following = leaf
                 break
             entries, kept_here = store.leaf(leaf), store.registers_in(leaf)

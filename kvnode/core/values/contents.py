@@ -10,6 +10,7 @@ a damaged key stays damaged until it is written again. Never: keeps hints, or kn
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from heapq import nsmallest
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
@@ -83,6 +84,13 @@ class Contents:
         """Up to `limit` registers above `after` whose key starts with `prefix`, in byte order."""
         keys = (k for k in self.kept_registers if k > after and k.startswith(prefix))
         return [(key, self._register_or_none(key)) for key in nsmallest(limit, keys)]
+
+    def register_leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves from `start` to before `end` that may have a register, in order."""
+        leaves = self._register_leaves
+        if len(leaves) < end - start:  # the shorter of two walks
+            return iter(sorted(leaf for leaf in leaves if start <= leaf < end))
+        return filter(leaves.get, range(start, end))
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf of the tree, in byte order; None for a damaged one."""

@@ -6,7 +6,7 @@ cannot be read is `Unreadable`, or None where a list is asked for.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Protocol, TypeAlias
 
 from msgspec import Struct
@@ -116,6 +116,10 @@ class Store(Protocol):
 
         Raises `Unreadable` if not even the keys can be read.
         """
+        ...
+
+    def register_leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves from `start` to before `end` that may have a register, in order."""
         ...
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:

@@ -143,6 +143,10 @@ class SqliteEngine:
         """
         return self._layers.registers(after, prefix, limit)
 
+    def register_leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves from `start` to before `end` that may have a register, in order."""
+        return self._layers.register_leaves(start, end)
+
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         return self._layers.registers_in(leaf)

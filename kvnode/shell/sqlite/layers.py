@@ -329,6 +329,12 @@ class Layers:
             after, step = found[-1], config.SCAN_PAGE_MAX
         return page[:limit]
 
+    def register_leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves from `start` to before `end` that may have a register, in order."""
+        while (leaf := self._register_leaves.find(1, start, end)) >= 0:
+            yield leaf
+            start = leaf + 1
+
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         found: list[tuple[bytes, bytes | None]] = []
