@@ -38,6 +38,10 @@ CLOCK_ENTRIES_MAX = 192
 """Actors in the past of a new version. A put that would need more is refused: if an entry were
 dropped, the versions that it covers would come back."""
 
+COPIED_BEFORE, COPIED_MAX = 4, 96
+"""A past keeps settled actors for the sake of backups: those of the last half grace, and the first number
+of earlier ones, but the second number at most. A backup from before these can bring a value back."""
+
 AUTHORS_MAX = 64
 """Authors in the past of a new version. With more the oldest are dropped. That can bring back only
 an attempt at a write that nobody has seen yet."""

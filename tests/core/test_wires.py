@@ -1,7 +1,7 @@
 """Wires: what one mechanism learns from another one, on one node driven by hand.
 
 Each test fails when one argument in the wiring is replaced by a function that does nothing
-(`tests/mutants/wires.toml`).
+(`tests/mutants/bugs/wires.toml`).
 """
 
 from __future__ import annotations

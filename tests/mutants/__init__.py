@@ -4,7 +4,7 @@
     python -m tests.mutants --only grace-ignored    # one
     python -m tests.mutants --survey                # which of them do seeds alone find, and how soon?
 
-A test that passes everything proves nothing. Each `*.toml` here lists bugs as data: a name, what it
+A test that passes everything proves nothing. Each file in `bugs` lists some as data: a name, what it
 breaks, the exact source text to replace, its replacement, and who is expected to notice.
 
     the tree ──copy──► unmutated: every catcher must pass, or nothing is proven

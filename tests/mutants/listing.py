@@ -16,7 +16,7 @@ from typing import Literal, TypeAlias
 import msgspec
 from msgspec import Struct
 
-HERE = Path(__file__).parent
+BUGS = Path(__file__).parent / "bugs"
 SEED_RUNS = (
     "short",
     "short-loud",
@@ -73,7 +73,7 @@ class Result(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
-def load(folder: Path = HERE) -> tuple[Mutant, ...]:
+def load(folder: Path = BUGS) -> tuple[Mutant, ...]:
     """All entries, by file and place. Raises `Wrong`."""
     found: list[Mutant] = []
     for path in sorted(folder.glob("*.toml")):

@@ -377,3 +377,42 @@ def test_a_get_in_the_first_moment_of_an_old_copy_brings_nothing_back(mode: str)
     world.disk("n3").stall(50)
     world.get("k", via="n3", mode=mode)
     assert back(world, 1_000) == []
+
+
+def test_a_backup_of_today_does_not_undo_a_delete_whose_past_was_pruned() -> None:
+    """Nine boots of its first owner have made the past long, and all owners have agreed since."""
+    w = World(1, settings=replace(SHORT, grace_ms=3_600_000))
+    w.run(1_000)
+    first, _, last = w.owners("k")
+    w.wait(w.put("k", "old", via=first, w=ALL))
+    copy = w.backup(last)
+    for _ in range(config.CLOCK_ENTRIES_FREE + 1):
+        w.stop(first)
+        w.run(100)
+        w.restart(first)
+        w.run(500)
+        assert w.wait(w.put("k", "new", via=first, w=ALL)).written
+    w.run(15_000)
+    assert w.wait(w.put("k", None, via=first, w=ALL)).written
+    w.run(2_500)
+    w.restore(last, copy)
+    w.restart(last)
+    assert back(w) == []
+
+
+def test_too_old_a_copy_tells_no_reader_what_was_reaped() -> None:
+    """Another owner asks it in its first moment, and would repair everybody with the answer."""
+    w = World(1, settings=SHORT)
+    w.run(1_000)
+    first, _, last = w.owners("k")
+    w.wait(w.put("k", "old", via=first, w=ALL))
+    copy = w.backup(last)
+    w.wait(w.put("k", None, via=first, w=ALL))
+    passes(w)
+    assert not any(up(w))
+    w.run(2_500)
+    w.restore(last, copy)
+    w.restart(last)
+    w.disk(last).stall(50)
+    w.get("k", via=first, r=ALL)
+    assert back(w) == []

@@ -129,6 +129,7 @@ class Tenures:
         cut = local.store.fact(CUT) != local.store.fact(CUT_KNOWN)
         self._cut = cut
         """Whether this disk lost its end with the power, and is no copy."""
+        local.standing.heard_at = self._heard.at
         local.standing.known = self._before == NONE or not local.routes.others
         self._look_if_alone()
 

@@ -59,6 +59,8 @@ class Replica:
         volatile = outbox.volatile
         if (held.digest if held is not None else ABSENT) == ask.digest:
             return outbox.reply(sender, ReplicaSame(ask.rid), volatile=volatile)
+        if held is not None and self._may_be_too_old():
+            return outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
         blob = held.blob if held is not None else ABSENT
         return outbox.reply(sender, ReplicaRead(ask.rid, blob), volatile=volatile)
 
@@ -99,6 +101,13 @@ class Replica:
             return bool(self._outbox.register(key))
         except Unreadable:
             return True
+
+    def _may_be_too_old(self) -> bool:
+        """Whether this disk may be a copy with values that were deleted and reaped since."""
+        local, standing = self._local, self._local.standing
+        return (
+            not standing.known and local.steady - standing.heard_at > local.settings.grace_ms // 2
+        )
 
     def _recovering(self, key: bytes) -> bool:
         """Whether this copy may lack what this node once acknowledged."""

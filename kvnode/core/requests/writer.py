@@ -85,7 +85,7 @@ class Writer:
         self._outbox = local.outbox
         self._reads = reads
         self._keeper = keeper
-        self._minter = Minter(local.clock, local.rng)
+        self._minter = Minter(local.clock, local.rng, local.settings.grace_ms // 2)
         self._settled_in = settled
         self._heal_for = heal_for
         self.ledger: Ledger[PutQuorum] = Ledger(

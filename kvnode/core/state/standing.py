@@ -16,12 +16,14 @@ from __future__ import annotations
 class Standing:
     """What one node may be relied on for."""
 
-    __slots__ = ("_reasons", "known", "recovering", "refusal", "unheard", "voteless")
+    __slots__ = ("_reasons", "heard_at", "known", "recovering", "refusal", "unheard", "voteless")
 
     def __init__(self) -> None:
         self.known = True
         """Whether others had the time to say that this disk is a copy from the past. Until then
         nothing of it is spread."""
+        self.heard_at = 0
+        """When others last heard of a write to this disk before this boot, by its steady clock."""
         self.recovering: set[int] = set()
         """Partitions in which this node may lack acknowledged writes."""
         self.voteless: set[int] = set()

@@ -251,7 +251,9 @@ that is not known."""
 class Minter:
     """Makes new versions for one node during one boot. Nothing else makes dots."""
 
-    def __init__(self, clock: HybridClock, rng: Random) -> None:
+    def __init__(self, clock: HybridClock, rng: Random, copy_ms: int = 0) -> None:
+        """copy_ms: how old a copy of a disk may be that is put back."""
+        self._copy_ms = copy_ms
         self._clock = clock
         self._rng = rng
         self.pruned = 0
@@ -347,7 +349,7 @@ class Minter:
 
         An *actor's* entry covers versions. If everything in the record was written before
         `settled`, all owners hold exactly this record, and no hint is under way: a version that an
-        older entry covers exists nowhere any more.
+        older entry covers exists nowhere any more, except in backups (`_in_copies`).
 
         An *author's* entry hides late attempts at its writes. `ATTEMPTS_MS` after a write no new
         attempt can be made, and once all owners have exchanged what there was, each attempt is in
@@ -355,6 +357,8 @@ class Minter:
         """
         needed = {v.actor for v in ours if covers(past, v)} | {v.author for v in ours}
         actors_since = settled if all(time_to_wall(v.time) < settled for v in ours) else 0
+        if actors_since:
+            needed |= _in_copies(past, ours, settled - self._copy_ms)
         authors_since = settled - config.ATTEMPTS_MS
         past = {
             a: time
@@ -369,6 +373,17 @@ class Minter:
             self.pruned += surplus
             past = {a: time for a, time in past.items() if a not in gone}
         return past
+
+
+def _in_copies(past: Past, ours: Record, since: WallMillis) -> set[Actor]:
+    """The actors whose versions a copy of a disk may hold that was made since then: those that wrote
+    since, and the last few before. None of them if the record is older than any such copy.
+    """
+    if all(time_to_wall(v.time) < since for v in ours):
+        return set()
+    newest = sorted((a for a in past if a < AUTHOR_BIT), key=past.__getitem__, reverse=True)
+    lately = sum(time_to_wall(past[actor]) >= since for actor in newest)
+    return set(newest[: min(lately + config.COPIED_BEFORE, config.COPIED_MAX)])
 
 
 def _version_order(version: Version) -> tuple[Time, Actor]:

@@ -71,6 +71,9 @@ class Counts:
             f"longest wait {self.longest_s:.1f} s, errors {dict(self.errors)}"
         )
         wrong = [k for k, n in self.numbers.items() if n != sorted(set(n)) or held[k] < n[-1]]
+        # Two nodes go, and a library may send the command again whose connection broke.
+        if sum(held.values()) > told + sum(self.errors.values()) + 2:
+            wrong.append("more was counted than asked for")
         return " ".join(wrong)
 
 
