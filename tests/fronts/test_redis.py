@@ -58,7 +58,7 @@ def test_pipelined_commands_on_one_key_are_one_question() -> None:
 def test_a_command_waits_for_those_before_it_on_its_keys() -> None:
     """And for no others."""
     connection = RedisConnection(1)
-    connection.receive(b"MSET a 1 b 2\r\nMGET b c\r\nGET d\r\n")
+    connection.receive(b"MSET a 1 b 2\r\nMGET b c\r\nGET d\r\nGET a\r\n")
     asked = connection.take().questions
     assert [question for _, question in asked] == [
         Run(b"a", b"SET", (b"1",)), Run(b"b", b"SET", (b"2",)), Run(b"d", b"GET"),
@@ -67,7 +67,7 @@ def test_a_command_waits_for_those_before_it_on_its_keys() -> None:
     for number, _ in asked:
         connection.answer(number, None)
     assert [question for _, question in connection.take().questions] == [
-        Run(b"b", b"GET"), Run(b"c", b"GET"),
+        Run(b"b", b"GET"), Run(b"c", b"GET"), Run(b"a", b"GET"),
     ]  # fmt: skip
 
 

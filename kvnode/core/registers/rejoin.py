@@ -150,6 +150,9 @@ class Rejoin:
         self._holes = {
             key for key in self._holes if local.routes.peers[local.routes.partition(key)]
         }
+        for peer, asked in list(self._asked.items()):
+            if any(peer not in (local.routes.peers[p] or ()) for p in asked.partitions):
+                del self._asked[peer]  # it would refuse this question for ever
         if unproven - before:
             self._begin_anew()
         self._waive({p for p in self._waived if local.routes.peers[p]})

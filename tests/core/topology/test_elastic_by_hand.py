@@ -371,3 +371,22 @@ def test_a_silent_member_is_told_the_ring_without_asking() -> None:
     hand.wait(1)
     hand.suspect(N2)
     assert to(N2, hand.wait(config.RING_ASK_MS)) == [m.RingTold(hand.ring)]
+
+
+def test_registers_are_asked_for_anew_when_a_partition_is_not_shared_any_more() -> None:
+    """n2 refuses a question that names one which it has given away, and n1 went on asking it: it never
+    voted again (seed 260303).
+    """
+    hand = Hand(three_of_four(), founded=False)
+    hand.wait(10)
+
+    def asked_of_n2() -> tuple[int, ...]:
+        sent = hand.wait(config.BALLOTS_DEAD_MS)
+        (ask,) = (x for who, x in sent if who == N2 and isinstance(x, m.CopyRegisters))
+        return ask.partitions
+
+    assert 0 in asked_of_n2()
+    ring = hand.ring
+    later = replace(ring, epoch=3, owners=((0, 3, 2), *ring.owners[1:]), since=(3, *ring.since[1:]))
+    hand.say(N2, m.RingTold(later))
+    assert asked_of_n2() == tuple(range(1, ring.q))
