@@ -1,8 +1,8 @@
 """Glances: the gets of one turn ask each other owner once whether it holds the same.
 
 Promises: a get that is answered here shows what its full read would have shown. Every other get is
-handed to that read, within `GLANCE_MS`. Never: writes, repairs, refuses or fails anything; shows or
-confirms what is not durable. Input: Get, Glance, Glanced, lost peers, ticks.
+handed to that read, within `GLANCE_MS`, if it has time left. Never: writes or repairs anything; shows
+or confirms what is not durable. Input: Get, Glance, Glanced, lost peers, ticks.
 
 Nearly always the owners of a key hold the same, and a get only has to find that out. That needs no
 quorum, deadline and message for each get:
@@ -36,7 +36,7 @@ from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, as_read
-from kvnode.protocol.messages import Get, Glance, Glanced, Got
+from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
 from kvnode.protocol.replication import BALLOTS_BYTES
 from kvnode.protocol.types import (
     ALL,
@@ -230,7 +230,13 @@ class Glances:
         self.load -= 1
         local.counters["glanced_in_vain"] += 1
         left = one.started + local.settings.lasts(ask.timeout_ms) - local.now
-        self._read_in_full(client, with_time_left(ask, max(1, left)))
+        if left >= 1:
+            return self._read_in_full(client, with_time_left(ask, left))
+        local.counters["failed_indeterminate"] += 1
+        text = "the deadline passed while this node stood still"
+        return self._outbox.send(
+            client, Failed(ask.rid, local.routes.epoch, Error.INDETERMINATE, text)
+        )
 
     def _give_up(self, one: Glancing) -> None:
         del self._under_way[one.question.rid]

@@ -118,6 +118,14 @@ def test_a_slow_owner_is_passed_by_and_a_get_ends_in_its_time() -> None:
     assert one(CLIENT, hand.wait(2_050 - config.GLANCE_MS), m.Failed)
 
 
+def test_a_get_that_is_overdue_after_a_pause_ends_at_once() -> None:
+    """It was read in full, for a millisecond, and then its owners were avoided as slow."""
+    hand = holding(STRONG)
+    glance(hand, STRONG)
+    sent = hand.wait(3_000)
+    assert (len(sent), one(CLIENT, sent, m.Failed).error) == (1, m.Error.INDETERMINATE)
+
+
 def test_a_lost_owner_is_not_waited_for() -> None:
     """The full read asks the other one."""
     hand = holding(EVENTUAL)
