@@ -38,7 +38,8 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 # Tests make many objects and few circles. By itself Python looks for circles after 700 new objects.
-gc.set_threshold(50_000, 10, 10)
+# Older objects are looked at between tests only: that takes long enough to break a deadline.
+gc.set_threshold(50_000, 1_000_000)
 
 # A law holds on a busy machine, too.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -168,6 +169,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     long = [item for item in items if item.get_closest_marker("slow")]
     items[:] = [item for item in items if not item.get_closest_marker("slow")]
     config.hook.pytest_deselected(items=long)
+
+
+def pytest_runtest_setup() -> None:
+    """Collect the garbage of earlier tests, about as often as Python would."""
+    _, young, middle = gc.get_count()
+    if young >= 10:
+        gc.collect(2 if middle >= 10 else 1)
 
 
 def pytest_collection_finish() -> None:
