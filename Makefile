@@ -40,10 +40,10 @@ bench: setup
 bench-peers: setup
 	$(BIN)/python -m bench.peers
 
-# The other sections of bench/RESULTS.md: three minutes, two, and twelve.
+# The other sections of bench/RESULTS.md: three minutes, two, and twelve (or FOR=SECONDS).
 .PHONY: bench-doors bench-costs bench-steady
 bench-doors bench-costs bench-steady: bench-%: setup
-	$(BIN)/python -m bench.$*
+	$(BIN)/python -m bench.$* $(FOR)
 
 numbers: setup
 	$(BIN)/python -m tests.tools.numbers gossip kill drain repair

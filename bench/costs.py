@@ -130,7 +130,8 @@ def main() -> None:
         "Where the time goes",
         "bench-costs",
         f"Microseconds of CPU time for one request, of three nodes together, with {IN_FLIGHT} in flight.\n"
-        "The first four columns are of the Python client, the others of the load generator.",
+        "The first four columns are of the Python client, the others of the load generator.\n"
+        "A column in whose three seconds a memtable was flushed has all of that flush.",
         table(("part", *found), rows),
     )
 

@@ -70,7 +70,7 @@ def main() -> None:
     }
     publish(
         "Under a steady load",
-        "bench-steady",
+        f"bench-steady FOR={seconds:.0f}",
         f"Three nodes serve gets and puts of {KEYS:,} keys for {seconds:.0f} s, at {SHARE:.0%} of their\n"
         "peak. The time of a request counts from when it was due.",
         table(("figure", "value"), rows.items()),
