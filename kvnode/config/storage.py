@@ -67,7 +67,7 @@ ABSENT_REMEMBERED = 4096
 """Keys that were found absent a moment ago. Their first write need not look again."""
 
 SCAN_SORT_MAX = 4_096
-"""Keys of the memtable that one page of a scan sorts for good. It looks through the rest."""
+"""New keys of the memtable that are sorted at once. A page of a scan never finds more unsorted."""
 
 # ---- the node's log of events ------------------------------------------------------------------
 
