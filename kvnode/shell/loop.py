@@ -28,8 +28,10 @@ from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
 from kvnode.shell.store import StoreFailed
+from kvnode.shell.transport import POLLIN
 
 NOWHERE = BugReports(None)
+_poll: Callable[..., list[tuple[object, int]]] = zmq.zmq_poll
 
 
 class Loop:
@@ -43,7 +45,7 @@ class Loop:
         bugs: BugReports = NOWHERE,
         doors: Doors | None = None,
     ) -> None:
-        self._node = node
+        self._node, self._local = node, node.local
         self._bugs = bugs
         self._faults = faults
         self._engine: Commits = faults.engine
@@ -70,26 +72,24 @@ class Loop:
         """Serve until stopped, until the engine fails, or until this program is found to be
         wrong.
         """
-        router = self._transport.router
+        router, local, doors = self._transport.router, self._local, self._doors
         engine_fd = self._engine.fileno()
-        everything, quiet = zmq.Poller(), zmq.Poller()
-        for poller in (everything, quiet):
-            poller.register(engine_fd, zmq.POLLIN)
-            poller.register(self._stop_read, zmq.POLLIN)
-        everything.register(router, zmq.POLLIN)
-        if self._doors is not None:
-            everything.register(self._doors.fileno(), zmq.POLLIN)
+        doors_fd = doors.fileno() if doors is not None else None
+        quiet = [(engine_fd, POLLIN), (self._stop_read, POLLIN)]
+        everything = quiet + [(each, POLLIN) for each in (router, doors_fd) if each is not None]
         try:
             while True:
                 # While a flush is behind, nothing more is read: the sockets fill, senders wait.
-                behind = self._engine.behind
-                ready = dict((quiet if behind else everything).poll(self._patience()))
+                local.deaf = behind = self._engine.behind
+                asked = doors is not None and doors.ready
+                ready = dict(
+                    _poll(quiet if behind else everything, 0 if asked else self._patience())
+                )
                 if self._stop_read in ready:
                     break
-                self._node.local.deaf = behind
                 self.turn(
                     listen=router in ready or (not behind and bool(self._transport.sharing.queues)),
-                    visited=not behind and self._visited(ready),
+                    visited=doors_fd in ready or (asked and not behind),
                     engine_ready=engine_fd in ready,
                 )
                 if self._node.halt:
@@ -104,10 +104,6 @@ class Loop:
                 f"{self._node.id} stops, for there is a bug in kvnode: {self._bugs.write(bug)}. "
                 "Start it again: what it acknowledged is on its disk"
             )
-
-    def _visited(self, ready: dict[object, int]) -> bool:
-        """Whether somebody is at the front doors."""
-        return self._doors is not None and (self._doors.fileno() in ready or self._doors.ready)
 
     def turn(self, *, listen: bool = True, visited: bool = True, engine_ready: bool = True) -> None:
         """One turn, with what has come by the transport (`listen`) and by the front doors (`visited`).
@@ -133,10 +129,10 @@ class Loop:
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
-        self._node.local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
+        self._local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
         if not listen:
-            self._node.local.waiting_since = 0
-        if self._node.local.events.number != self._told:
+            self._local.waiting_since = 0
+        if self._local.events.number != self._told:
             self._tell_events()
 
     def _arrived(self, now: Millis) -> Iterator[tuple[Address, list[Message]]]:
@@ -151,28 +147,28 @@ class Loop:
         for client, messages in transport.sharing.take_refused():
             node.turn_away(client, messages)
         if transport.drained:
-            node.local.waiting_since = 0
-        elif not node.local.waiting_since:
-            node.local.waiting_since = now
+            self._local.waiting_since = 0
+        elif not self._local.waiting_since:
+            self._local.waiting_since = now
 
     def _look(self, _: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""
         node = self._node
         if self._transport.unread.timed:
-            self._tell_of_cut(self._transport.unread.watch(node.local.now), config.UNREAD_MS_MAX)
+            self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._doors is not None:
-            self._doors.on_turn(node.local.now, node.local.wall)
+            self._doors.on_turn(self._local.now, self._local.wall)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
-                node.local.event(
+                self._local.event(
                     "nonsense", f"a client was disconnected for a bug in kvnode, {why}"
                 )
-            if cut := self._doors.cut_deaf(node.local.now):
+            if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
         if node.shaping.neighbours != self._neighbours:
             self._neighbours = node.shaping.neighbours
             for peer in self._faults.join_ring(node.ring, node.shaping.outsiders.members()):
-                node.local.event(
+                self._local.event(
                     "address", f"{peer} has an address that cannot be dialled: it is told nothing"
                 )
 
@@ -187,7 +183,7 @@ class Loop:
                 if cut == 1
                 else f"{cut} clients did not read their replies for {seconds}, and were disconnected"
             )
-            self._node.local.event("unread", text)
+            self._local.event("unread", text)
 
     def on_bug(self, sender: Address, message: Message, bug: Exception) -> None:
         """A mechanism could not act on a message: report that, answer a client, go on with the
@@ -199,15 +195,15 @@ class Loop:
         self._node.failed_at(sender, message, why)
 
     def _tell_events(self) -> None:
-        for event in self._node.local.events.after(self._told):
+        for event in self._local.events.after(self._told):
             self._tell(event)
-        self._told = self._node.local.events.number
+        self._told = self._local.events.number
 
     def _patience(self) -> int:
         """Milliseconds until a timer is due; none where there is something to do already."""
-        if self._driver.ready or (self._doors is not None and self._doors.ready):
+        if self._driver.ready:
             return 0
-        now = self._node.local.now
+        now = self._local.now
         bound = self._faults.patience(now) if self._faults.active else config.POLL_MS_MAX
         if self._transport.keeping and not self._transport.retry():
             return min(bound, config.REDIAL_MS)
