@@ -43,6 +43,13 @@ FLUSH_BYTES = 1024 * 1024
 FLUSH_STATEMENTS = 8
 """Statements in one transaction of a flush. A checkpoint follows each transaction."""
 
+FLUSHED_BY_FILL, FLUSH_SPREAD_S = 0.8, 30
+"""A flush beside writes takes its time, but plans to be done when the next memtable is this full, and
+after this many seconds."""
+
+FLUSH_REST_S = 0.02
+"""How long a flush that is ahead of that plan rests, before it looks again."""
+
 MEMTABLE_FACTOR_MAX = 2
 """How many times its bound the next memtable may grow to while a flush runs. Then the node stops
 reading."""

@@ -12,10 +12,12 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 from kvnode.shell.sqlite.directory import open_to_read
+from kvnode.shell.sqlite.flusher import may_rest
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.sqlite import (
     NO_FLUSH,
@@ -152,6 +154,43 @@ def test_the_cache_keeps_to_its_bound(tmp_path: Path) -> None:
             engine.get(b"%04d" % i)
         kept = len(engine._layers.cache._young) + len(engine._layers.cache._old)
         assert 30 < kept <= 50_000 // (500 + config.ENTRY_OVERHEAD_BYTES) + 1
+
+
+def test_what_was_flushed_last_is_still_read_from_memory(tmp_path: Path) -> None:
+    """And a key that was dropped is none."""
+    with opening(tmp_path / "n1", Settings(memtable_bytes=0)) as engine:
+        engine.submit(1, {b"k": held(b"v"), b"dropped": GONE})
+        settle(engine, 1)
+
+        assert engine.get(b"k") == held(b"v")
+        assert engine.get(b"dropped") is None
+        assert engine.stats().counters["cache_hits"] == 1
+
+
+@pytest.mark.parametrize("size", [1, 9_000], ids=["the next memtable fits", "it does not"])
+def test_a_write_during_a_flush_is_not_hidden_by_what_was_flushed(
+    tmp_path: Path, size: int
+) -> None:
+    """The cache inherits the old value, and must be rid of it when the new one leaves the memtable."""
+    with opening(tmp_path / "n1", Settings(memtable_bytes=0, cache_bytes=5_000)) as engine:
+        engine.submit(1, {b"k": held(b"old", 1)})
+        engine.submit(2, {b"k": held(b"new", 2)})
+        settle(engine, 2)
+        assert engine.get(b"k") == held(b"new", 2)
+        engine.submit(3, {b"other": held(bytes(size), 3)})
+        settle(engine, 3)
+
+        assert engine.stats().counters["flushes"] == 2
+        assert engine.get(b"k") == held(b"new", 2)
+
+
+def test_a_flush_rests_only_beside_writes_and_while_it_is_ahead() -> None:
+    """So it ends before the next one is due, and soon on a node that writes little or nothing."""
+    assert may_rest(done=0.5, fill=0.2, fill_before=0.1, took_s=1)
+    assert not may_rest(done=0.5, fill=0.2, fill_before=0.2, took_s=1)
+    assert not may_rest(done=0.5, fill=0.5, fill_before=0.1, took_s=1)
+    assert not may_rest(done=2, fill=config.FLUSHED_BY_FILL, fill_before=0.1, took_s=1)
+    assert not may_rest(done=2, fill=0.2, fill_before=0.1, took_s=config.FLUSH_SPREAD_S)
 
 
 # ---- a slow and a failing disk -----------------------------------------------------------------

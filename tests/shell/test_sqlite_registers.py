@@ -154,7 +154,7 @@ def test_a_cached_register_hides_neither_a_later_one_nor_damage(tmp_path: Path) 
         settle(engine, turn)
         hits = engine.stats().counters["cache_hits"]
         assert engine.register(b"a") == engine.register(b"a") == aside.registers[b"a"]
-        assert engine.stats().counters["cache_hits"] == hits + 1
+        assert engine.stats().counters["cache_hits"] == hits + 2
 
     edit(tmp_path / "n1" / TABLE, "UPDATE registers SET value = x'00010203040506'")
     assert engine.registers_in(leaf_of(b"a")) == [(b"a", None)]

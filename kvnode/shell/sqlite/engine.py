@@ -171,10 +171,11 @@ class SqliteEngine:
         layers.apply(writes)
         if aside is not None:
             layers.set_aside(aside)
-        if layers.frozen is EMPTY and (
-            layers.memtable.bytes > self._settings.memtable_bytes
-            or self._log.appended_bytes - self._frozen_bytes > config.REPLAY_BYTES_MAX
-        ):
+        self._flusher.fill = fill = max(
+            layers.memtable.bytes / (self._settings.memtable_bytes or 1),
+            (self._log.appended_bytes - self._frozen_bytes) / config.REPLAY_BYTES_MAX,
+        )
+        if fill > 1 and layers.frozen is EMPTY:
             self._freeze()
         if self.durability == "none":
             if aside is not None and (aside.facts or aside.registers):
@@ -189,6 +190,7 @@ class SqliteEngine:
         both.
         """
         self._layers.freeze()
+        self._flusher.fill = 0
         self._frozen_turn = self._last_turn
         self._frozen_mark = self._log.last_batch
         self._frozen_bytes = self._log.appended_bytes

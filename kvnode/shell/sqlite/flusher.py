@@ -9,23 +9,25 @@ of ours.
               └─ transaction ─┘                                              the loop drops the memtable
 
 The thread keeps its bursts short and waits for each statement: Python has one interpreter lock, and
-while this thread holds it the loop waits.
+while this thread holds it the loop waits. Under load it also rests between statements: at full speed a
+flush takes half of a node's time for some seconds, and all owners of a key flush at the same moment.
+It only has to be done before the next memtable is full (`may_rest`).
 """
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Event, Thread
-from typing import Protocol
 
 from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.hashtree import HashTree
 from kvnode.shell.sqlite.format import decode_meta, encode_meta
-from kvnode.shell.sqlite.memtable import Memtable
-from kvnode.shell.sqlite.steps import Steps
+from kvnode.shell.sqlite.memtable import Emptied, Memtable
+from kvnode.shell.sqlite.steps import Steps, rows_of
 from kvnode.shell.sqlite.worker import CHECKPOINT, Worker
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
@@ -48,12 +50,12 @@ class Flush(Struct, frozen=True, eq=False):
     """Whether the index was found damaged: the next start builds it again."""
 
 
-class Emptied(Protocol):
-    """Any dict that is to be emptied."""
-
-    def __len__(self) -> int: ...
-
-    def popitem(self) -> object: ...
+def may_rest(done: float, fill: float, fill_before: float, took_s: float) -> bool:
+    """Whether a flush that has `done` this share of its work is ahead of time, and others have a use
+    for that time: the next memtable has grown since the last rest.
+    """
+    due = max(fill / config.FLUSHED_BY_FILL, took_s / config.FLUSH_SPREAD_S)
+    return fill > fill_before and min(done, 1) > due
 
 
 class Flusher(Thread):
@@ -63,7 +65,7 @@ class Flusher(Thread):
         """Open the file. Raises `StoreFailed`. The caller calls `start` afterwards."""
         super().__init__(name="flusher", daemon=True)
         self._wake = wake
-        self._jobs: SimpleQueue[Flush | Memtable | None] = SimpleQueue()
+        self._jobs: SimpleQueue[Flush | list[Emptied] | None] = SimpleQueue()
         self._stopping = Event()
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
@@ -73,6 +75,8 @@ class Flusher(Thread):
         self.finished: SimpleQueue[Flush] = SimpleQueue()
         self.failure = ""
         """Why nothing more can be flushed; empty while all is well."""
+        self.fill = 0.0
+        """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
 
     def _count(self, name: str) -> int:
         row = self._worker.ask("SELECT value FROM meta WHERE key=?", (name,))
@@ -84,9 +88,9 @@ class Flusher(Thread):
         """Copy this memtable to the table. It is put into `finished` when it is there."""
         self._jobs.put(job)
 
-    def forget(self, memtable: Memtable) -> None:
-        """Free the memory of a memtable that nobody reads any more."""
-        self._jobs.put(memtable)
+    def forget(self, parts: list[Emptied]) -> None:
+        """Free the memory of dicts that nobody reads any more."""
+        self._jobs.put(parts)
 
     def stop(self, seconds: float) -> bool:
         """Leave a flush where it is and close the file. False if that did not happen in time."""
@@ -106,7 +110,8 @@ class Flusher(Thread):
                 if isinstance(job, Flush):
                     self._write(job)
                 else:
-                    self._free(job)
+                    for part in job:
+                        self._empty(part)
         except StoreFailed as error:
             self.failure = str(error)
         except BaseException as error:  # a bug of ours: the loop must hear of it
@@ -120,10 +125,15 @@ class Flusher(Thread):
     def _write(self, job: Flush) -> None:
         keys, value_bytes = self._keys, self._value_bytes
         counts = {"logged": job.logged}
+        rows, done, began, fill = rows_of(job.memtable), 0, time.monotonic(), self.fill
         for number, step in enumerate(self._steps.of(job.memtable, job.tree), 1):
             self._worker.ask(step.sql, step.args)
             keys += step.keys
             value_bytes += step.value_bytes
+            done += step.rows
+            while may_rest(done / rows, self.fill, fill, time.monotonic() - began):
+                fill = self.fill
+                self._stopping.wait(config.FLUSH_REST_S)
             if number % config.FLUSH_STATEMENTS == 0:
                 self._commit(counts | {"keys": keys, "value_bytes": value_bytes})
                 if self._stopping.is_set():
@@ -143,22 +153,8 @@ class Flusher(Thread):
         self._worker.ask("COMMIT")
         self._worker.ask(CHECKPOINT)
 
-    def _free(self, memtable: Memtable) -> None:
-        parts: tuple[Emptied, ...] = (
-            memtable.records,
-            memtable.replaced,
-            memtable.leaves,
-            memtable.crowded,
-            memtable.pages,
-            memtable.hints,
-            memtable.registers,
-            memtable.replaced_registers,
-            memtable.weights,
-        )
-        for part in parts:
-            self._empty(part)
-
     def _empty(self, part: Emptied) -> None:
         while part and not self._stopping.wait(config.FORGET_PAUSE_S):
             for _ in range(min(config.FORGET_ROWS, len(part))):
                 part.popitem()
+        part.clear()  # an empty dict keeps its table

@@ -14,7 +14,7 @@ the flusher copies the frozen one into the table, on its own thread and in many 
     before    takes writes   EMPTY            all that was flushed           -
     freeze    a new one      the full one     as before                      is read from `frozen`
     flush     takes writes   does not change  some rows are new, some old    is read from `frozen`
-    thaw      takes writes   EMPTY            all rows are new               is read from the table
+    thaw      takes writes   EMPTY            all rows are new               from the cache, or the table
 
 So a half-written table is never seen: each key that it may be wrong about is in `frozen`. A read
 asks the newest layer first, and the first answer counts:
@@ -57,7 +57,7 @@ from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.shell.sqlite.cache import HotCache
 from kvnode.shell.sqlite.format import LogRow
-from kvnode.shell.sqlite.memtable import EMPTY, Memtable
+from kvnode.shell.sqlite.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import TableReader
 
 UNUSABLE = (sqlite3.Error, ValueError, Unreadable)
@@ -515,11 +515,13 @@ class Layers:
         self.frozen, self.memtable = self.memtable, Memtable()
         self._held = self.memtable.records
 
-    def thaw(self) -> Memtable:
-        """Hand out the frozen memtable, once the table shows all that is in it."""
+    def thaw(self) -> list[Emptied]:
+        """Hand the frozen memtable to the cache, once the table shows all that is in it. Returns what
+        is to be freed.
+        """
         assert self.frozen is not EMPTY
         thawed, self.frozen = self.frozen, EMPTY
-        return thawed
+        return self.cache.inherit(thawed) + thawed.dismantle()
 
     def close(self) -> None:
         """Close the table."""

@@ -1,15 +1,27 @@
 """The memtable: recent writes, and what they replace in the table.
 
-Promises: a read costs one dict lookup. Never: changes once it is frozen, except for `pages`.
+Promises: a read costs one dict lookup. Never: changes during its flush, except for `pages`.
 """
 
 from __future__ import annotations
+
+from typing import Protocol
 
 from kvnode import config
 from kvnode.core.values.marks import Weight
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
+
+
+class Emptied(Protocol):
+    """Any dict that is to be emptied."""
+
+    def __len__(self) -> int: ...
+
+    def popitem(self) -> object: ...
+
+    def clear(self) -> None: ...
 
 
 class Memtable:
@@ -49,6 +61,17 @@ class Memtable:
         self.order = KeyOrder(config.SCAN_SORT_MAX)
         self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         self.bytes = 0
+
+    @property
+    def contents(self) -> list[Emptied]:
+        """The parts that the cache may keep after the flush."""
+        return [self.records, self.registers]
+
+    def dismantle(self) -> list[Emptied]:
+        """Give up all other large parts, once the flush is done."""
+        self.order = self.register_order = KeyOrder(config.SCAN_SORT_MAX)
+        replaced = self.replaced, self.replaced_registers
+        return [*replaced, self.leaves, self.crowded, self.pages, self.hints, self.weights]
 
     def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf."""

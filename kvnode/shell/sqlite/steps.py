@@ -27,6 +27,7 @@ from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, leaf_of
 from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE, HintKey
+from kvnode.protocol.ring import SLOTS
 from kvnode.shell.sqlite.format import (
     encode_fact,
     encode_hint,
@@ -55,6 +56,14 @@ class Statement(Struct, frozen=True):
     args: tuple[object, ...]
     keys: int = 0
     value_bytes: int = 0
+    rows: int = 0
+
+
+def rows_of(memtable: Memtable) -> int:
+    """About how many rows the flush of a memtable writes; at least one."""
+    keys = len(memtable.records) + len(memtable.registers)
+    places = keys - len(memtable.replaced) - len(memtable.replaced_registers)
+    return 1 + len(memtable.hints) + places + keys + min(len(memtable.leaves), SLOTS)
 
 
 class Steps:
@@ -221,15 +230,15 @@ class Gathered:
     def step(self) -> Statement:
         """The statement for the rows gathered so far. The next rows begin a new one."""
         sql = self._head + self._joint.join([self._row] * self._rows) + self._tail
-        step = Statement(sql, tuple(self._args), self.keys, self.value_bytes)
-        self._args, self._rows, self._bytes, self.full, self.keys, self.value_bytes = (
-            [],
-            0,
-            0,
-            False,
-            0,
-            0,
+        step = Statement(
+            sql=sql,
+            args=tuple(self._args),
+            keys=self.keys,
+            value_bytes=self.value_bytes,
+            rows=self._rows,
         )
+        self._args, self.full = [], False
+        self._rows = self._bytes = self.keys = self.value_bytes = 0
         return step
 
 

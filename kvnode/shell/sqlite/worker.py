@@ -24,7 +24,7 @@ import logging
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
-from queue import Empty, Queue, SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any
 
 from sqlitedict import SqliteDict
@@ -125,7 +125,7 @@ class Worker:
 
     def ask(self, sql: str, args: tuple[object, ...] = ()) -> tuple[Any, ...] | None:
         """The first row of an answer; None where there is none. Raises `StoreFailed`."""
-        answers: Queue[Any] = Queue()
+        answers: SimpleQueue[Any] = SimpleQueue()
         self._send(sql, args, answers)
         waited = 0.0  # not by a clock, which goes on while this process is stopped (SIGSTOP)
         rows: list[tuple[Any, ...]] = []
