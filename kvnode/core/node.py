@@ -198,6 +198,7 @@ class Node:
             keys=keys,
             heal=self._healer.heal,
             answering=self._answering.answering,
+            unchecked=self._tenures.unchecked,
             heard=self._tenures.heard_by,
             on_doubt=self._judge.drop,
             rerouted=lambda before, changed: self._rerouting.on_ring(before, changed),
@@ -519,8 +520,7 @@ class Node:
         """
         self._recovery.on_lost()
         self._registering.rejoin.on_lost()
-        self.shaping.voter.on_lost()
-        self.shaping.taking.on_lost()
+        self.shaping.on_lost()
         self.hints.on_lost()
 
     def _waive(self, silent: frozenset[NodeId]) -> set[int]:

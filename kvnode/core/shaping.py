@@ -25,6 +25,7 @@ from kvnode.core.topology.decree import Decree
 from kvnode.core.topology.gate import Gate
 from kvnode.core.topology.heldring import HeldRing
 from kvnode.core.topology.leftovers import Leftovers
+from kvnode.core.topology.lostring import LostRing
 from kvnode.core.topology.outsiders import Outsiders
 from kvnode.core.topology.source import Source
 from kvnode.core.topology.staged import Staging
@@ -52,6 +53,7 @@ class Shaping:
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
         answering: Callable[[int], bool],
         heard: Callable[[Collection[NodeId]], bool],
+        unchecked: Callable[[], bool],
         on_doubt: Callable[[NodeId, str, str], None],
         rerouted: Callable[[Routes, frozenset[int]], None],
         replay: Callable[[NodeId, tuple[m.Message]], None],
@@ -59,7 +61,7 @@ class Shaping:
         """as_member: this node as it would stand in a ring. keys: how many keys it holds.
         answering: whether another owner is exchanging a partition with this node. rerouted: hears
         of a new ring before anything else uses it. replay: acts on a message that waited for a
-        ring.
+        ring. unchecked: whether others may yet say that this disk has lost something.
         """
         self._local = local
         self._membership, self._exchanges, self._hints = membership, exchanges, hints
@@ -74,6 +76,9 @@ class Shaping:
         )
         self.gate = Gate(local, self.topology.want)
         self.voter = Voter(local, on_behind=self.topology.want, heard=heard)
+        self._lost_ring = LostRing(
+            local, lost=lambda: self.voter.lost or unchecked(), epoch_of=membership.epoch_of
+        )
         self.decree = Decree(local, ballots, self.voter, on_chosen=self.topology.announce)
         self.steward = Steward(
             local,
@@ -177,6 +182,7 @@ class Shaping:
 
     def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
         """This node has another ring."""
+        self._lost_ring.look()
         self._rerouted(before, changed)
         self.taking.on_ring()
         self.leftovers.look()
@@ -187,6 +193,12 @@ class Shaping:
         self.decree.on_ring()
         for parked in self.gate.on_ring():
             self._replay(parked.sender, (parked.message,))
+
+    def on_lost(self) -> None:
+        """This disk has lost something."""
+        self.voter.on_lost()
+        self.taking.on_lost()
+        self._lost_ring.look()
 
     def on_exchanged(self, partition: int, peer: NodeId) -> None:
         """An exchange is over."""
@@ -257,6 +269,7 @@ class Shaping:
         self.topology.on_tick(now)
         self.gate.on_tick(now)
         self.voter.on_tick(now)
+        self._lost_ring.look()
         self.decree.on_tick(now)
         self.outsiders.on_tick(now, self._keys() if not self._local.routes.is_member else 0)
         self.taking.on_tick(now)

@@ -70,6 +70,8 @@ class Recovery:
         self._vouching = vouching
         self._on_sure = on_sure
         self._exchanged: dict[int, set[NodeId]] = {}
+        self._put_off: set[int] = set()
+        """Partitions that would count, if they were known not to have flipped."""
         self._next_note: Millis = 0.0
         self._amnesiac = False
         self._founded = founded
@@ -230,6 +232,8 @@ class Recovery:
         sure = {
             p for p in lacking if vouched | self._exchanged.get(p, set()) >= set(self._others(p))
         }
+        self._put_off = sure & self._local.standing.maybe_flipped
+        sure -= self._put_off
         if sure:
             self._set(self.partitions - sure)
             self._save()
@@ -261,6 +265,8 @@ class Recovery:
     def on_tick(self, now: Millis) -> None:
         """Note the steady clock now and then, and that this disk holds everything."""
         local = self._local
+        if not self._put_off <= local.standing.maybe_flipped:
+            self._shrink()
         if now >= self._next_note:
             if self._cut and not self._next_note:
                 text = (

@@ -153,6 +153,13 @@ class Tenures:
         need = (len(others) + 1) // 2 if self._settled else majority(len(others))
         return not others or len(self.confirmed.intersection(others)) >= need
 
+    def unchecked(self) -> bool:
+        """Whether this disk may be a copy, or have replaced another one, and too few have answered."""
+        local = self._local
+        member = local.routes.ring.member(local.me)
+        another = member is not None and member.disk_id != local.disk_id
+        return not local.standing.known or (another and not self._settled)
+
     def vouching(self) -> set[NodeId]:
         """The members that vouch for this disk: they remember this tenure, and nothing that this
         disk lacks. None if the disk has lost anything.

@@ -104,6 +104,8 @@ class Acceptor:
             why = f"not an owner at epoch {local.routes.epoch}"
         elif not local.standing.votes(partition):
             why = RECOVERING
+        elif partition in local.routes.taking and partition in local.standing.maybe_flipped:
+            why = "it may have lost a later ring"
         else:
             try:
                 if ballot:

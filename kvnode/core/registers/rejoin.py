@@ -333,6 +333,7 @@ class Rejoin:
             standing.unheard -= heard
             standing.voteless -= heard
         sure = {p for p in self._standing.lost_votes if self._vouched(p) or self._copied(p)}
+        sure -= standing.maybe_flipped
         if self._alone:
             for p in sure:
                 self._drop_forgotten(p)

@@ -54,7 +54,7 @@ class Replica:
         except Unreadable:
             # One that heals its own copy of the key is not asked back: two would do so for ever.
             return self._damaged(sender, ask.rid, ask.key, heal=ask.digest != NEVER)
-        if ask.strict and self._local.standing.recovering and self._recovering(ask.key):
+        if ask.strict and self._recovering(ask.key):
             return outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
         volatile = outbox.volatile
         if (held.digest if held is not None else ABSENT) == ask.digest:
@@ -111,7 +111,13 @@ class Replica:
 
     def _recovering(self, key: bytes) -> bool:
         """Whether this copy may lack what this node once acknowledged."""
-        return not self._local.standing.counts(self._local.routes.partition(key))
+        routes, standing = self._local.routes, self._local.standing
+        if not standing.recovering and not standing.maybe_flipped:
+            return False
+        partition = routes.partition(key)
+        if partition in routes.taking:
+            return partition in standing.maybe_flipped
+        return not standing.counts(partition)
 
     def _damaged(self, sender: NodeId, rid: int, key: bytes, *, heal: bool = True) -> None:
         local = self._local

@@ -1,6 +1,6 @@
 """Standing: what this node may be relied on for, as its disk and its clock are now.
 
-Promises: in good times all three sets are empty and nothing is refused. Never: decides that itself;
+Promises: in good times all sets are empty and nothing is refused. Never: decides that itself;
 each field has one mechanism that writes it.
 
     question            answered from         written by
@@ -8,6 +8,7 @@ each field has one mechanism that writes it.
     votes(partition)    voteless              registers/rejoin.py     may it cast a ballot?
     refusal             the reasons given     liveness                may it coordinate requests?
     known               itself                liveness/tenures.py     may it bring others up to date?
+    maybe_flipped       itself                topology/lostring.py    may its ring name former owners?
 """
 
 from __future__ import annotations
@@ -16,7 +17,16 @@ from __future__ import annotations
 class Standing:
     """What one node may be relied on for."""
 
-    __slots__ = ("_reasons", "heard_at", "known", "recovering", "refusal", "unheard", "voteless")
+    __slots__ = (
+        "_reasons",
+        "heard_at",
+        "known",
+        "maybe_flipped",
+        "recovering",
+        "refusal",
+        "unheard",
+        "voteless",
+    )
 
     def __init__(self) -> None:
         self.known = True
@@ -33,6 +43,9 @@ class Standing:
 
         Invariant: all of them are in `voteless`.
         """
+        self.maybe_flipped: set[int] = set()
+        """Moving partitions that may have flipped in a ring which this disk has lost. An owner does
+        not become whole there, and a taker neither copies, votes nor counts."""
         self.refusal = ""
         """Why this node coordinates no requests now; empty in good times."""
         self._reasons: dict[str, str] = {}

@@ -13,5 +13,6 @@ Who should own what in the next ring is arithmetic: `core/placement` computes it
 
 gate.py        keeps messages of one epoch from acting in another, if their partition has changed
 leftovers.py   hands over and drops copies of partitions that this node does not own any more
+lostring.py    keeps a new disk from going by owners that have missed a flip
 outsiders.py   nodes that stand outside and may join
 """

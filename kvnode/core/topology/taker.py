@@ -226,6 +226,9 @@ class Taker:
         """The nodes whose copies are needed. None: it has to wait, and `waiting` says for what."""
         local, routes = self._local, self._local.routes
         old, lost = routes.owners[taken.partition], routes.pending[taken.partition].lost
+        if taken.partition in local.standing.maybe_flipped:
+            taken.waiting = "this disk may have lost a later ring, and an owner is not heard"
+            return []
         # A source that cannot be done without is asked on, or nobody would notice that it is back.
         sources = self._enough(old, lost, self._gone) or self._enough(old, lost, self._down)
         if not sources:

@@ -180,6 +180,11 @@ class Voter:
 
     # ---- votes that were lost --------------------------------------------------------------
 
+    @property
+    def lost(self) -> bool:
+        """Whether a later ring may have been chosen before this disk lost its votes."""
+        return self._lost_from is not None
+
     def on_lost(self) -> None:
         """This disk may lack votes."""
         self._waived = frozenset()
