@@ -145,7 +145,8 @@ class Judge:
         return self._dated(told.promised, told.accepted) or half_a_value(told.accepted, told.record)
 
     def _registers_copied(self, _: Address, told: m.RegistersCopied) -> str:
-        floors, rows = [floor.ballot for floor in told.floors], [row.accepted for row in told.rows]
+        floors = [floor.ballot for floor in told.floors]
+        rows = [max(row.accepted, row.promised) for row in told.rows]
         halves = (half_a_value(row.accepted, row.record) for row in told.rows)
         return self._dated(NO_BALLOT, *floors, *rows) or next(filter(None, halves), "")
 

@@ -102,6 +102,8 @@ class RegisterRow(Struct, frozen=True, array_like=True, gc=False):
     key: WireKey
     accepted: Ballot
     record: Blob
+    promised: Ballot = NO_BALLOT
+    """Told only to one of many owners that lost its registers (`core/registers/rejoin.py`)."""
 
 
 class Floor(Struct, frozen=True, array_like=True, gc=False):
@@ -118,7 +120,7 @@ class RegistersCopied(Wire, frozen=True, tag=74):
     rows: Annotated[tuple[RegisterRow, ...], Meta(max_length=config.REGISTERS_PAGE)]
     after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
     floors: tuple[Floor, ...] = ()
-    """On the last page: the floors of these partitions."""
+    """The floors of these partitions: on the last page, and on each one where owners are many."""
     lost: Partitions = ()
     """Partitions that were asked for but are missing here, because this node lost their registers,
     too."""

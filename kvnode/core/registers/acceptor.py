@@ -141,6 +141,8 @@ class Acceptor:
         rows: list[RegisterRow] = []
         damaged: list[bytes] = []
         size, last = 0, b""
+        many = local.routes.ring.n >= config.MANY_OWNERS
+        bare: list[Floor] = []
         for key, kept in page:
             last = key
             if local.routes.partition(key) not in telling:
@@ -150,14 +152,17 @@ class Acceptor:
                 continue
             register = decode_register(kept)
             if register.accepted != NO_BALLOT:
-                rows.append(RegisterRow(key, register.accepted, register.value))
+                promised = register.promised if many else NO_BALLOT
+                rows.append(RegisterRow(key, register.accepted, register.value, promised))
                 size += len(key) + len(register.value)
                 if size >= config.EXCHANGE_BYTES_TARGET:
                     break
+            elif many:
+                bare.append(Floor(local.routes.partition(key), register.promised))
         done = not page or (last == page[-1][0] and len(page) < config.REGISTERS_PAGE)
         assert done or last > ask.after, f"{sender} would ask for this page for ever"
-        floors = [Floor(p, floor_of(self._outbox, p)) for p in sorted(telling) if done]
-        told = tuple(floor for floor in floors if floor.ballot != NO_BALLOT)
+        floors = [Floor(p, floor_of(self._outbox, p)) for p in sorted(telling) if done or many]
+        told = tuple(floor for floor in floors + bare if floor.ballot != NO_BALLOT)
         after = b"" if done else last
         return self._outbox.ack(
             sender,

@@ -16,7 +16,10 @@ words. What could go wrong, and why it does not (docs/cases.md 10):
                                  well, and any majority of the others has one of them. So the node
                                  learns every chosen value before it votes.
     a promise is forgotten       It would bind the node against lower ballots. But none of those is
-                                 alive any more: acceptors refuse a ballot after its deadline.
+                                 alive any more: acceptors refuse a ballot after its deadline. Yet
+                                 of five owners, the one that was not asked may hold the value of
+                                 that promise, and win with it later. So there the node learns
+                                 promises, too.
 
 Which disk may lack votes? One that its owners do not know, or know to be an older one; see
 `liveness/tenures.py`. A disk that every other owner vouches for has lost nothing, and votes at once.
@@ -36,9 +39,10 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.floors import raise_floor
+from kvnode.core.registers.reaper import died_at
+from kvnode.core.state.floors import floor_of, raise_floor
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import acceptable, decode_register, hole_of, learn
+from kvnode.core.values.consensus import acceptable, decode_register, hole_of, known_of, learn
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.consensus import CopyRegisters, RegistersCopied
 from kvnode.protocol.requests import Done, WaiveVotes
@@ -208,6 +212,9 @@ class Rejoin:
         # In a partition where this node votes again by now, the page may be older than a tombstone
         # that has been reaped since: it must not bring the deleted value back.
         wanted = asked.partitions & self._standing.lost_votes
+        for floor in told.floors:
+            if floor.partition in asked.partitions:
+                raise_floor(self._outbox, floor.partition, floor.ballot)
         for row in told.rows:
             if local.routes.partition(row.key) not in wanted or not acceptable(
                 row.accepted, row.record
@@ -215,17 +222,15 @@ class Rejoin:
                 local.ignore("register_row")
                 continue
             kept = self._kept(row.key)
-            learned = learn(kept, NO_BALLOT, row.accepted, row.record)
+            learned = learn(kept, row.promised, row.accepted, row.record)
             if learned != kept:
                 self._outbox.keep_register(row.key, learned)
+                self._promise_floor(row.key, learned)
         self._note_absent(sender, asked.after, told, frozenset(wanted - asked.lost))
         for key in told.damaged:
             if local.routes.partition(key) in wanted:
                 self._outbox.keep_register(key, hole_of(self._kept(key)))
                 self._holes.add(key)
-        for floor in told.floors:
-            if floor.partition in asked.partitions:
-                raise_floor(self._outbox, floor.partition, floor.ballot)
         if told.after:
             asked.rid, asked.after = self._rids.next(), told.after
             return self._ask(sender, asked)
@@ -249,9 +254,19 @@ class Rejoin:
                 if self._local.routes.partition(key) in wanted:
                     accepted = decode_register(kept).accepted
                     self._alone.setdefault(key, (accepted, set()))[1].add(sender)
+                    self._promise_floor(key, kept)
             if len(page) < config.REGISTERS_PAGE:
                 return
             after = page[-1][0]
+
+    def _promise_floor(self, key: bytes, kept: bytes) -> None:
+        """An owner without this register has its promise for it in its floor. A deletion needs none:
+        it says what that owner said, and would never be reaped.
+        """
+        routes = self._local.routes
+        if routes.ring.n >= config.MANY_OWNERS and died_at(known_of(kept)) is None:
+            floor = floor_of(self._outbox, routes.partition(key))
+            self._outbox.keep_register(key, learn(kept, floor, NO_BALLOT, b""))
 
     def _drop_forgotten(self, partition: int) -> None:
         """Drop what only this disk has, although a majority of the other owners has told all. It was
