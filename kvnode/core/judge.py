@@ -67,7 +67,7 @@ class Judge:
                 rule(m.RegistersCopied, self._registers_copied),
                 rule(m.Glance, self._glance),
                 rule(m.Batch, self._batch),
-                rule(m.VotesKnown, self._decree_promised),
+                rule(m.VotesKnown, self._votes_known),
             ]
         )
 
@@ -205,6 +205,9 @@ class Judge:
             return ""
         # An answer can be on its way while the ring that it tells of is chosen and reaches this node.
         return self._dated(told.accepted) or self._next_ring(told.value, late=LATE)
+
+    def _votes_known(self, sender: Address, told: m.VotesKnown) -> str:
+        return self._dated(told.promised) or self._decree_promised(sender, told)
 
     def _decree_accept(self, _: Address, ask: m.DecreeAccept) -> str:
         held = self._local.routes.ring

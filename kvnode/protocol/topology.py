@@ -21,7 +21,7 @@ from kvnode import config
 from kvnode.protocol.liveness import Wall
 from kvnode.protocol.requests import Change, Row
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import Ballot, NodeId, WireKey
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Wire
 
 
@@ -142,6 +142,7 @@ class VotesKnown(Wire, frozen=True, tag=88):
     rid: Rid
     accepted: Ballot
     value: Blob
+    promised: Ballot = NO_BALLOT
 
 
 # ---- moving partitions -----------------------------------------------------------------------

@@ -348,3 +348,37 @@ def test_a_crash_between_a_ring_and_what_follows_from_it_loses_neither(seed: int
     assert gained <= n1.local.standing.voteless
     world.run_until(lambda: world.voting)
     assert not n1.disk.fact(BEFORE)
+
+
+def test_a_new_disk_learns_the_promise_that_it_gave_to_a_clock_ahead(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """n1, n2 and n3 promised a ballot, and only n1 accepted its ring. A later ballot is lower. If the
+    new disk of n2 helped to choose a ring with it, that of n1 would be chosen as well.
+    """
+    monkeypatch.setattr(config, "BALLOT_LIFE_MS", 300)
+    monkeypatch.setattr(config, "BALLOTS_DEAD_MS", 600)
+    rings = Rings(1, 5)
+    world, everyone = rings.world, "n1 n2 n3 n4 n5"
+    world.wall_skew("n1", 40_000)
+    world.run(400)
+    rings.lose(RingTold, everyone, everyone)
+    rings.lose(DecreePrepare, "n1", "n4 n5")
+    rings.lose(DecreeAccept, "n1", everyone)
+    rings.propose("n1", "X")
+    world.run(400)
+    world.wipe("n2")
+    world.partition({"n1"}, {"n2"})
+    world.restart("n2")
+    rings.arm("n2")
+    world.run_until(lambda: world.node("n2").node.shaping.voter.votes)
+    world.partition({"n5"}, {"n1", "n3"})
+    rings.propose("n5", "Y")
+    world.run(400)
+    assert rings.chosen == ["Y"]
+
+    rings.deliver(DecreePrepare, "n1", "n4")
+    rings.deliver(DecreeAccept, "n1", everyone)
+    rings.propose("n1", "Z")
+    world.run(400)
+    assert rings.held()[2] == {("Y",)}

@@ -201,7 +201,8 @@ class Voter:
         """Say what was accepted for the next epoch, unless this member may have lost a vote itself."""
         if self._at_epoch(sender, ask) and self.votes:
             register = self._kept.register
-            self._outbox.ack(sender, VotesKnown(ask.rid, register.accepted, register.value))
+            told = VotesKnown(ask.rid, register.accepted, register.value, register.promised)
+            self._outbox.ack(sender, told)
 
     def on_votes_known(self, sender: NodeId, told: VotesKnown) -> None:
         """A member says what it accepted for the next epoch."""
@@ -229,6 +230,9 @@ class Voter:
             return None
         last = max(self._known.values(), key=lambda known: known.accepted)
         self._keep(adopt(self._kept.register, last.accepted, last.value))
+        # A ballot of a clock that is ahead is dead by now, and yet above those that come next.
+        promised = max(known.promised for known in self._known.values())
+        self._keep(promise(self._kept.register, promised) or self._kept.register)
         # If something was accepted, that ring may have been held before, and a vote on the one after
         # it may be lost, too.
         return self._vote_again(None if last.accepted == NO_BALLOT else local.routes.epoch + 1)
