@@ -8,10 +8,14 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.values.consensus import EMPTY, Register, encode_register
+from kvnode.core.values.consensus import EMPTY, Register, decode_register, encode_register
+from kvnode.protocol.messages import Condition, Written
 from kvnode.protocol.types import Ballot, Version, encode_record
+from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
-from tests.harness.registers import get
+from tests.harness.hand import N1, N2
+from tests.harness.registers import get, put
+from tests.harness.reshaping import LEAVE, committed
 
 
 def accepted(world: World, value: bytes | None, ago_ms: int) -> Register:
@@ -50,3 +54,34 @@ def test_one_of_five_owners_learns_what_it_may_have_promised(
     world.run_until(lambda: not world.node("n1").local.standing.voteless)
     world.crash("n5")
     assert get(world, "n1").values == shown
+
+
+def test_owners_that_copy_a_value_from_one_that_leaves_have_not_chosen_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Only n3 accepted b in place of a. It leaves. n1 and n2 promise a ballot for c in place of a, and
+    then copy b. All three hold b, and a reader must not see it if c is still made.
+    """
+    monkeypatch.setattr(config, "READY_FRESH_MS", -1)  # other partitions take their time
+    world = World(seed=1)
+    world.network.holds_cut = 0.0
+    world.run(300)
+    a = world.wait(put(world, "a", "n3"))
+    world.run(20)
+    world.partition({"n3"}, {"n1", "n2"})
+    put(world, "b", "n3", context=a, condition=Condition.MATCH)
+    world.run(20)
+    world.crash("n3")
+    world.heal()
+    committed(world, "n1", (LEAVE, "n3", ""))
+    world.run(20)
+    world.network.weather[N2, N1] = Weather(delay=15_000)
+    c = put(world, "c", "n1", context=a, condition=Condition.MATCH, timeout_ms=5_000)
+    world.run(20)
+    world.network.weather.clear()
+    world.restart("n3")
+    disks = [node.disk for node in world.nodes.values()]
+    world.run_until(lambda: len({decode_register(d.accepted(b"k")).value for d in disks}) == 1)
+
+    assert get(world, "n2").values == [b"b"]
+    assert not isinstance(world.wait(c).result, Written)

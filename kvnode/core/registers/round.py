@@ -74,10 +74,14 @@ class Round(Struct, gc=False):
 
         A majority must have accepted it. If that majority has promised more since, a later write may
         be half done, on the owners that have not told yet. A client that was not told what became of
-        it reads the key to find out. So then all owners must say the same.
+        it reads the key to find out. So then all owners must say the same. Not even that is enough
+        while owners copy from one that leaves: they take its value whatever they have promised.
         """
         alike = [node for node, told in self.told.items() if told.accepted == accepted]
         quiet = [node for node in alike if self.told[node].promised == accepted]
+        sides = self.poll.sides
+        if sides and sides[1][0] < sides[0][0]:
+            return self.poll.suffice(quiet)
         return self.poll.suffice(quiet) or len(alike) == len(self.poll.members)
 
     def tell(self, now: Millis, node: NodeId, told: str, *, ok: bool = True) -> None:
