@@ -125,8 +125,9 @@ def test_a_next_owner_that_is_put_back_from_a_copy_does_not_say_that_all_is_ther
     assert all(moving.read(mode) in (None, [b"v"]) for mode in ("quorum", "strong"))
 
 
+@pytest.mark.parametrize("boots", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_next_owner_that_loses_its_disk_waits_for_what_it_had_helped_to_decide(
-    moving: Moving,
+    moving: Moving, boots: int
 ) -> None:
     """n6 has accepted a value, and so has one owner; on its way to another one it takes 1.5 s. n6 loses
     its disk, and copies the partition from there before the value has come.
@@ -142,6 +143,11 @@ def test_a_next_owner_that_loses_its_disk_waits_for_what_it_had_helped_to_decide
     world.heal()
     world.wipe("n6")
     world.restart("n6")
+    if boots == 2:
+        world.run_until(lambda: world.node("n6").node.shaping.voter.lost)
+        world.run(50)
+        world.stop("n6")
+        world.restart("n6")
     assert world.wait(call).written
 
     moving.left_alone()

@@ -46,6 +46,8 @@ from kvnode.protocol.types import NO_BALLOT, Millis, NodeId
 
 TAKE = "take:"
 """Fact: how far a partition has come."""
+TAKE_LATER = "take-later"
+"""Fact: this disk has lost something, and has not waited long enough since."""
 
 
 class Progress(Struct, frozen=True, array_like=True):
@@ -134,6 +136,8 @@ class Taker:
         self._not_before: Millis = 0.0
         """When copying may begin. What a lost disk had helped to decide must have come to the
         sources by then."""
+        self._waits = bool(local.store.fact(TAKE_LATER))
+        """Whether the next boot must wait anew."""
         self._unheard: dict[NodeId, Millis] = {}
         """Sources that leave this node's questions without an answer, and since when. Others may hear
         them all the while."""
@@ -148,14 +152,19 @@ class Taker:
         already. A copy of that owner must not be taken before the write has come there, or is
         refused.
         """
-        local = self._local
-        wait_ms = max(config.BALLOTS_DEAD_MS, local.settings.write_deadline_ms)
-        self._not_before = local.now + wait_ms
+        self._wait()
+        self._waits = True
+        self._outbox.note(TAKE_LATER, b"yes")
         for p, taken in list(self._taken.items()):
             self._asked.pop(taken.rid, None)
             self._outbox.note(f"{TAKE}{p}", b"")
             self._taken[p] = self._anew(taken.partition, taken.since)
         self._withdrawn, self._next_ready = bool(self._taken), 0.0
+
+    def _wait(self) -> None:
+        local = self._local
+        wait_ms = max(config.BALLOTS_DEAD_MS, local.settings.write_deadline_ms)
+        self._not_before = local.now + wait_ms
 
     # ---- which partitions ------------------------------------------------------------------
 
@@ -248,6 +257,11 @@ class Taker:
 
     def on_tick(self, now: Millis) -> None:
         """Take the next steps of a few partitions; tell the steward which are ready."""
+        if self._waits and not self._not_before:
+            self._wait()
+        elif self._waits and now >= self._not_before:
+            self._waits = False
+            self._outbox.note(TAKE_LATER, b"")
         if not self._taken:
             return
         # One that is down for everybody gets new patience when it is back.

@@ -390,3 +390,22 @@ def test_registers_are_asked_for_anew_when_a_partition_is_not_shared_any_more() 
     later = replace(ring, epoch=3, owners=((0, 3, 2), *ring.owners[1:]), since=(3, *ring.since[1:]))
     hand.say(N2, m.RingTold(later))
     assert asked_of_n2() == tuple(range(1, ring.q))
+
+
+def test_a_taker_that_lost_its_disk_waits_in_its_next_boot_too() -> None:
+    """What it had helped to decide may still be on its way to the source. Once it has waited, a
+    further boot copies at once.
+    """
+    hand = Hand(replace(three_of_four(), moves=(Move(0, (0, 1, 3)),)), me=N4)
+    hand.wait(1)
+    hand.node.shaping.taking.on_lost()
+    for waits in (True, False):
+        hand.wait(1)
+        hand.commit()
+        hand = Hand(hand.ring, me=N4, store=hand.store)
+        hand.wait(1)
+        for owner in (N1, N2, N3):
+            hand.say(owner, m.Beat(m.Alive(owner, 1, 1, wall_ms=WALL, steady_ms=WALL, epoch=1)))
+        sent = to(N3, hand.wait(config.TRANSFER_RETRY_MS))
+        assert any(isinstance(said, m.AskBatch) for said in sent) != waits
+        hand.wait(hand.local.settings.write_deadline_ms)
