@@ -67,7 +67,7 @@ class Judge:
                 rule(m.RegistersCopied, self._registers_copied),
                 rule(m.Glance, self._glance),
                 rule(m.Batch, self._batch),
-                rule(m.VotesKnown, self._decree_promised),
+                rule(m.VotesKnown, self._votes_known),
             ]
         )
 
@@ -145,7 +145,8 @@ class Judge:
         return self._dated(told.promised, told.accepted) or half_a_value(told.accepted, told.record)
 
     def _registers_copied(self, _: Address, told: m.RegistersCopied) -> str:
-        floors, rows = [floor.ballot for floor in told.floors], [row.accepted for row in told.rows]
+        floors = [floor.ballot for floor in told.floors]
+        rows = [max(row.accepted, row.promised) for row in told.rows]
         halves = (half_a_value(row.accepted, row.record) for row in told.rows)
         return self._dated(NO_BALLOT, *floors, *rows) or next(filter(None, halves), "")
 
@@ -204,6 +205,9 @@ class Judge:
             return ""
         # An answer can be on its way while the ring that it tells of is chosen and reaches this node.
         return self._dated(told.accepted) or self._next_ring(told.value, late=LATE)
+
+    def _votes_known(self, sender: Address, told: m.VotesKnown) -> str:
+        return self._dated(told.promised) or self._decree_promised(sender, told)
 
     def _decree_accept(self, _: Address, ask: m.DecreeAccept) -> str:
         held = self._local.routes.ring
