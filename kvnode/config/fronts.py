@@ -85,3 +85,6 @@ MEMCACHED_KEY_MAX = 250
 
 PREFIXES_MAX = 1_000
 """Prefixes of keys for which `stats detail` of memcached counts. Further ones are not counted."""
+
+TRANSACTION_TRIES = 16
+"""How often a transaction over several keys begins, if others keep using them. Then: TRYAGAIN."""

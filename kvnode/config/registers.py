@@ -53,6 +53,10 @@ REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
 Then it takes a ballot of its own, which outbids a write under way."""
 
+LINK_REREADS_MAX = 8
+"""Up to how often it asks again if it found a link. The number is drawn, so that of two transactions
+which wait for each other one goes first."""
+
 # ---- attempts at one write ---------------------------------------------------------------------
 
 REGISTER_AUTHORS_MAX = 256

@@ -16,6 +16,10 @@ from msgspec import Struct
 from kvnode.core.functions import Problem, Reply
 from kvnode.protocol.types import STRONG
 
+NOT_SURE = "UNSURE"
+"""The first word of an error that leaves open whether the command was carried out. It is no word of
+Redis, because its clients would repeat the command by themselves."""
+
 
 class Run(Struct, frozen=True, gc=False):
     """Apply a function of `kvnode.core.functions` to one key."""

@@ -28,7 +28,7 @@ from kvnode.core.functions import Content, Problem, Reply, apply, matches, only_
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts import stories
-from kvnode.fronts.asking import Ask, Question, Run, Walk
+from kvnode.fronts.asking import NOT_SURE, Ask, Question, Run, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import (
@@ -42,9 +42,6 @@ from kvnode.protocol.types import (
     expired,
 )
 
-NOT_SURE = "UNSURE"
-"""The first word of an error that leaves open whether the command was carried out. It is no word of
-Redis, because its clients would repeat the command by themselves."""
 EMPTY = Content(None)
 OTHER_MODE = Problem(
     "ERR this key has a value that was written in another mode. "

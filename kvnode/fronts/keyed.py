@@ -14,9 +14,19 @@ from kvnode.core.functions import READS, Problem, Reply
 from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.lcs import lcs
 from kvnode.core.functions.numbers import cursor_in, integer
-from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, Walk, first_problem, keys_of
+from kvnode.fronts.asking import (
+    NOT_SURE,
+    Ask,
+    Fan,
+    Known,
+    Request,
+    Run,
+    Then,
+    Walk,
+    first_problem,
+    keys_of,
+)
 from kvnode.fronts.commands import Spec
-from kvnode.fronts.desk import NOT_SURE
 from kvnode.protocol.ring import SLOTS, hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG
 

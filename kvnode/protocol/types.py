@@ -60,6 +60,9 @@ class Ballot(NamedTuple):
 NO_BALLOT = Ballot(0, 0)
 """Below every other ballot. It stands where nothing was promised or accepted."""
 
+LINK_BIT = 1 << 63
+"""Set in `by` of the ballot of a link (`core/registers/links.py`), and of no other."""
+
 AUTHOR_BIT = 1 << 63
 """Set in the id of every author, and of no actor."""
 

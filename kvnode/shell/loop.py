@@ -15,6 +15,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
+from typing import Any
 
 import zmq
 
@@ -31,7 +32,7 @@ from kvnode.shell.store import StoreFailed
 from kvnode.shell.transport import POLLIN
 
 NOWHERE = BugReports(None)
-_poll: Callable[..., list[tuple[object, int]]] = zmq.zmq_poll
+_poll: Callable[..., Any] = zmq.zmq_poll
 
 
 class Loop:

@@ -102,7 +102,7 @@ def test_a_transaction_on_one_key_is_one_question() -> None:
     assert len(node.asked) == 1
 
 
-@pytest.mark.parametrize("command", ["SET b 1", "MGET a b", "DBSIZE", "RENAME a b"])
+@pytest.mark.parametrize("command", ["SET b 1", "DEL a b", "DBSIZE", "RENAME a b"])
 def test_a_transaction_that_cannot_be_exact_is_refused(command: str) -> None:
     """As a whole: the key it could have changed is as before."""
     node = OneDict()

@@ -23,6 +23,9 @@ from kvnode.core.functions.content import (
 )
 
 UNREADABLE = Problem("ERR this node cannot read that transaction")
+LINK, LINKED = b"kv:link", b"kv:linked"
+"""The first one answers with a link, and the versions of the key before and after it. The second one is
+`kv:exec` with that link as one more argument in front. Links are judged by `registers/links.py`."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[bytes, tuple[bytes, ...]])
@@ -45,7 +48,12 @@ def version(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def functions(single: Mapping[bytes, Function]) -> dict[bytes, Function]:
     """The functions of this file, over all others."""
-    return table((b"kv:version", version, 0, 0), (b"kv:exec", _together(single), 1, None))
+    run = _together(single)
+    return table(
+        (b"kv:version", version, 0, 0),
+        (b"kv:exec", run, 1, None),
+        (LINKED, lambda content, args, now: run(content, args[1:], now), 2, None),
+    )
 
 
 def _together(single: Mapping[bytes, Function]) -> Function:

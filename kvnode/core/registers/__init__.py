@@ -9,6 +9,7 @@ acceptor.py     the owner's side: promises and accepts
 round.py        one operation under way
 prepared.py     ballots that are promised in advance, so that a write takes one trip
 lanes.py        lets this node write one key only once at a time
+links.py        lets a write of one key depend on what other keys hold
 rules.py        what is wrong with a `strong` request, or with its condition
 poll.py         which owners a round asks, and how many must agree
 worlds.py       keeps a key in one world: it is a register, or it has versions

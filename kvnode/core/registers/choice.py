@@ -37,6 +37,7 @@ from kvnode.protocol.authors import FORGOTTEN
 from kvnode.protocol.context import join
 from kvnode.protocol.messages import Condition, Error, Put
 from kvnode.protocol.types import (
+    LINK_BIT,
     Actor,
     Ballot,
     Past,
@@ -76,7 +77,7 @@ def as_of(wall: WallMillis, current: Record, ballot: Ballot, since: WallMillis) 
 
 def deletion(ballot: Ballot, past: Past) -> Record:
     """A deletion that nobody asked for."""
-    return (Version(actor=ballot.by, time=ballot.time, past=past, value=None),)
+    return (Version(actor=ballot.by & ~LINK_BIT, time=ballot.time, past=past, value=None),)
 
 
 def _may_be_before(ask: Put, deleted: WallMillis) -> bool:

@@ -37,24 +37,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from itertools import filterfalse
 
-import msgspec
-
 from kvnode import config
 from kvnode.core.registers.choice import as_of, choose, deletion
 from kvnode.core.registers.effect import effect_of, version_of
 from kvnode.core.registers.lanes import Lanes
+from kvnode.core.registers.links import is_link, without_write
 from kvnode.core.registers.poll import poll_for
 from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
-from kvnode.core.registers.round import (
-    Round,
-    no_majority,
-    refuse,
-    versions_here,
-)
-from kvnode.core.registers.rules import (
-    authors_of,
-    young,
-)
+from kvnode.core.registers.round import Round, no_majority, refuse, value_of, versions_here
+from kvnode.core.registers.rules import authors_of, young
 from kvnode.core.registers.stragglers import Missed, Stragglers
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
@@ -82,6 +73,7 @@ from kvnode.protocol.messages import (
     Written,
 )
 from kvnode.protocol.types import (
+    LINK_BIT,
     MAJORITY,
     NO_BALLOT,
     STRONG,
@@ -91,7 +83,6 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     Record,
-    decode_record,
     encode_record,
     expired,
 )
@@ -190,7 +181,8 @@ class Proposer:
         prepared = self._prepared.take(one.ask.key, one.deadline)
         if prepared is None or one.deadline <= self._local.now or self._overtaken(one, prepared):
             return self._prepare(one)
-        if not one.poll.suffice(list(filterfalse(self._silent, one.poll.members))):
+        heard = list(filterfalse(self._silent, one.poll.members))
+        if not one.poll.suffice(heard) or is_link(one.ask):
             return self._prepare(one)
         one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
         self._local.counters["strong_prepared"] += 1
@@ -229,7 +221,8 @@ class Proposer:
         return self._settle(rid, one)
 
     def _ballot(self, one: Round) -> Ballot:
-        return self._ballots.above(max(one.highest, one.ballot))
+        ballot = self._ballots.above(max(one.highest, one.ballot))
+        return Ballot(ballot.time, ballot.by | LINK_BIT) if is_link(one.ask) else ballot
 
     def _accept(self, rid: int, one: Round, record: Record, problem: str = "") -> None:
         blob = encode_record(record)  # first: should it raise, the deadline still ends this round
@@ -271,8 +264,10 @@ class Proposer:
         one.tell(self._local.now, sender, "accepted" if told.record else "absent")
         one.told[sender] = told
         one.highest = max(one.highest, told.promised)
-        if one.certain(told.accepted):
-            record = self._decoded(told.accepted, told.record)
+        if told.accepted.by >= LINK_BIT:
+            one.rereads = self._local.rng.randint(config.REREADS, config.LINK_REREADS_MAX)
+        elif one.certain(told.accepted):
+            record = value_of(self._local, told.accepted, told.record)
             if record and expired(record[0], self._local.expires_by):
                 del self._rounds[told.rid]
                 return self._prepare(one)
@@ -290,7 +285,7 @@ class Proposer:
         one = self._round(told.rid, PREPARE, "promised")
         if one is None:
             return None
-        record = self._decoded(told.accepted, told.record)
+        record = value_of(self._local, told.accepted, told.record)
         if record is None:
             return self._miss(sender, told.rid, "malformed record")
         if not one.poll.agree(sender):
@@ -335,6 +330,8 @@ class Proposer:
             text = "this key has a value that was written in another mode"
             way_out = "kvctl delete KEY, then kvctl put KEY VALUE --mode strong"
             return self._fail(rid, one, Error.CONFLICT, text, way_out)
+        if ask.function and (carried := without_write(one, ask, current)) is not None:
+            return self._accept(rid, one, carried) if carried else self._written(rid, one)
         limit = local.settings.max_pair_bytes
         effect = effect_of(one.writes, current, one.ballot, local.wall, limit)
         one.reply = effect.replies
@@ -408,17 +405,6 @@ class Proposer:
             )
             one.again_at = self._local.now + 1 + self._local.rng.random() * longest
         return self._settle(told.rid, one)
-
-    def _decoded(self, accepted: Ballot, blob: bytes) -> Record | None:
-        """The value that an owner accepted; None if the bytes are not the value of a register."""
-        try:
-            record = decode_record(blob) if blob else ()
-        except msgspec.MsgspecError:
-            record = None
-        if record is None or len(record) > 1 or (record and record[0].time > accepted.time):
-            self._local.counters["malformed_records"] += 1
-            return None
-        return record
 
     # ---- the end ---------------------------------------------------------------------------
 
@@ -567,7 +553,7 @@ class Proposer:
                 # A read that meets a write does not outbid it at once: it is mostly done in a
                 # moment.
                 written = self._lanes.busy(one.ask.key)
-                reads = one.phase == READ and (one.reads <= config.REREADS or written)
+                reads = one.phase == READ and (one.reads <= one.rereads or written)
                 if reads and one.reads > config.REREADS:
                     self._read_in_vain.add(one.ask.key)
                 self._read(one) if reads else self._prepare(one)

@@ -5,9 +5,10 @@ Promises: a write that may have left a trace says so. Never: sends anything, or 
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import MsgspecError, Struct
 from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll
@@ -15,7 +16,16 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import live
 from kvnode.protocol.consensus import RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
-from kvnode.protocol.types import NO_BALLOT, STRONG, Address, Ballot, Millis, NodeId, Record
+from kvnode.protocol.types import (
+    NO_BALLOT,
+    STRONG,
+    Address,
+    Ballot,
+    Millis,
+    NodeId,
+    Record,
+    decode_record,
+)
 
 
 class Round(Struct, gc=False):
@@ -41,6 +51,8 @@ class Round(Struct, gc=False):
     """How many ballots it has used."""
     reads: int = 0
     """How often the owners were asked what they hold."""
+    rereads: int = config.REREADS
+    """How often a read asks again before it takes a ballot."""
     ballot: Ballot = NO_BALLOT
     next: Ballot = NO_BALLOT
     """The ballot for this node's next write of the key, which the owners promise with this one."""
@@ -174,6 +186,18 @@ class Round(Struct, gc=False):
             strict=True,
             took_ms=round(local.now - self.started, 3),
         )
+
+
+def value_of(local: Local, accepted: Ballot, blob: bytes) -> Record | None:
+    """The value that an owner accepted; None if the bytes are not the value of a register."""
+    try:
+        record = decode_record(blob) if blob else ()
+    except MsgspecError:
+        record = None
+    if record is None or len(record) > 1 or (record and record[0].time > accepted.time):
+        local.counters["malformed_records"] += 1
+        return None
+    return record
 
 
 def no_majority(need: int, owners: tuple[NodeId, ...], out: list[NodeId]) -> str:
