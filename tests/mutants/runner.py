@@ -36,8 +36,8 @@ from tests.mutants.listing import (
 
 ROOT = Path(__file__).parents[2]
 LEFT_OUT = shutil.ignore_patterns("__pycache__", ".*", "*.egg-info", "build")
-BASELINE_S = 600
-TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider")
+BASELINE_S = 1_800
+TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider", "-p", "no:textual-snapshot")
 
 Tell = Callable[[Result], None]
 
@@ -114,7 +114,9 @@ class Bench:
         began = time.monotonic()
         with _scratch(self._home) as scratch:
             copy = scratch / "source"
-            shutil.copytree(self.base, copy, ignore=shutil.ignore_patterns(".*"))
+            shutil.copytree(
+                self.base, copy, ignore=shutil.ignore_patterns(".*"), copy_function=os.link
+            )
             try:
                 _plant(mutant, copy)
             except (Wrong, OSError) as error:
@@ -188,7 +190,9 @@ def _result(mutant: Mutant, fate: Fate, by: str, how: str, seconds: float) -> Re
 
 def _plant(mutant: Mutant, copy: Path) -> None:
     path = copy / mutant.file
-    path.write_text(planted(mutant, path.read_text()))
+    text = planted(mutant, path.read_text())
+    path.unlink()  # it is a hard link to the sound file
+    path.write_text(text)
     # Compiled code is told from its source by size and second: of a bug of the same length it might
     # be the old.
     Path(importlib.util.cache_from_source(str(path))).unlink(missing_ok=True)
