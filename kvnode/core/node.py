@@ -473,7 +473,7 @@ class Node:
     @property
     def _first_timer(self) -> Millis:
         """When the first mechanism needs a turn. Heartbeats have timers of their own."""
-        return min(self._local.peers.wake_at, *(each.wake_at for each in self._ticking))
+        return min(self._local.peers.wake_at, *[each.wake_at for each in self._ticking])
 
     @property
     def timed(self) -> bool:

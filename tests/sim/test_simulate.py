@@ -75,7 +75,7 @@ def test_a_past_that_lost_what_is_settled_still_shows_it(monkeypatch: pytest.Mon
 def test_a_history_that_is_too_much_to_judge_is_no_pass(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unknown is not true."""
     monkeypatch.setattr("kvnode.sim.cases.registers.linearizable", lambda ops: None)
-    report = run(draw(1, "calm", minutes=1, mode="strong"))
+    report = run(Wanted(minutes=1, rate=2, profile="calm", mode="strong", nodes=3).case(1))
     assert not report.judgement.violations
     assert report.judgement.unjudged
     assert report.judgement.linearizable is None
@@ -115,7 +115,7 @@ def test_a_seed_is_one_run_in_any_process() -> None:
 
 def test_processes_change_no_verdict() -> None:
     """Two at a time or one after another: the same verdicts, in the order of the seeds."""
-    wanted = Wanted(minutes=1, rate=2, profile="calm")
+    wanted = Wanted(minutes=1, rate=2, profile="calm", nodes=3)
     apart = [(v.seed, v.report.trace_hash) for v in run_all(range(1, 3), wanted, 2)]
     assert apart == [(v.seed, v.report.trace_hash) for v in run_all(range(1, 3), wanted, 1)]
     assert [seed for seed, _ in apart] == [1, 2]
@@ -184,10 +184,10 @@ def test_one_seed_tells_everything(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_a_range_is_a_summary_or_a_line_a_seed(capsys: pytest.CaptureFixture[str]) -> None:
     """`-o json` sums up, `-o jsonl` tells all."""
-    assert kvctl([*SHORT, "--seed", "1..3", "-o", "json"]) == 0
+    assert kvctl([*SHORT, "--nodes", "3", "--seed", "1..3", "-o", "json"]) == 0
     told = json.loads(capsys.readouterr().out)
     assert {"seeds": 3, "passed": 3, "failed": []}.items() <= told.items()
-    assert kvctl([*SHORT, "--seed", "1..3", "-o", "jsonl"]) == 0
+    assert kvctl([*SHORT, "--nodes", "3", "--seed", "1..3", "-o", "jsonl"]) == 0
     lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [line["seed"] for line in lines] == [1, 2, 3]
 

@@ -27,11 +27,13 @@ def told(capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
 
 def test_the_command_says_whether_it_was_linearizable(capsys: pytest.CaptureFixture[str]) -> None:
     """True, in the JSON of the contract; null in other modes, where nobody asked."""
-    assert kvctl([*SHORT, "--seed", "3", "--profile", "rough"]) == 0
+    assert kvctl([*SHORT, "--nodes", "3", "--seed", "3", "--profile", "rough"]) == 0
     said = told(capsys)
     assert (said["linearizable"], said["verdict"]) == (True, "pass")
     assert said["acked"] == said["survivors"]
-    assert kvctl([*SHORT, "--seed", "3", "--profile", "calm", "--mode", "quorum"]) == 0
+    assert (
+        kvctl([*SHORT, "--nodes", "3", "--seed", "3", "--profile", "calm", "--mode", "quorum"]) == 0
+    )
     assert told(capsys)["linearizable"] is None
 
 

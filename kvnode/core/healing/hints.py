@@ -285,6 +285,8 @@ class Hints:
         """At once while a hint is on its way, or may be sent."""
         if self._sent:
             return AT_ONCE
+        if not self.kept.of:
+            return NO_TIMER
         waits = (k.wait_until for o, k in self.kept.of.items() if k.queue and self._reachable(o))
         return min(waits, default=NO_TIMER)
 

@@ -178,9 +178,8 @@ class Schedule:
                 if peer in (self._local.routes.peers[partition] or ()):
                     self._queue.setdefault((Partition(partition), peer))
         if not self._paused:
-            self._queue |= dict.fromkeys(
-                pair for pair in self._differing.due() if pair not in self._queue
-            )
+            for pair in self._differing.due():
+                self._queue.setdefault(pair)
         if self._queue and not self._paused and self._local.standing.known:
             self._fill()
 

@@ -73,6 +73,8 @@ class Scrubber:
         except Unreadable:
             local.counters["unreadable_leaves"] += 1
             return
+        if not entries and not registers and local.store.tree.is_empty(leaf):
+            return
         damaged = False
         for key, held in entries:
             if held is None:

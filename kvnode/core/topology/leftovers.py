@@ -122,6 +122,8 @@ class Leftovers:
         if now >= self._next_look:
             self._next_look = now + config.LEFTOVER_LOOK_MS
             self.look()
+        if not self._left:
+            return
         dropping = [left for left in self._left.values() if left.dropping >= 0]
         asking = (left for left in self._left.values() if left.dropping < 0)
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):

@@ -157,6 +157,11 @@ class HashTree:
 
     # ---- reading ---------------------------------------------------------------------------
 
+    def is_empty(self, leaf: int) -> bool:
+        """Whether nothing is counted in a leaf."""
+        page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
+        return page is None or not (page[at] or page[at + 1])
+
     def changed(self, span: Span) -> int:
         """The second in which a span of whole slots changed last. This computes no hash."""
         start, size = span

@@ -1,4 +1,4 @@
-"""The hash tree of a simulated disk, which remembers its answers until the next write.
+"""The hash tree of a simulated disk, which remembers its answers until a write changes them.
 
 Promises: answers as `HashTree` does. Never: computes an answer itself.
 
@@ -10,11 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kvnode.core.values.hashtree import HashTree, Span
+from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, Span, leaf_of
+
+REMEMBERED_LEAVES_MIN = 256 * SLOT_LEAVES
+"""Smaller spans are cheap, and so many that a write could not look through them."""
 
 
 class RememberingTree(HashTree):
-    """A hash tree that computes nothing twice between two writes."""
+    """A hash tree that computes no large span twice between two writes to it."""
 
     __slots__ = ("_hashes", "_seconds")
 
@@ -25,6 +28,8 @@ class RememberingTree(HashTree):
 
     def hash(self, span: Span) -> bytes:
         """The hash of a span."""
+        if span.size < REMEMBERED_LEAVES_MIN:
+            return super().hash(span)
         known = self._hashes.get(span)
         if known is None:
             known = self._hashes[span] = super().hash(span)
@@ -32,6 +37,8 @@ class RememberingTree(HashTree):
 
     def changed(self, span: Span) -> int:
         """The second in which a span changed last."""
+        if span.size < REMEMBERED_LEAVES_MIN:
+            return super().changed(span)
         known = self._seconds.get(span)
         if known is None:
             known = self._seconds[span] = super().changed(span)
@@ -40,19 +47,20 @@ class RememberingTree(HashTree):
     def change(self, key: bytes, old: bytes, new: bytes) -> None:
         """A key went from one digest to another."""
         super().change(key, old, new)
-        self._forget()
+        self._forget(leaf_of(key))
 
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
         """Compute a leaf anew. True if it was wrong."""
         wrong = super().replace(leaf, entries)
-        self._forget()
+        self._forget(leaf)
         return wrong
 
     def load(self, slot: int, saved: bytes) -> None:
         """Bring back the leaves of a slot."""
         super().load(slot, saved)
-        self._forget()
+        self._forget(slot * SLOT_LEAVES)
 
-    def _forget(self) -> None:
-        self._hashes.clear()
-        self._seconds.clear()
+    def _forget(self, leaf: int) -> None:
+        for known in (self._hashes, self._seconds):
+            for span in [span for span in known if 0 <= leaf - span.start < span.size]:
+                del known[span]
