@@ -330,6 +330,10 @@ class Session:
     def tick(self, now: float) -> None:
         """Let time pass: resume what was paused, and end what is overdue."""
         self.now = now
+        if self.ring is None:
+            # A greeting is lost where nobody listens yet, and that node may be starting.
+            for address in self._routes.avoided.keys() - self._routes.greeted.keys():
+                self._knock(address)
         if self._paused:
             for call in self._paused.take_due(now):
                 self._send_again(call)

@@ -12,7 +12,18 @@ from kvctl.client.errors import Conflict, Indeterminate, NoEndpoint, Unavailable
 from kvctl.client.session import Call, Session
 from kvnode.core.placement.founding import found, parse_members
 from kvnode.protocol.authors import Author
-from kvnode.protocol.messages import Error, Failed, Get, Got, Hello, Message, Put, Written
+from kvnode.protocol.messages import (
+    CommitPlan,
+    Committed,
+    Error,
+    Failed,
+    Get,
+    Got,
+    Hello,
+    Message,
+    Put,
+    Written,
+)
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG
 from tests.harness.sessions import RING, get, nameless, owners, put, sent, session, start, welcome
 
@@ -70,6 +81,53 @@ def test_a_write_that_nobody_answered_names_the_node_and_says_to_read_first() ->
     name = next(member.id for member in RING.members if member.address in call.outcome.message)
     assert call.outcome.message == f"{name} ({call.address}) did not answer in time"
     assert call.outcome.about(b"k").hint == "kvctl get k, before you write it again"
+
+
+def test_a_node_that_does_not_listen_yet_is_greeted_again() -> None:
+    """A client that starts together with its nodes connects as soon as one of them serves."""
+    s = Session(("127.0.0.1:1",), 1 << 32, Author(Random(1)))
+    s.greet()
+    s.lost("127.0.0.1:1", s.take()["127.0.0.1:1"], used=False)
+
+    s.tick(0.02)
+    s.tick(0.04)
+
+    assert [type(ask) for ask in s.take()["127.0.0.1:1"]] == [Hello]
+
+
+def test_a_commit_that_comes_too_early_is_sent_again() -> None:
+    """The operator sees nothing of the moment in which a new node lacks the last ring."""
+    s = session()
+    call = start(s, CommitPlan(s.next_rid(), "plan", 10_000), seconds=10)
+    for _ in range(5):
+        address, ask = sent(s)
+        s.receive(address, [Failed(ask.rid, 1, Error.OVERLOADED, "n5 is at epoch 6 yet")])
+        while not s.has_mail:
+            assert call.outcome is None
+            s.tick(s.now + 0.02)
+
+    address, ask = sent(s)
+    s.receive(address, [Committed(ask.rid, 2)])
+
+    assert isinstance(call.outcome, Committed)
+
+
+def test_a_strong_request_waits_under_half_a_second_for_two_silent_owners() -> None:
+    """Then it ends with the refusal of the third, wherever that one stands among them."""
+    for alive in owners(b"k"):
+        s = session()
+        s.lost("127.0.0.1:1")
+        s.tick(20.0)
+        call = start(s, requests.get(s, 2_000, b"k", None, "strong", False))
+        silent = set(owners(b"k")) - {alive}
+        while call.outcome is None:
+            for address, asks in s.take().items():
+                for ask in () if address in silent else asks:
+                    no = Failed(ask.rid, 1, Error.UNAVAILABLE, "no majority")
+                    s.receive(address, [welcome(rid=ask.rid) if isinstance(ask, Hello) else no])
+            s.tick(s.now + 0.02)
+        assert isinstance(call.outcome, Unavailable)
+        assert s.now < 20.5
 
 
 def test_while_no_node_can_be_reached_a_read_waits_until_its_deadline() -> None:

@@ -63,6 +63,21 @@ def test_of_two_plans_committed_at_once_one_is_chosen() -> None:
         assert not watch.found
 
 
+def test_a_commit_is_put_off_until_the_new_node_holds_the_last_ring() -> None:
+    """It is told the error after which a client asks again by itself, and soon it is accepted."""
+    world = filled(nodes=4, keys=4)
+    outside(world, "n5")
+    committed(world, "n1", (LEAVE, "n4", ""))
+    until_shaped(world)
+
+    told = world.reshape("n1", (JOIN, "n5", ""))
+
+    assert isinstance(told, Failed) and "n5 is at epoch" in told.message, told
+    assert (told.error, told.maybe_applied) == (Error.OVERLOADED, False)
+    world.run(3 * config.KNOCK_MS)
+    committed(world, "n1")
+
+
 def test_a_minority_installs_no_ring_and_is_told_how_many_it_needs() -> None:
     """Two of five are cut off; the three others go on."""
     world = filled(nodes=5)

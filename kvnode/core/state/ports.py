@@ -97,5 +97,9 @@ class Newcomers(Protocol):
         ...
 
     def problem_with(self, member: Member) -> str:
-        """Why it cannot be let in now."""
+        """Why it cannot be let in."""
+        ...
+
+    def lag_of(self, member: Member) -> str:
+        """Why it must wait a moment."""
         ...

@@ -48,10 +48,7 @@ class Outsiders:
         return seen.knock.member if seen is not None else None
 
     def problem_with(self, member: Member) -> str:
-        """Why an outsider cannot be let in now; empty if it can.
-
-        It must be up and empty, and must hold the present ring.
-        """
+        """Why an outsider cannot be let in; empty if it can. It must be up and empty."""
         seen = self._seen.get(member.id)
         if seen is None:
             return f"{member.id} has not been heard of lately: it must be up to join"
@@ -65,7 +62,15 @@ class Outsiders:
                 f"{member.id} is not empty: it holds {seen.knock.keys} keys. Start it with an "
                 f"empty directory"
             )
-        if seen.knock.epoch != self._local.routes.epoch:
+        return ""
+
+    def lag_of(self, member: Member) -> str:
+        """Why an outsider must wait a moment; empty if it has said that it holds the present ring.
+
+        It gets a new ring in answer to one knock, and says so with the next.
+        """
+        seen = self._seen.get(member.id)
+        if seen is not None and seen.knock.epoch != self._local.routes.epoch:
             return f"{member.id} is at epoch {seen.knock.epoch} yet: try again in a moment"
         return ""
 

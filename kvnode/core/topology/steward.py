@@ -162,16 +162,18 @@ class Steward:
                 f"another"
             )
             return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl cluster plan")
-        problem = plan.problem or next(filter(None, map(self._not_yet, plan.changes)), "")
+        new = [change.member for change in plan.changes if change.member is not None]
+        problem = plan.problem or next(filter(None, map(self._outsiders.problem_with, new)), "")
         if problem:
             return self._refuse(client, ask.rid, Error.REFUSED, problem, "kvctl cluster plan")
+        lag = next(filter(None, map(self._outsiders.lag_of, new)), "")
+        if lag:
+            # This passes by itself. After this error a client asks again as long as it has time.
+            return self._refuse(client, ask.rid, Error.OVERLOADED, lag, "kvctl cluster commit")
         assert plan.ring.epoch == plan.epoch + 1, f"plan {plan.id} skips an epoch"
         if any(change.kind == ChangeKind.FORCE_REMOVE for change in plan.changes):
             return self._force(client, ask.rid, plan)
         return self._propose(client, ask.rid, plan.ring, ask.timeout_ms)
-
-    def _not_yet(self, change: Change) -> str:
-        return self._outsiders.problem_with(change.member) if change.member is not None else ""
 
     def on_cancel(self, client: Address, ask: CancelMoves) -> None:
         """An operator cancels all moves."""
