@@ -6,15 +6,15 @@ acknowledged and exits with 0. Never: shows a traceback for a problem that an op
 
 from __future__ import annotations
 
+import argparse
 import logging
 import resource
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, NoReturn
+from typing import NoReturn
 
 import msgspec
-import typer
 
 from kvnode import __version__
 from kvnode.config import OPEN_FILES, OPEN_FILES_MIN, WEIGHT_MAX, Settings
@@ -35,9 +35,7 @@ from kvnode.shell.log import node_log
 from kvnode.shell.serve import CannotServe, Labels, serve
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
 
-app = typer.Typer(add_completion=False, no_args_is_help=True, pretty_exceptions_enable=False)
-
-REFUSED = 8
+REFUSED, INTERRUPTED = 8, 130
 DEFAULT_CLUSTER = "local"
 
 
@@ -49,87 +47,87 @@ class Stop(Exception):
         self.code = code
 
 
-@app.callback()
-def kvnode() -> None:
-    """One node of a kvctl cluster."""
+def command_line() -> argparse.ArgumentParser:
+    """The commands and their flags. With typer a node would take half as long again to start."""
+    line = argparse.ArgumentParser("kvnode", description="One node of a kvctl cluster.")
+    commands = line.add_subparsers(dest="command", title="commands", required=True)
+    commands.add_parser("version", help="Print the version.")
+    about = "Run a node until SIGTERM."
+    add = commands.add_parser("run", help=about, description=about, allow_abbrev=False).add_argument
+    add("--name", required=True, help="This node's name.")
+    add("--listen", required=True, help="HOST:PORT to listen on.")
+    add("--data", type=Path, help="Data directory (not for --engine memory).")
+    add(
+        "--bootstrap",
+        default="",
+        help="n1=HOST:PORT,n2=...: the first members; the same text on each.",
+    )
+    add("--join", default="", help="HOST:PORT,...: members of the cluster that it is to join.")
+    add("--cluster", default="", help="Name of the cluster (local, unless it joins one).")
+    add("-n", type=int, default=3, help="Copies of each key (default: 3).")
+    add("-q", type=int, default=256, help="Partitions: a power of two, 16..16384 (default: 256).")
+    add(
+        "--host-label",
+        default="",
+        help="If it joins: its host. Copies are kept on different hosts.",
+    )
+    add("--rack", default="", help="If it joins: its rack, as for hosts.")
+    add("--weight", type=int, default=1, help="If it joins: its share of the data (default: 1).")
+    add("--redis", default="", help="HOST:PORT for clients of Redis (default: none).")
+    add("--memcached", default="", help="HOST:PORT for clients of memcached (default: none).")
+    add("--engine", default="sqlite", help="sqlite (default) or memory.")
+    add("--durability", default="fsync", help="fsync (default), os or none.")
+    add("--allow-faults", action="store_true", help="Let clients order faults inside this node.")
+    add(
+        "--insecure-listen",
+        action=argparse.BooleanOptionalAction,
+        default=False,
+        help="Listen beyond loopback, without protection.",
+    )
+    add("--config", type=Path, help="A TOML file of settings.")
+    add("--log-file", type=Path, help="Log here instead of stderr.")
+    return line
 
 
-@app.command()
-def version() -> None:
-    """Print the version."""
-    typer.echo(__version__)
-
-
-@app.command()
-def run(
-    name: Annotated[str, typer.Option(help="This node's name.")],
-    listen: Annotated[str, typer.Option(help="HOST:PORT to listen on.")],
-    data: Annotated[
-        Path | None, typer.Option(help="Data directory (not for --engine memory).")
-    ] = None,
-    bootstrap: Annotated[
-        str, typer.Option(help="n1=HOST:PORT,n2=...: the first members; the same text on each.")
-    ] = "",
-    join: Annotated[
-        str, typer.Option(help="HOST:PORT,...: members of the cluster that it is to join.")
-    ] = "",
-    cluster: Annotated[
-        str, typer.Option(help="Name of the cluster (local, unless it joins one).")
-    ] = "",
-    n: Annotated[int, typer.Option("-n", help="Copies of each key.")] = 3,
-    q: Annotated[int, typer.Option("-q", help="Partitions: a power of two, 16..16384.")] = 256,
-    host_label: Annotated[
-        str, typer.Option(help="If it joins: its host. Copies are kept on different hosts.")
-    ] = "",
-    rack: Annotated[str, typer.Option(help="If it joins: its rack, as for hosts.")] = "",
-    weight: Annotated[
-        int, typer.Option(min=0, max=WEIGHT_MAX, help="If it joins: its share of the data.")
-    ] = 1,
-    redis: Annotated[
-        str, typer.Option(help="HOST:PORT for clients of Redis (default: none).")
-    ] = "",
-    memcached: Annotated[
-        str, typer.Option(help="HOST:PORT for clients of memcached (default: none).")
-    ] = "",
-    engine: Annotated[str, typer.Option(help="sqlite or memory.")] = "sqlite",
-    durability: Annotated[str, typer.Option(help="fsync, os or none.")] = "fsync",
-    allow_faults: Annotated[
-        bool, typer.Option("--allow-faults", help="Let clients order faults inside this node.")
-    ] = False,
-    insecure_listen: Annotated[
-        bool, typer.Option(help="Listen beyond loopback, without protection.")
-    ] = False,
-    config: Annotated[Path | None, typer.Option(help="A TOML file of settings.")] = None,
-    log_file: Annotated[Path | None, typer.Option(help="Log here instead of stderr.")] = None,
-) -> None:
+def run(flags: argparse.Namespace) -> None:
     """Run a node until SIGTERM."""
+    name, cluster, data = flags.name, flags.cluster, flags.data
     try:
         have_files()
-        host, port = parse_address(listen)
-        doors_at = {"redis": redis, "memcached": memcached}
+        host, port = parse_address(flags.listen)
+        doors_at = {"redis": flags.redis, "memcached": flags.memcached}
         doors_at = {protocol: at for protocol, at in doors_at.items() if at}
         hosts = [host, *(parse_address(at)[0] for at in doors_at.values())]
         check_flags(
             name,
             cluster or DEFAULT_CLUSTER,
             next((host for host in hosts if not is_loopback(host)), host),
-            engine,
-            durability,
+            flags.engine,
+            flags.durability,
             data,
-            insecure_listen=insecure_listen,
+            insecure_listen=flags.insecure_listen,
         )
-        settings = read_settings(config)
-        labels = Labels(host_label or ("" if is_loopback(host) else host), rack, weight)
-        founding = first_ring(name, f"{host}:{port}", cluster, bootstrap, join, labels, n=n, q=q)
+        settings = read_settings(flags.config)
+        labels = labels_of(flags, host)
+        founding = first_ring(
+            name,
+            f"{host}:{port}",
+            cluster,
+            flags.bootstrap,
+            flags.join,
+            labels,
+            n=flags.n,
+            q=flags.q,
+        )
     except (BadBootstrap, NotAnAddress) as problem:
         print(f"kvnode: {problem}", file=sys.stderr)
         raise SystemExit(2) from None
     except Stop as stop:
         print(f"kvnode: {stop}", file=sys.stderr)
         raise SystemExit(stop.code) from None
-    log = node_log(name, log_file)
+    log = node_log(name, flags.log_file)
     try:
-        store = open_engine(engine, data, name, durability, settings)
+        store = open_engine(flags.engine, data, name, flags.durability, settings)
     except StoreFailed as failed:
         give_up(log, str(failed))
     reports = data / "reports" if data is not None else None
@@ -142,7 +140,7 @@ def run(
             store,
             settings,
             log,
-            allow_faults=allow_faults,
+            allow_faults=flags.allow_faults,
             labels=labels,
             reports=reports,
             doors_at=doors_at,
@@ -204,6 +202,13 @@ def check_flags(
             "add --insecure-listen if the network is trusted",
             REFUSED,
         )
+
+
+def labels_of(flags: argparse.Namespace, host: str) -> Labels:
+    """Where a node that listens on this host stands, and how much it holds. Raises `Stop`."""
+    if not 0 <= flags.weight <= WEIGHT_MAX:
+        raise Stop(f"--weight must be 0..{WEIGHT_MAX}, not {flags.weight}", 2)
+    return Labels(flags.host_label or ("" if is_loopback(host) else host), flags.rack, flags.weight)
 
 
 def first_ring(
@@ -286,7 +291,15 @@ def read_settings(path: Path | None) -> Settings:
 
 def main() -> None:
     """The entry point."""
-    app()
+    flags = command_line().parse_args()
+    try:
+        if flags.command == "run":
+            run(flags)
+        else:
+            print(__version__)
+    except KeyboardInterrupt:  # before it serves
+        sys.exit(INTERRUPTED)
+    sys.exit(0)
 
 
 if __name__ == "__main__":

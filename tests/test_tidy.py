@@ -164,8 +164,6 @@ def test_files_are_short() -> None:
 
 def is_command(path: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
     """Whether a function is a command of the command line: its parameters are its flags."""
-    if path == "kvnode/__main__.py":
-        return bool(node.decorator_list)
     first = node.args.args[0].annotation if node.args.args else None
     return path.startswith("kvctl/cli/") and first is not None and dotted(first) == "Ctl"
 

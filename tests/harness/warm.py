@@ -30,6 +30,7 @@ from pathlib import Path
 from typing import IO
 
 from kvctl.local import processes
+from kvctl.local.processes import spawn
 
 THOROUGH = bool(os.environ.get("TEST_ALL")) or "PYTEST_VERSION" not in os.environ
 """Whether this is `make test-all`, the hunt for a planted bug, or a tool that measures."""
@@ -144,7 +145,8 @@ class Warm:
 
     def spawn(self, command: list[str], cwd: Path, stderr: Path) -> processes.Process:
         """Start a node in the place of `processes.spawn`."""
-        assert command[:3] == KVNODE, command
+        if command[:3] != KVNODE:  # the timer of a fault
+            return spawn(command, cwd, stderr)
         with open(os.devnull, "r+b") as nothing, stderr.open("wb") as sink:
             pid = self.start(command[2:], cwd, os.environ, [nothing, sink, sink]).pid
         return processes.Process(pid, processes._start_of(pid))
@@ -174,11 +176,9 @@ def start_node(args: Sequence[str], log: Path, wrap: Sequence[str] = ()) -> Star
 
 def load() -> dict[str, Callable[[], None]]:
     """Do once what each process would do at its start. Returns the programs by name."""
-    from typer.main import get_command
-
     from kvctl import cli
     from kvctl.cli.line.tree import tree_of
-    from kvnode.__main__ import app, main
+    from kvnode.__main__ import main
     from kvnode.protocol.codec import Decoder
     from kvnode.protocol.messages import ClientReply, Message
 
@@ -186,9 +186,8 @@ def load() -> dict[str, Callable[[], None]]:
         import_module(module)
     for kinds in (Message, ClientReply):
         Decoder(kinds)
-    tree_of()
-    # Typer loads pydantic when it reads its first flag.
-    get_command(app).commands["run"].make_context("run", ["--name", "n1", "--listen", "nowhere"])
+    # Typer loads pydantic when it reads the first flag that is not a plain one.
+    tree_of().commands["bench"].make_context("bench", ["--rate", "1"])
     gc.freeze()
     return {"kvctl": cli.main, "kvnode": main}
 

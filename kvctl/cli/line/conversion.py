@@ -1,8 +1,8 @@
 """A quick conversion of plain parameters, so that `kvctl get` does not have to load pydantic.
 
-Promises: strings, whole numbers and flags are converted as typer does it. Parameters of other types
-are left to typer. If typer changes inside, this module does nothing, and each command takes 70 ms
-longer.
+Promises: strings, lists of them, whole numbers and flags are converted as typer does it. Parameters
+of other types are left to typer. If typer changes inside, this module does nothing, and each command
+takes 70 ms longer.
 
 Typer 0.29 converts every parameter through a pydantic adapter, which it makes on first use and
 keeps in `_runtime_param`. This module puts a few lines of its own there first, which halves the
@@ -28,6 +28,8 @@ class Plain:
 
     def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
         """Convert a word of the command line. Raises the usage error of typer."""
+        if self._kind == list[str]:
+            return () if value is None else list(value)
         if value is None or self._kind is str or isinstance(value, bool):
             return value
         try:
@@ -53,7 +55,7 @@ def quicken(command: Any) -> None:
         kind = getattr(descriptor, "annotation", None)
         if (
             descriptor is None
-            or kind not in (str, int, bool)
+            or kind not in (str, int, bool, list[str])
             or getattr(param, "_runtime_param", 0) is not None
         ):
             continue
