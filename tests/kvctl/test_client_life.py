@@ -19,6 +19,7 @@ from kvctl import AsyncClient, Client, Indeterminate, KvError, Misused, Unavaila
 from kvctl.client.pool import shared_author
 from tests.conftest import eventually
 from tests.harness.smallnode import SmallNode
+from tests.harness.waited import count_waits_only
 
 CALLS: dict[str, Callable[[Any], Any]] = {
     "get": lambda kv: kv.get("k"),
@@ -107,8 +108,11 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
 
 
 @pytest.mark.parametrize("name", sorted({*CALLS} - {"watch"}))
-def test_no_call_outlives_its_timeout(node: SmallNode, name: str) -> None:
+def test_no_call_outlives_its_timeout(
+    node: SmallNode, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The node is there, and says nothing."""
+    count_waits_only(monkeypatch)
     node.mute = True
     with Client(node.address, timeout=0.2) as kv:
         begun = time.monotonic()
@@ -130,8 +134,11 @@ def test_no_call_outlives_its_timeout(node: SmallNode, name: str) -> None:
     asyncio.run(later())
 
 
-def test_the_timeout_of_a_call_counts_before_that_of_the_client(node: SmallNode) -> None:
+def test_the_timeout_of_a_call_counts_before_that_of_the_client(
+    node: SmallNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Both ways: shorter here."""
+    count_waits_only(monkeypatch)
     node.mute = True
     with Client(node.address, timeout=60) as kv:
         begun = time.monotonic()
