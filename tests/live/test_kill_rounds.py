@@ -20,6 +20,9 @@ from tests.harness.procs import Cluster
 ROUNDS = int(os.environ.get("KILL_ROUNDS", "6"))
 SEED = int(os.environ.get("KILL_SEED", str(random.SystemRandom().getrandbits(32))))
 IN_FLIGHT = 100
+SETTINGS = "memtable_bytes = 500000\n"
+"""A start replays all that came since the last flush. With the usual memtable that is every earlier
+round, so that each round takes longer than the last, and no kill ever meets a flush."""
 ANSWERED_S = 20.0
 """How long reads that fail are repeated: nodes that have just restarted do not count for `quorum`
 reads yet."""
@@ -41,6 +44,13 @@ class Load:
             while session.in_flight < IN_FLIGHT:
                 self._start()
             self._pump.turn(0.005)
+
+    def warm_up(self) -> None:
+        """Keep puts in flight until some more are acknowledged."""
+        enough, deadline = len(self.acknowledged) + 10, time.monotonic() + ANSWERED_S
+        while len(self.acknowledged) <= enough:
+            assert time.monotonic() < deadline, f"seed {SEED}: all nodes are up, and take no puts"
+            self.run(time.monotonic() + 0.01)
 
     def drain(self) -> None:
         """Until every put has ended."""
@@ -65,9 +75,12 @@ def test_sigkill_of_any_node_or_of_all_loses_nothing_acknowledged(tmp_path: Path
     """A node, or every node at once, is killed at a random moment under load, again and again."""
     rng = random.Random(SEED)
     print(f"KILL_SEED={SEED} KILL_ROUNDS={ROUNDS}")
-    with Cluster(tmp_path, 3) as cluster, cluster.client() as client:
+    settings = tmp_path / "settings.toml"
+    settings.write_text(SETTINGS)
+    with Cluster(tmp_path, 3, "--config", str(settings)) as cluster, cluster.client() as client:
         load = Load(client)
         for _ in range(ROUNDS):
+            load.warm_up()
             load.run(time.monotonic() + rng.uniform(0.02, 0.4))
             victims = list(cluster.names) if rng.random() < 0.25 else [rng.choice(cluster.names)]
             for name in victims:
