@@ -23,6 +23,7 @@ from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from tests.harness.procs import free_ports
 from tests.harness.warm import warm
+from tests.harness.watching import WITHIN_S
 
 COMMAND_S = 60
 SPARE = 4
@@ -79,6 +80,7 @@ class Kvctl:
 
     def __init__(self, home: Path) -> None:
         self.home = home
+        self._forked = False
         HOMES.append(home)
         hidden = ("KVCTL_", "NO_COLOR", "FORCE_COLOR")
         self.env = {k: v for k, v in os.environ.items() if not k.startswith(hidden)} | {
@@ -88,18 +90,19 @@ class Kvctl:
     def __call__(self, *args: str | bytes, stdin: bytes = b"", **env: str) -> Ran:
         """Run it as a process."""
         words = [os.fsdecode(word) for word in args]
-        return Ran(*warm().run(words, self.env | env, stdin, COMMAND_S))
+        forks = self._forked and words[:1] in (["up"], ["node"], ["fault"])
+        return Ran(*warm().run(words, self.env | env, stdin, COMMAND_S, forks_nodes=forks))
 
     def up(self, nodes: int = 3, *flags: str, forked: bool = True) -> Ran:
         """A cluster on ports that nobody else gets, with some to spare for nodes that are added.
-        Unless its nodes are `forked`, kvctl starts them in its own way.
+        Unless its nodes are `forked`, kvctl starts them in its own way, now and later.
         """
+        self._forked = forked
         fronts = "--fronts" in flags
         beside = (REDIS_PORTS, MEMCACHED_PORTS) if fronts else ()
         first = free_ports(nodes + SPARE, in_a_row=True, beside=beside)[0]
         doors = () if fronts else ("--no-fronts",)
-        words = ["up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags]
-        ran = Ran(*warm().run(words, self.env, b"", COMMAND_S, forks_nodes=forked))
+        ran = self("up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags)
         assert ran.code == 0, ran.errors
         return ran
 
@@ -113,14 +116,17 @@ class Kvctl:
                     processes.kill(processes.Process(**fault["timer"]))
 
 
-def eventually(holds: Callable[[], bool], seconds: float = 10.0) -> bool:
+def eventually(holds: Callable[[], bool], seconds: float = WITHIN_S) -> bool:
     """Poll until something is so. False when it does not come."""
     deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
+    while True:
+        looked = time.monotonic()
+        if holds():
+            return True
+        if looked > deadline:
             return False
-        time.sleep(0.02)
-    return True
+        # A look that costs much, such as a command, leaves the processor to what it waits for.
+        time.sleep(min(0.02 + 2 * (time.monotonic() - looked), 0.2))
 
 
 @pytest.fixture

@@ -24,9 +24,9 @@ def new_id() -> str:
     return f"x{secrets.randbits(32):08x}"
 
 
-def gather(client: Client, nodes: Collection[str] | None = None) -> Told:
+def gather(client: Client, nodes: Collection[str] | None = None, timeout: float = EACH_S) -> Told:
     """Ask these nodes, or all members, for their faults."""
-    return _sorted(client.admin.ask_each(lambda rid, _: ListFaults(rid), nodes))
+    return _sorted(client.admin.ask_each(lambda rid, _: ListFaults(rid), nodes, timeout))
 
 
 def inflict(client: Client, fault: Fault, for_ms: int, timeout: float) -> Told:

@@ -15,7 +15,7 @@ elsewhere."""
 
 
 def until(
-    true: Callable[[], bool], what: str, seconds: float = WITHIN_S, look_s: float = 0.02
+    true: Callable[[], bool], what: str, seconds: float = WITHIN_S, look_s: float = 0.05
 ) -> float:
     """Wait until something is so. How long that took."""
     begun = time.monotonic()
@@ -50,6 +50,18 @@ def hints(client: Client) -> int:
     return sum(line.count for report in reports(client).values() for line in report.hints)
 
 
+def drained(client: Client, nodes: int) -> bool:
+    """Whether every node answers, and keeps no hint."""
+    told = reports(client).values()
+    return len(told) == nodes and not any(line.count for report in told for line in report.hints)
+
+
+def all_up(client: Client, nodes: int) -> bool:
+    """Whether every node answers, and takes every other one for up."""
+    told = reports(client).values()
+    return len(told) == nodes and all(view.state == "up" for r in told for view in r.peers)
+
+
 def whole(client: Client, nodes: int) -> bool:
     """Whether every node is sure of itself and all owners of each partition have the same root."""
     told = reports(client, roots=True)
@@ -61,10 +73,12 @@ def whole(client: Client, nodes: int) -> bool:
     return len(told) == nodes and sure and all(len(hashes) == 1 for hashes in roots.values())
 
 
-def fill(client: Client, count: int, prefix: bytes = b"k") -> dict[bytes, bytes]:
+def fill(
+    client: Client, count: int, prefix: bytes = b"k", w: int | None = None
+) -> dict[bytes, bytes]:
     """Put pairs; all must be acknowledged."""
     pairs = {b"%s%05d" % (prefix, i): b"v%d" % i for i in range(count)}
-    for key, outcome in client.put_many(pairs).items():
+    for key, outcome in client.put_many(pairs, w=w, timeout=WITHIN_S).items():
         assert not isinstance(outcome, KvError), (key, outcome)
     return pairs
 

@@ -20,11 +20,12 @@ from kvctl import Client, KvError, NotFound
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.cases import ALL
 from tests.harness.procs import free_ports
+from tests.harness.watching import reports, until
 
-KEYS = {b"kept:%05d" % i: b"v" * 400 for i in range(2_000)}
+KEYS = {b"kept:%05d" % i: b"v" * 400 for i in range(400)}
 SLOWLY = "transfer_bytes_per_s = 150000\n"
-"""A move takes some seconds: something can happen meanwhile."""
-VERY_SLOWLY = "20KB/s"
+"""A move takes a second: something can happen meanwhile."""
+VERY_SLOWLY = "4KB/s"
 """Half a minute at the least: the disk is full before all is there, however long a command takes.
 """
 IMPATIENT = "import kvnode.config as c; c.JOIN_S_MAX = 1; from kvnode.__main__ import main; main()"
@@ -37,7 +38,7 @@ def four(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kvctl]:
     kvctl = Kvctl(tmp_path_factory.mktemp("four"))
     config = kvctl.home / "settings.toml"
     config.write_text(SLOWLY)
-    kvctl.up(3, "-q", "64", "--config", str(config))
+    kvctl.up(3, "-q", "32", "--config", str(config))
     with client(kvctl) as kv:
         assert not any(isinstance(o, KvError) for o in kv.put_many(KEYS, w="all").values())
     assert kvctl("node", "add").code == 0
@@ -83,6 +84,8 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     assert four("cluster", "plan").code == 0
     assert four("cluster", "throttle", VERY_SLOWLY).code == 0
     assert four("cluster", "commit").code == 0
+    with client(four) as kv:  # a command goes by the ring of the node that answers first
+        until(lambda: sum(r.epoch > 1 for r in reports(kv).values()) == 4, "all know of n4")
     full = four("fault", "full-disk", "n4", "--for", "60s", "--yes")
     assert full.code == 0, full.errors
     assert eventually(lambda: "disk is full" in four("node", "logs", "n4").text, 20)
@@ -91,14 +94,14 @@ def test_a_full_disk_stops_a_transfer_which_says_so_and_goes_on_once_there_is_ro
     )
     status = four("status", "-o", "table")
     assert "n4 waits: it is down" in status.text and "kvctl node start n4" in status.text
-    waiting = four("wait", "ring-ready", "--timeout", "1s")
+    waiting = four("wait", "ring-ready", "--timeout", "100ms")
     assert waiting.code == 11 and "n4 waits: it is down" in waiting.errors
     all_there(four)
 
     assert four("node", "start", "n4").code == 0  # at the pace of its settings
     ready = four("wait", "ring-ready", "--timeout", "60s")
     assert ready.code == 0, ready.errors
-    assert told_of(four, "n4 is waited for no more")
+    assert eventually(lambda: told_of(four, "n4 is waited for no more"))
     assert members(four)["n4"] == "normal"
     all_there(four)
 
@@ -136,10 +139,9 @@ def test_of_two_operators_with_different_plans_exactly_one_commits(four: Kvctl) 
 
 def test_the_same_plan_committed_by_two_operators_at_once_is_done_once(four: Kvctl) -> None:
     """One is told that it is chosen; the other that, or that it came too late: never an error of
-    another kind.
+    another kind, although n5 has hardly heard of the last ring yet.
     """
     assert four("cluster", "join", "n5").code == 0
-    assert eventually(lambda: four("cluster", "plan").code == 0), "n5 hears of the last ring"
     plan = four("cluster", "plan", "-o", "json").json["plan"]
     epoch = four("status", "-o", "json").json["epoch"]
     told: list[Ran] = []

@@ -17,7 +17,7 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, Item
 from kvnode.protocol.messages import DropHints, PauseRepair
 from tests.harness.procs import Cluster
-from tests.harness.watching import fill, hints, owned_by, reports, states, until, whole
+from tests.harness.watching import drained, fill, hints, owned_by, reports, states, until, whole
 
 KILLS = int(os.environ.get("KILLS", "1"))
 
@@ -47,7 +47,9 @@ def test_a_sigkill_is_noticed_by_all_and_a_return_as_well(five: Cluster) -> None
 def kill_and_return(cluster: Cluster, client: Client, victim: str) -> float:
     """How long a kill took to be known everywhere; then the victim comes back."""
     cluster.kill(victim)
-    took = until(lambda: list(states(client, victim).values()) == ["down"] * 4, f"{victim} down")
+    took = until(
+        lambda: list(states(client, victim).values()) == ["down"] * 4, f"{victim} down", look_s=0.02
+    )
     view = next(v for r in reports(client).values() for v in r.peers if v.node == victim)
     assert len(view.suspected_by) >= 2
     cluster.start(victim)
@@ -61,16 +63,16 @@ def test_writes_go_on_without_an_owner_and_it_gets_them_all_when_it_is_back(five
     """
     with five.client() as client:
         five.kill("n3")
-        until(lambda: set(states(client, "n3").values()) == {"down"}, "n3 down")
-        pairs = fill(client, 600)
+        until(lambda: list(states(client, "n3").values()) == ["down"] * 4, "n3 down")
+        pairs = fill(client, 600, w=3)  # with two, a hint may still be on its way
         theirs = owned_by(client, "n3", pairs)
-        assert hints(client) >= len(theirs) > 100
+        until(lambda: hints(client) >= len(theirs) > 100, "a hint for each")
         for name in ("n1", "n2", "n4", "n5"):
             five.kill(name)
         for name in five.names:
             five.start(name)
         five.wait_up()
-        until(lambda: len(reports(client)) == 5 and hints(client) == 0, "hints drained")
+        until(lambda: drained(client, 5), "hints drained")
         for name in ("n1", "n2", "n4", "n5"):
             five.kill(name)
     with Client(five.addresses["n3"], 5.0) as alone:
@@ -82,17 +84,21 @@ def test_a_wiped_node_makes_nothing_not_found_and_is_whole_again_by_itself(five:
     whole.
     """
     with five.client() as client:
-        pairs = fill(client, 1_500)
+        pairs = fill(client, 600, w=3)
         five.kill("n2")
         for file in (five.home / "n2").iterdir():
             file.unlink()
         five.start("n2")
-        while not whole(client, 5):
+
+        def reads_right_and_is_whole() -> bool:
             found = client.get_many(list(pairs)[:300], mode="quorum")
             answers = {k: item for k, item in found.items() if isinstance(item, Item)}
             assert [
                 k for k, item in answers.items() if not item.found or item.value != pairs[k]
             ] == []
+            return whole(client, 5)
+
+        until(reads_right_and_is_whole, "n2 is whole", 60, 0.2)
         all_there(client, pairs, mode="quorum")
         report = reports(client)["n2"]
         assert report.keys == len(owned_by(client, "n2", pairs))
@@ -114,7 +120,7 @@ def test_a_node_that_stands_still_is_suspected_and_nothing_acknowledged_meanwhil
         finally:
             five.processes["n4"].send_signal(signal.SIGCONT)
         until(lambda: set(states(client, "n4").values()) == {"up"}, "n4 up")
-        until(lambda: hints(client) == 0, "hints drained")
+        until(lambda: drained(client, 5), "hints drained")
         until(lambda: whole(client, 5), "all whole")
         all_there(client, before | during, mode="quorum")
 

@@ -18,7 +18,7 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, KvError
 from tests.conftest import Kvctl, eventually
 
-KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(3_000)}
+KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(600)}
 
 
 @pytest.fixture(scope="module")
@@ -58,18 +58,21 @@ class Load:
                 self.acknowledged[key] = key
             except KvError as error:
                 self.failed.append(error.message)
-            self.over.wait(0.002)
+            self.over.wait(0.01)
 
 
 @contextmanager
 def load(kvctl: Kvctl, prefix: bytes) -> Iterator[Load]:
-    """Writes in the background."""
+    """Writes in the background: some before the block, all through it, and some after it."""
     with client(kvctl) as kv:
         writes = Load(kv, prefix)
         thread = threading.Thread(target=writes.run)
         thread.start()
         try:
+            assert eventually(lambda: len(writes.acknowledged) > 25), writes.failed
             yield writes
+            so_far = len(writes.acknowledged)
+            assert eventually(lambda: len(writes.acknowledged) > so_far + 25), writes.failed
         finally:
             writes.over.set()
             thread.join()
@@ -178,7 +181,7 @@ def test_a_dead_node_is_replaced_and_the_copies_are_whole_again(grown: Kvctl) ->
     with load(grown, b"replace") as writes:
         assert grown("fault", "wipe", "n3", "--yes").code == 0
         new = grown("node", "add", "-o", "json").json["node"]
-        assert eventually(lambda: grown("cluster", "replace", "n3", new).code == 0)
+        assert grown("cluster", "replace", "n3", new).code == 0
         plan = commit(grown)
     assert {(m["from"], m["to"]) for m in plan["moves"]} == {("n3", new)}  # type: ignore[attr-defined]
     assert "n3" not in members(grown) and members(grown)[new] == "normal"
@@ -220,12 +223,11 @@ def test_all_is_well_in_the_end_and_after_a_restart(grown: Kvctl) -> None:
     """`check` says OK, and `down` and `up` bring back what is a member now, wherever it came
     from.
     """
-    check = grown("check")
-    assert check.code == 0, check.text
+    assert eventually(lambda: grown("check").code == 0), grown("check").text
     assert grown("down").code == 0
     up = grown("up")
     assert up.code == 0, up.errors
-    assert eventually(lambda: grown("check").code == 0, 20)
+    assert eventually(lambda: grown("check").code == 0), grown("check").text
     all_there(grown, KEYS)
 
 

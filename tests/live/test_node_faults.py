@@ -6,31 +6,32 @@ set.
 
 from __future__ import annotations
 
-import json
-import os
 import signal
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from kvctl import Client
 from kvctl.client.errors import Indeterminate, Invalid, Refused, Unavailable
 from kvctl.client.items import NotFound
+from kvctl.facts.faults import Told
 from kvctl.operate import nodefaults
 from kvnode.protocol.faults import Fault, SetFault
 from kvnode.protocol.messages import ClusterReport, NodeReport, PeerView, Status
 from kvnode.protocol.ring import hash_slot, shift_of
 from kvnode.protocol.types import NodeId
+from tests.conftest import Kvctl, Ran
 from tests.harness.procs import Cluster
-from tests.harness.watching import reports, until
+from tests.harness.watching import all_up, reports, until
 
 N1, N2, N3 = (NodeId(f"n{i}") for i in (1, 2, 3))
-SLOW_MS = 300
+SLOW_MS, SLOW_DISK_MS = 300, 1_000
+ANSWER_S = 10.0
+"""How long a node may take where no test claims anything about that."""
 
 
 @pytest.fixture(scope="module")
@@ -43,9 +44,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def client(cluster: Cluster) -> Iterator[Client]:
     """A client; what the test broke is healed, and everybody is up again."""
-    with cluster.client() as kv:
+    with cluster.client(ANSWER_S) as kv:
         yield kv
-        nodefaults.heal(kv, "", 2.0)
+        nodefaults.heal(kv, "", ANSWER_S)
+        until(lambda: all_up(kv, 3), "nobody is suspected")
     cluster.wait_up()
 
 
@@ -67,8 +69,14 @@ def inflict(
         amount=amount,
         one_way=one_way,
     )
-    nodefaults.inflict(kv, fault, for_ms, 2.0)
+    kv.admin.dated((N1, N2, N3), ANSWER_S)  # or one that is slow to answer is left out
+    nodefaults.inflict(kv, fault, for_ms, ANSWER_S)
     return fault.id
+
+
+def faults(kv: Client) -> Told:
+    """The faults that the nodes have."""
+    return nodefaults.gather(kv, timeout=ANSWER_S)
 
 
 def key_of(kv: Client, node: NodeId, prefix: str) -> str:
@@ -112,9 +120,9 @@ def test_a_partition_cuts_and_heals(client: Client) -> None:
     until(lambda: view(client, N2, N1).state == "down", "n2 sees n1 down")
     assert view(client, N2, N3).state == "up"
     assert client.put(key_of(client, N2, "cut"), b"v", w=2, mode="quorum").acked >= 2
-    assert nodefaults.gather(client).on(fault) == [N1, N2, N3]
+    assert faults(client).on(fault) == [N1, N2, N3]
 
-    nodefaults.heal(client, fault, 2.0)
+    nodefaults.heal(client, fault, ANSWER_S)
     until(lambda: view(client, N1, N2).state == "up", "n1 sees n2 up")
     until(lambda: view(client, N2, N1).state == "up", "n2 sees n1 up")
 
@@ -123,15 +131,13 @@ def test_a_one_way_partition_loses_what_one_end_sends(client: Client) -> None:
     """Nothing of n1 gets to n2, all of n2 gets to n1; n3 talks to both, and relays that both are
     alive.
     """
-    before = {node: count(client, node, "fault_cut") for node in (N1, N2)}
     inflict(client, "partition", N1, N2, one_way=True)
+    before = {node: count(client, node, "fault_cut") for node in (N1, N2)}
 
     assert client.put(key_of(client, N1, "way"), b"v", w=2).acked >= 2
     assert client.put(key_of(client, N3, "way"), b"v", w=3).acked == 3
 
-    # n2 may have the fault a moment before n1, and then refuses what n1 still sends; but it cuts
-    # nothing of its
-    # own, of which there is as much as n1 cuts.
+    # n2 refuses what was still on its way. It cuts nothing of its own, which is as much as n1 cuts.
     until(lambda: count(client, N1, "fault_cut") >= before[N1] + 8, "n1 is cut short")
     assert count(client, N2, "fault_cut") < before[N2] + 4
     assert view(client, N2, N1).state == "up"
@@ -155,7 +161,7 @@ def test_what_is_dropped_is_lost_in_silence(client: Client) -> None:
     assert client.put(key, b"v", w=2).acked >= 2
 
     assert count(client, N1, "fault_dropped") > 0
-    nodefaults.heal(client, "", 2.0)
+    nodefaults.heal(client, "", ANSWER_S)
     until(lambda: present(client, key) == 3, "the third copy")
 
 
@@ -188,7 +194,7 @@ def test_damaged_frames_are_dropped_and_counted(client: Client) -> None:
     assert client.put(key, b"right", w=2).acked >= 2
 
     until(lambda: count(client, N2, "dropped_malformed") > before, "n2 counts them")
-    nodefaults.heal(client, "", 2.0)
+    nodefaults.heal(client, "", ANSWER_S)
     until(lambda: present(client, key) == 3, "the third copy")
     assert client.get(key, r=3).value == b"right"
 
@@ -197,13 +203,13 @@ def test_a_slow_disk_delays_acks_and_nothing_else(cluster: Cluster, client: Clie
     """Reads of that node go on meanwhile, and nobody takes it for dead."""
     mine, other = key_of(client, N2, "slow"), key_of(client, N2, "quick")
     client.put(other, b"v", w=3)
-    inflict(client, "slow-disk", N2, amount=SLOW_MS)
+    inflict(client, "slow-disk", N2, amount=SLOW_DISK_MS)
     reads: list[float] = []
     done = threading.Event()
 
     def read_on() -> None:
-        with cluster.client() as kv:
-            while not done.is_set():
+        with cluster.client(ANSWER_S) as kv:
+            while not done.wait(0.01):
                 begun = time.monotonic()
                 kv.get(other, r="one")
                 reads.append(time.monotonic() - begun)
@@ -211,13 +217,15 @@ def test_a_slow_disk_delays_acks_and_nothing_else(cluster: Cluster, client: Clie
     reader = threading.Thread(target=read_on)
     reader.start()
     begun = time.monotonic()
-    acked = client.put(mine, b"v", w=3).acked
-    took = time.monotonic() - begun
-    done.set()
-    reader.join()
+    try:
+        acked = client.put(mine, b"v", w=3).acked
+        took = time.monotonic() - begun
+    finally:
+        done.set()
+        reader.join()
 
     assert acked == 3
-    assert took >= SLOW_MS / 1000
+    assert took >= SLOW_DISK_MS / 1000
     assert sorted(reads)[len(reads) // 2] < SLOW_MS / 1000 / 2
     assert view(client, N1, N2).state == "up"
 
@@ -233,7 +241,7 @@ def test_a_skewed_clock_is_told_and_comes_back(client: Client) -> None:
 
     until(lambda: ahead() > 4_000, "n2 is ahead")
     assert client.put(key_of(client, N2, "skew"), b"v", w=3).acked == 3
-    until(lambda: abs(ahead()) < 1_000 and not nodefaults.gather(client).each(), "n2 is back")
+    until(lambda: abs(ahead()) < 1_000 and not faults(client).each(), "n2 is back")
 
 
 @pytest.mark.parametrize("kind", ["full-disk", "fail-fsync"])
@@ -252,18 +260,14 @@ def test_a_disk_that_fails_stops_the_node_as_a_real_one_does(
     assert client.put(key, b"v2", w=2).acked >= 2
     cluster.start(N3)
     cluster.wait_up()
-    assert nodefaults.gather(client).each() == []
+    assert faults(client).each() == []
     assert client.get(kept, r=3).value == b"kept"
     until(lambda: client.get(key, r=2).value == b"v2", "the write without it")
 
 
-def kvctl(cluster: Cluster, *args: str) -> subprocess.CompletedProcess[bytes]:
+def kvctl(cluster: Cluster, *args: str) -> Ran:
     """The command line, from a home that knows of no cluster."""
-    line = [sys.executable, "-m", "kvctl", *args, "--connect", cluster.endpoints]
-    env = {k: v for k, v in os.environ.items() if not k.startswith("KVCTL_")} | {
-        "KVCTL_HOME": str(cluster.home / "home")
-    }
-    return subprocess.run(line, env=env, capture_output=True, check=False, timeout=60)
+    return Kvctl(cluster.home / "home")(*args, "--connect", cluster.endpoints)
 
 
 def test_a_fault_ends_though_its_console_is_gone(cluster: Cluster, client: Client) -> None:
@@ -272,18 +276,18 @@ def test_a_fault_ends_though_its_console_is_gone(cluster: Cluster, client: Clien
     """
     begun = time.monotonic()
     ran = kvctl(cluster, "fault", "drop", "n1>n2", "30%", "--for", "2s", "-o", "json")
-    assert ran.returncode == 0, ran.stderr
-    (told,) = json.loads(ran.stdout)["faults"]
+    assert ran.code == 0, ran.err
+    (told,) = ran.json["faults"]
     assert (told["target"], told["kind"], told["value"], told["state"]) == (
         "n1>n2",
         "drop",
         "30%",
         "ACTIVE",
     )
-    assert [fault.id for fault in nodefaults.gather(client).each()] == [told["id"]]
+    assert [fault.id for fault in faults(client).each()] == [told["id"]]
     assert [fault.id for fault in reports(client)[N1].faults] == [told["id"]]
 
-    until(lambda: not nodefaults.gather(client).each(), "the end")
+    until(lambda: not faults(client).each(), "the end")
 
     assert time.monotonic() - begun > 1.9
     until(lambda: f"{told['id']} drop is over" in cluster.log(N1), "a word in the log")
@@ -304,15 +308,16 @@ def test_what_is_set_in_part_is_taken_back(
         cluster.wait_up()
         with pytest.raises(Refused, match="--allow-faults"):
             inflict(client, "partition", N1, N2, N3)
-        assert nodefaults.gather(client).each() == []
+        assert faults(client).each() == []
         ran = kvctl(cluster, "fault", "slow-disk", "n3", "200ms", "-o", "json")
-        assert ran.returncode == 8
-        assert json.loads(ran.stderr)["error"] == "Refused"
+        assert ran.code == 8
+        assert ran.error["error"] == "Refused"
         outcomes = client.admin.ask_each(
             lambda rid, _: SetFault(
                 rid, Fault(id="x", kind="skew", nodes=(N3,), peers=(), amount=5.0), 99
             ),
             [N3],
+            ANSWER_S,
         )
         assert isinstance(outcomes[N3], Refused)
     finally:
@@ -328,9 +333,11 @@ def test_an_order_that_a_paused_node_reads_too_late_is_not_obeyed(
     """It sleeps with the order in its socket: when it wakes, nobody waits for the fault any
     more.
     """
-    assert client.admin.dated([N3]) == {N3}
+    assert client.admin.dated([N3], ANSWER_S) == {N3}
     cluster.processes[N3].send_signal(signal.SIGSTOP)
     try:
+        n3 = psutil.Process(cluster.processes[N3].pid)
+        until(lambda: n3.status() == psutil.STATUS_STOPPED, "the signal has arrived")
         late = client.admin.ask_each(
             lambda rid, _: SetFault(
                 rid, Fault(id="late", kind="skew", nodes=(N3,), peers=(), amount=5.0), 60_000
@@ -352,16 +359,16 @@ def test_an_order_that_a_paused_node_reads_too_late_is_not_obeyed(
             )
     finally:
         cluster.processes[N3].send_signal(signal.SIGCONT)
-    until(lambda: N3 in nodefaults.gather(client).faults, "n3 answers")
-    assert nodefaults.gather(client).faults[N3] == ()
+    until(lambda: N3 in faults(client).faults, "n3 answers")
+    assert faults(client).faults[N3] == ()
 
 
 def test_jitter_goes_with_delay_alone(cluster: Cluster) -> None:
     """A usage error that says so."""
     for kind in ("drop", "duplicate", "reorder", "corrupt"):
         ran = kvctl(cluster, "fault", kind, "n1", "30%", "--jitter", "20ms")
-        assert ran.returncode == 2
-        assert b"--jitter is for `fault delay`" in ran.stderr
+        assert ran.code == 2
+        assert b"--jitter is for `fault delay`" in ran.err
 
 
 def test_nothing_was_lost_on_the_way(client: Client) -> None:

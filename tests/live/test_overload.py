@@ -8,10 +8,12 @@ from pathlib import Path
 from kvctl import Item
 from tests.conftest import eventually
 from tests.harness.procs import Cluster
+from tests.harness.watching import WITHIN_S
 from tests.tools.overload import VALUE, Crowd, Memory, Silent
 
 NODE_MB_MAX, SILENT_MB_MAX = 400, 200
-ASK_S = 8
+ROUNDS = 80
+"""Each asks every node for 4 MB: together much more than it may hold."""
 
 
 def test_a_flood_is_refused_in_part_and_nodes_stay_small(tmp_path: Path) -> None:
@@ -21,8 +23,11 @@ def test_a_flood_is_refused_in_part_and_nodes_stay_small(tmp_path: Path) -> None
     """
     with Cluster(tmp_path, 3) as cluster:
         with Memory(cluster) as memory:
-            crowd = Crowd(cluster, 10_000, timeout_s=3)
-            crowd.run(3)
+            crowd = Crowd(cluster, 10_000, timeout_s=1.5)
+            crowd.run(2)
+            end = time.monotonic() + WITHIN_S
+            while not crowd.ended.keys() >= {"Written", "Overloaded"} and time.monotonic() < end:
+                crowd.run(0.2)
             crowd.finish()
 
         assert max(memory.peak_mb.values()) < NODE_MB_MAX, memory.peak_mb
@@ -42,11 +47,11 @@ def test_clients_that_never_read_cost_a_node_little_and_others_nothing(tmp_path:
     """
     with Cluster(tmp_path, 3) as cluster, cluster.client(10) as client:
         keys = [b"value:%d" % i for i in range(100)]
-        client.put_many(dict.fromkeys(keys, VALUE))
-        silent, until = Silent(cluster, 4), time.monotonic() + ASK_S
+        client.put_many(dict.fromkeys(keys, VALUE), w=3)
+        silent = Silent(cluster, 4)
         try:
             with Memory(cluster) as memory:
-                while time.monotonic() < until:
+                for _ in range(ROUNDS):
                     silent.ask(keys)
                     assert client.get(keys[0]).value == VALUE
                     time.sleep(0.05)

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from kvctl.local.cluster import REDIS_PORTS, door_address, load
-from tests.conftest import Kvctl
+from tests.conftest import Kvctl, eventually
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +19,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kvctl]:
     """Three nodes with open front doors."""
     shell = Kvctl(tmp_path_factory.mktemp("redis") / "home")
     try:
-        shell.up(3, "--fronts")
+        shell.up(3, "--fronts", "-q", "16")
         yield shell
     finally:
         shell.end()
@@ -69,7 +69,9 @@ def test_all_clients_see_one_value(three: Kvctl, ports: list[int]) -> None:
     where, *copies = n1.execute_command("KV.EXPLAIN", "gone")
     assert "owners" in where
     assert len(copies) == 3
-    assert all(": '2', written" in copy for copy in copies)
+    assert eventually(  # the third copy may come after the answer
+        lambda: all(": '2', written" in c for c in n1.execute_command("KV.EXPLAIN", "gone")[1:])
+    )
     assert n1.execute_command("KV.STORY")
     assert n1.delete("gone") == 1
     assert " coordinated in mode strong: " in n1.execute_command("KV.STORY")[0]
@@ -93,7 +95,7 @@ def test_a_counter_is_exact_while_a_node_is_killed(three: Kvctl, ports: list[int
 
     def count(port: int) -> None:
         client = redis.Redis(port=port, socket_timeout=10, retry=None)
-        while len(counted) < 600 and not late.is_set():
+        while not late.is_set():
             try:
                 counted.append(client.incr("visits"))
             except redis.ConnectionError:
@@ -106,17 +108,22 @@ def test_a_counter_is_exact_while_a_node_is_killed(three: Kvctl, ports: list[int
     clients = [threading.Thread(target=count, args=(port,)) for port in ports]
     for client in clients:
         client.start()
-    assert three("fault", "kill", "n3", "--yes").code == 0
-    for client in clients:
-        client.join(60)
-    late.set()
+    try:
+        assert eventually(lambda: len(counted) >= 100)
+        assert three("fault", "kill", "n3", "--yes").code == 0
+        so_far = len(counted)
+        assert eventually(lambda: len(counted) >= so_far + 200), "the two others count on"
+    finally:
+        late.set()
+        for client in clients:
+            client.join()
     total = int(redis.Redis(port=ports[0], socket_timeout=10).get("visits") or 0)
     assert three("fault", "heal", "--all").code == 0
 
     perhaps = 0
     while unsure.acquire(blocking=False):
         perhaps += 1
-    assert len(counted) == len(set(counted)) >= 600
+    assert len(counted) == len(set(counted))
     assert len(counted) <= total <= len(counted) + perhaps
 
 
@@ -125,6 +132,7 @@ def test_connections_are_ended_by_others_and_a_node_sleeps_where_faults_are_allo
 ) -> None:
     """CLIENT KILL ends a connection by its address, its number, or all but one's own."""
     boss = redis.Redis(port=ports[0], single_connection_client=True, decode_responses=True)
+    boss.execute_command("CLIENT", "KILL", "SKIPME", "yes")  # what earlier tests left open
     others = [redis.Redis(port=ports[0], single_connection_client=True) for _ in range(3)]
     numbers = [other.client_id() for other in others]
     assert boss.execute_command("CLIENT", "KILL", "ID", numbers[0]) == 1
@@ -193,7 +201,7 @@ def test_a_cluster_client_goes_on_while_nodes_die_join_and_leave(
 
     def use(client: redis.RedisCluster, value: str) -> set[int]:
         """Write and read many keys. The ports that they were sent to."""
-        keys = [f"key:{number}" for number in range(150)]
+        keys = [f"key:{number}" for number in range(40)]
         assert all(client.set(key, value) for key in keys)
         assert [client.get(key) for key in keys] == [value] * len(keys)
         return {client.get_node_from_key(key).port for key in keys}

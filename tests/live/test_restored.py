@@ -31,8 +31,8 @@ def test_a_restored_directory_answers_nothing_old_and_is_made_whole(tmp_path: Pa
             # By way of n1, to all: n3 was told of this boot on the same connection before.
             client.put("other", b"v", mode="quorum", w=3, via="n1")
             cluster.stop("n3")
-            client.put("q", b"new", mode="quorum")
-            client.put("s", b"new", mode="strong")
+            client.put("q", b"new", mode="quorum", via="n1")
+            client.put("s", b"new", mode="strong", via="n1")
 
         answers, recognised = set(), 0.0
         with cluster.client(0.3) as client:
@@ -49,6 +49,7 @@ def test_a_restored_directory_answers_nothing_old_and_is_made_whole(tmp_path: Pa
                         answers.add(client.get(key, mode=mode).value)
                     except KvError as error:
                         answers.add(type(error))
+                time.sleep(0.005)  # a refusal comes at once, and the nodes need the processor
                 if not recognised and "is a copy from the past" in cluster.log("n1"):
                     recognised = time.monotonic()
                 assert time.monotonic() - begun < WITHIN_S, (

@@ -14,7 +14,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -26,14 +25,14 @@ import pytest
 import kvnode
 from kvctl.client.session import Session
 from kvctl.local import processes
-from kvctl.local.cluster import Cluster, ClusterSpec, NodeSpec
+from kvctl.local.cluster import load
 from kvctl.scenarios.live import LiveClients
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.world.clients import Call, Context
-from tests.harness.cases import some
-from tests.harness.procs import free_ports
+from tests.conftest import Kvctl, eventually
+from tests.harness.cases import ALL, some
 from tests.harness.sessions import RING, owners, session
 from tests.harness.sessions import sent as said
 
@@ -221,7 +220,8 @@ def test_a_planted_bug_turns_both_worlds_red_and_the_printed_command_shows_it_ag
         assert told[where], told
         assert told["replay"] in ran.stderr
 
-        if (on, where) == ("cluster", "other"):
+        assert told["replay"].endswith(f"--on {on}")
+        if on == "cluster" and (where == "other" or not ALL):
             break  # once is enough: it takes seconds
         again = kvctl(*shlex.split(told["replay"])[1:], "-o", "json", **env)
         assert again.returncode == 1
@@ -259,10 +259,7 @@ def test_however_a_run_ends_its_nodes_end(tmp_path: Path, number: signal.Signals
 
 def soon(true: object, what: str, within_s: float = 20.0) -> None:
     """Until this holds."""
-    deadline = time.monotonic() + within_s
-    while not ask(true):
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.02)
+    assert eventually(lambda: ask(true), within_s), f"never: {what}"
 
 
 def ask(true: object) -> bool:
@@ -283,36 +280,35 @@ def test_a_cluster_of_ones_own_is_broken_only_if_told_to_and_healed(
     refused.
     """
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    specs = [NodeSpec(f"n{i + 1}", f"127.0.0.1:{port}") for i, port in enumerate(free_ports(3))]
-    cluster = Cluster(ClusterSpec(name="mine", nodes=specs, n=3, q=16))
+    own = Kvctl(tmp_path)
     path = tmp_path / "split.toml"
     path.write_text(
         SPLIT.format(mode="eventual")
         + '[[fault]]\nat = "1s"\nkind = "kill"\nnode = "n2"\nfor = "1s"\n'
     )
     run = ("scenario", "run", str(path), "--on", "cluster", "--name", "mine")
-    cluster.start_all(wait=True)
+    own.up(3, "--name", "mine", "-q", "16")
+    cluster = load("mine")
     try:
-        assert kvctl("put", "before", "it").returncode == 0
-        assert kvctl(*run).returncode == 8
-        assert kvctl(*run, "--dry-run").returncode == 0
+        assert own("put", "before", "it").code == 0
+        assert own(*run).code == 8
+        assert own(*run, "--dry-run").code == 0
         assert (
-            kvctl(
-                "scenario", "run", "bridge", "--on", "cluster", "--name", "mine", "--yes"
-            ).returncode
-            == 9
+            own("scenario", "run", "bridge", "--on", "cluster", "--name", "mine", "--yes").code == 9
         )
 
-        ran = kvctl(*run, "--yes", "-o", "json")
+        ran = own(*run, "--yes", "-o", "json")
 
-        assert ran.returncode == 0, ran.stdout + ran.stderr
-        assert json.loads(ran.stdout)["faults"] == {"kill": 1, "partition": 1}
-        assert json.loads(kvctl("fault", "ls", "-o", "json").stdout)["faults"] == []
+        assert ran.code == 0, ran.text + ran.errors
+        assert json.loads(ran.text)["faults"] == {"kill": 1, "partition": 1}
+        assert json.loads(own("fault", "ls", "-o", "json").text)["faults"] == []
         assert cluster.running() == ["n1", "n2", "n3"]
-        assert kvctl("get", "before").stdout == "it\n"
+        assert own("get", "before").text == "it\n"
     finally:
         cluster.end_all()
-    assert not any(processes.alive(p) for p in [cluster.process(n.name) for n in specs] if p)
+    assert not any(
+        processes.alive(p) for p in [cluster.process(n.name) for n in cluster.spec.nodes] if p
+    )
 
 
 # ---- the history -------------------------------------------------------------------------------
