@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from kvctl.output import Object
 
 CONDITIONS = ("ring-ready", "hints-drained", "converged")
-POLL_S = 0.1
+POLL_S, POLL_S_MAX = 0.1, 0.5
+"""`wait` pauses for a tenth of the time it has waited, within these: each look is work for all nodes."""
 SILENT_S = 2.0
 """After this time `wait` says what it waits for."""
 
@@ -92,7 +93,8 @@ def wait(
         if time.monotonic() > deadline:
             why = problem or f"it held once, and must still hold {SETTLE_S:.0f} s later"
             raise TimedOut(f"not {condition} within {seconds(timeout):g} s: {why}", "kvctl status")
-        time.sleep(POLL_S if problem else SETTLE_S)
+        pause = min(max(POLL_S, (time.monotonic() - begun) / 10), POLL_S_MAX)
+        time.sleep(pause if problem else SETTLE_S)
 
 
 def _unmet(ctl: Ctl, condition: str) -> str:
