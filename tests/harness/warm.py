@@ -31,10 +31,13 @@ from typing import IO
 
 from kvctl.local import processes
 from kvctl.local.processes import spawn
+from kvnode import config
 
 THOROUGH = bool(os.environ.get("TEST_ALL")) or "PYTEST_VERSION" not in os.environ
 """Whether this is `make test-all`, the hunt for a planted bug, or a tool that measures."""
 KVNODE = [sys.executable, "-m", "kvnode"]
+LIMITS = "FORKED_LIMITS"
+"""A variable of the environment: limits of `kvnode.config` that a forked node has otherwise, in JSON."""
 DESCRIPTORS = 5
 """A request brings the way to answer, three streams, and perhaps the way to ask for nodes."""
 NUMBER = 8
@@ -44,12 +47,15 @@ LOADED = (
     "kvctl.client.admin.cluster",
     "kvctl.client.typist",
     "kvctl.facts.conditions",
+    "kvctl.local.ends",
     "kvctl.local.procfaults",
+    "kvctl.operate.look",
     "kvctl.operate.nodefaults",
     "kvctl.render.cluster",
     "psutil",
     "rich.console",
     "rich.table",
+    "tomllib",
 )
 """What many commands load only when they run."""
 
@@ -229,6 +235,8 @@ def wait_for_program(call: socket.socket, streams: Sequence[int]) -> None:
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(env)
+    if sys.argv[0] == "kvnode":
+        vars(config).update(json.loads(env.get(LIMITS, "{}")))
 
 
 def run_and_end(program: Callable[[], None]) -> None:

@@ -38,7 +38,7 @@ def four(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kvctl]:
     kvctl = Kvctl(tmp_path_factory.mktemp("four"))
     config = kvctl.home / "settings.toml"
     config.write_text(SLOWLY)
-    kvctl.up(3, "-q", "32", "--config", str(config))
+    kvctl.up(3, "-q", "16", "--config", str(config))
     with client(kvctl) as kv:
         assert not any(isinstance(o, KvError) for o in kv.put_many(KEYS, w="all").values())
     assert kvctl("node", "add").code == 0

@@ -25,7 +25,7 @@ KILLS = int(os.environ.get("KILLS", "1"))
 @pytest.fixture
 def five(tmp_path: Path) -> Iterator[Cluster]:
     """Five nodes, three owners a key."""
-    with Cluster(tmp_path, 5, "-q", "64") as cluster:
+    with Cluster(tmp_path, 5, "-q", "32") as cluster:
         yield cluster
 
 

@@ -22,7 +22,7 @@ NESTED = b"-ERR Protocol error: expected '$', got '*'\r\n"
 @pytest.fixture(scope="module")
 def doors() -> Iterator[dict[str, int]]:
     """Protocol -> the port of the first of three nodes."""
-    with three_nodes() as nodes:
+    with three_nodes("-q", "16") as nodes:
         yield {protocol: nodes.ports(protocol)[0] for protocol in ("redis", "memcached")}
 
 

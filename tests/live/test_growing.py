@@ -25,7 +25,7 @@ KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(600)}
 def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kvctl]:
     """Three nodes with some keys."""
     kvctl = Kvctl(tmp_path_factory.mktemp("grown"))
-    kvctl.up(3, "-q", "64")
+    kvctl.up(3, "-q", "32")
     with client(kvctl) as kv:
         assert not any(isinstance(o, KvError) for o in kv.put_many(KEYS, w="all").values())
     yield kvctl
@@ -120,8 +120,8 @@ def test_it_joins_under_load_and_no_write_fails(grown: Kvctl) -> None:
         staged = grown("cluster", "join", "n4", "-o", "json")
         assert staged.json["staged"] == [{"change": "join", "new": None, "node": "n4"}]
         plan = commit(grown)
-    assert plan["replicas_moved"] == plan["optimum"] == 48
-    assert plan["after"] == dict.fromkeys(("n1", "n2", "n3", "n4"), 48)
+    assert plan["replicas_moved"] == plan["optimum"] == 24
+    assert plan["after"] == dict.fromkeys(("n1", "n2", "n3", "n4"), 24)
     assert {m["to"] for m in plan["moves"]} == {"n4"}  # type: ignore[attr-defined]
     assert members(grown)["n4"] == "normal"
     assert not writes.failed and len(writes.acknowledged) > 50
@@ -239,7 +239,7 @@ def test_the_ring_shows_members_and_owners(grown: Kvctl) -> None:
         "n1",
     ]
     owners = grown("ring", "owners", "-o", "json").json["partitions"]
-    assert len(owners) == 64 and all(len(o["owners"]) == 3 and o["next"] is None for o in owners)
+    assert len(owners) == 32 and all(len(o["owners"]) == 3 and o["next"] is None for o in owners)
 
 
 @pytest.mark.slow

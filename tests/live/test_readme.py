@@ -6,6 +6,7 @@ fails the test until someone says what it must show.
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import signal
@@ -19,6 +20,7 @@ import pytest
 
 from kvctl.console.actions import Action
 from tests.conftest import Kvctl, eventually
+from tests.harness.warm import LIMITS
 
 README = Path(__file__).parents[2] / "README.md"
 SECTIONS = ("A cluster of your own", "Break it, and watch it heal", "Add and remove nodes")
@@ -28,8 +30,10 @@ LAST = "kvctl down"
 """It stands before the other sections, which use the cluster, too. That a cluster starts again with its
 data is tested in tests/kvctl/test_local.py.
 """
-SHORTER = {"bench": ("--duration", "1s", "--keys", "100")}
+SHORTER = {"bench": ("--duration", "500ms", "--keys", "50")}
 """What is added here, so that the test is quick."""
+SOONER = {"BALLOT_LIFE_MS": 3_000, "BALLOTS_DEAD_MS": 6_000}
+"""The wiped node votes again after six seconds. In `make test-all` it takes its twenty."""
 TYPED = {"kvctl shell": b"get cart:1\n"}
 """What is typed into a command."""
 SHOWN = {
@@ -139,7 +143,7 @@ def test_every_command_of_the_tour_has_something_to_show() -> None:
 @pytest.mark.timeout(300)
 def test_the_tour_shows_what_the_readme_says(kvctl: Kvctl, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every command succeeds and shows what stands beside it."""
-    kvctl.env["KVCTL_OUTPUT"] = "table"
+    kvctl.env |= {"KVCTL_OUTPUT": "table", LIMITS: json.dumps(SOONER)}
     monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
     for block in blocks():
         if block.startswith("from kvctl"):

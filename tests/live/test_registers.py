@@ -112,7 +112,7 @@ def test_a_node_killed_under_strong_load_leaves_one_history(tmp_path: Path) -> N
     """
     print(f"KILL_SEED={SEED}")
     rng = random.Random(SEED)
-    with Cluster(tmp_path, 3) as cluster:
+    with Cluster(tmp_path, 3, "-q", "16") as cluster:
         recorders = [Recorder(f"c{i}", SEED) for i in range(CLIENTS)]
         over = threading.Event()
 
@@ -157,7 +157,7 @@ def test_a_node_killed_under_strong_load_leaves_one_history(tmp_path: Path) -> N
 
 def test_strong_from_python(tmp_path: Path) -> None:
     """Put, compare-and-set, delete; other modes may read what they may not write."""
-    with Cluster(tmp_path, 3) as cluster, cluster.client() as kv:
+    with Cluster(tmp_path, 3, "-q", "16") as cluster, cluster.client() as kv:
         kv.put("k", b"one", mode="strong", if_absent=True)
         with pytest.raises(Conflict):
             kv.put("k", b"two", mode="strong", if_absent=True)

@@ -47,14 +47,14 @@ class Nodes(NamedTuple):
 
 
 @contextmanager
-def three_nodes() -> Iterator[Nodes]:
+def three_nodes(*flags: str) -> Iterator[Nodes]:
     """Three new nodes, on which clients may delete all keys."""
     with tempfile.TemporaryDirectory() as folder:
         settings = Path(folder) / "settings.toml"
         settings.write_text(SETTINGS)
         kvctl = Kvctl(Path(folder) / "home")
         try:
-            kvctl.up(3, "--fronts", "--config", str(settings))
+            kvctl.up(3, "--fronts", "--config", str(settings), *flags)
             yield Nodes(kvctl)
         finally:
             kvctl.end()
