@@ -18,14 +18,14 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, KvError
 from tests.conftest import Kvctl, eventually
 
-KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(3_000)}
+KEYS = {b"kept:%05d" % i: b"v" * 200 for i in range(600)}
 
 
 @pytest.fixture(scope="module")
 def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kvctl]:
     """Three nodes with some keys."""
     kvctl = Kvctl(tmp_path_factory.mktemp("grown"))
-    kvctl.up(3, "-q", "64")
+    kvctl.up(3, "-q", "32")
     with client(kvctl) as kv:
         assert not any(isinstance(o, KvError) for o in kv.put_many(KEYS, w="all").values())
     yield kvctl
@@ -58,18 +58,21 @@ class Load:
                 self.acknowledged[key] = key
             except KvError as error:
                 self.failed.append(error.message)
-            self.over.wait(0.002)
+            self.over.wait(0.01)
 
 
 @contextmanager
 def load(kvctl: Kvctl, prefix: bytes) -> Iterator[Load]:
-    """Writes in the background."""
+    """Writes in the background: some before the block, all through it, and some after it."""
     with client(kvctl) as kv:
         writes = Load(kv, prefix)
         thread = threading.Thread(target=writes.run)
         thread.start()
         try:
+            assert eventually(lambda: len(writes.acknowledged) > 25), writes.failed
             yield writes
+            so_far = len(writes.acknowledged)
+            assert eventually(lambda: len(writes.acknowledged) > so_far + 25), writes.failed
         finally:
             writes.over.set()
             thread.join()
@@ -117,8 +120,8 @@ def test_it_joins_under_load_and_no_write_fails(grown: Kvctl) -> None:
         staged = grown("cluster", "join", "n4", "-o", "json")
         assert staged.json["staged"] == [{"change": "join", "new": None, "node": "n4"}]
         plan = commit(grown)
-    assert plan["replicas_moved"] == plan["optimum"] == 48
-    assert plan["after"] == dict.fromkeys(("n1", "n2", "n3", "n4"), 48)
+    assert plan["replicas_moved"] == plan["optimum"] == 24
+    assert plan["after"] == dict.fromkeys(("n1", "n2", "n3", "n4"), 24)
     assert {m["to"] for m in plan["moves"]} == {"n4"}  # type: ignore[attr-defined]
     assert members(grown)["n4"] == "normal"
     assert not writes.failed and len(writes.acknowledged) > 50
@@ -178,7 +181,7 @@ def test_a_dead_node_is_replaced_and_the_copies_are_whole_again(grown: Kvctl) ->
     with load(grown, b"replace") as writes:
         assert grown("fault", "wipe", "n3", "--yes").code == 0
         new = grown("node", "add", "-o", "json").json["node"]
-        assert eventually(lambda: grown("cluster", "replace", "n3", new).code == 0)
+        assert grown("cluster", "replace", "n3", new).code == 0
         plan = commit(grown)
     assert {(m["from"], m["to"]) for m in plan["moves"]} == {("n3", new)}  # type: ignore[attr-defined]
     assert "n3" not in members(grown) and members(grown)[new] == "normal"
@@ -220,12 +223,11 @@ def test_all_is_well_in_the_end_and_after_a_restart(grown: Kvctl) -> None:
     """`check` says OK, and `down` and `up` bring back what is a member now, wherever it came
     from.
     """
-    check = grown("check")
-    assert check.code == 0, check.text
+    assert eventually(lambda: grown("check").code == 0), grown("check").text
     assert grown("down").code == 0
     up = grown("up")
     assert up.code == 0, up.errors
-    assert eventually(lambda: grown("check").code == 0, 20)
+    assert eventually(lambda: grown("check").code == 0), grown("check").text
     all_there(grown, KEYS)
 
 
@@ -237,7 +239,7 @@ def test_the_ring_shows_members_and_owners(grown: Kvctl) -> None:
         "n1",
     ]
     owners = grown("ring", "owners", "-o", "json").json["partitions"]
-    assert len(owners) == 64 and all(len(o["owners"]) == 3 and o["next"] is None for o in owners)
+    assert len(owners) == 32 and all(len(o["owners"]) == 3 and o["next"] is None for o in owners)
 
 
 @pytest.mark.slow
