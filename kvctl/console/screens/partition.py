@@ -1,7 +1,8 @@
 """One partition: its owners, the roots of their hash trees, running repairs, and some of its keys.
 
-Promises: roots and keys are fetched when the page opens, and shown with their time. Never: fetches
-them again by itself: a scan is work for the nodes.
+Promises: roots and keys are fetched when the page opens, and shown with their time; roots that differ
+come with the reason and with what will end it. Never: fetches them again by itself: a scan is work
+for the nodes.
 """
 
 from __future__ import annotations
@@ -22,14 +23,18 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.questionpage import AGAIN, QuestionPage
 from kvctl.console.text import cells
 from kvctl.console.text.figures import clock, size
+from kvctl.console.widgets.dialogs import NAME, fact_table
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Line
+from kvctl.facts.differences import Why, why_differs
 from kvctl.operate.look import look
 from kvctl.output import show
 from kvnode.protocol.ring import SLOTS, Ring, partition_of
 
 SCAN_MAX = 2_000
 KEYS_MAX = 200
+FRAME = 5
+"""The cells that the frame, its padding and the scroll bar take of a line."""
 
 
 class PartitionDetails(Struct, frozen=True):
@@ -41,16 +46,19 @@ class PartitionDetails(Struct, frozen=True):
     scanned: int
     problem: str = ""
     """Why the scan ended early; empty if it did not."""
+    why: Why | None = None
+    """Why the roots differ, and what will end that; None if they are equal."""
 
 
 def fetch_details(client: Client, partition: int) -> PartitionDetails:
     """Fetch the root of each owner, and the keys of this partition among the first of the
     cluster. One owner is enough to name a key, so that this works on both sides of a split.
     """
-    ring = client.admin.ring()
+    cluster = look(client, roots=True)
+    ring = cluster.ring
     roots = {
         str(report.id): root.hash
-        for report in look(client, roots=True).reports
+        for report in cluster.reports
         if report is not None
         for root in report.roots
         if root.partition == partition
@@ -64,7 +72,11 @@ def fetch_details(client: Client, partition: int) -> PartitionDetails:
                 keys.append(item.key)
     except KvError as error:
         problem = error.message
-    return PartitionDetails(roots, tuple(keys), scanned, problem)
+    differ = len(_known_roots(ring, partition, roots)) > 1
+    why = why_differs(cluster, partition) if differ else None
+    return PartitionDetails(
+        roots=roots, keys=tuple(keys), scanned=scanned, problem=problem, why=why
+    )
 
 
 class PartitionPage(QuestionPage[PartitionDetails]):
@@ -93,7 +105,9 @@ class PartitionPage(QuestionPage[PartitionDetails]):
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the partition."""
-        lines = partition_lines(view, self.partition, self.answer, self.answered_ms)
+        lines = partition_lines(
+            view, self.partition, self.answer, self.answered_ms, self.size.width - FRAME
+        )
         self.query_one("#partition", Pane).show(lines)
 
     def subject(self) -> Action:
@@ -106,7 +120,7 @@ class PartitionPage(QuestionPage[PartitionDetails]):
 
 
 def partition_lines(
-    view: ClusterView, partition: int, details: PartitionDetails | str, answered_ms: int
+    view: ClusterView, partition: int, details: PartitionDetails | str, answered_ms: int, width: int
 ) -> list[Line]:
     """Describe a partition. `details` is a text until they are there."""
     ring = view.ring
@@ -126,6 +140,9 @@ def partition_lines(
         lines.append(((str(details), "dim"),))
     else:
         lines.append((_comparison(ring, partition, roots), (f"   at {clock(answered_ms)}", "dim")))
+        if details.why is not None:
+            facts = {"why": details.why.text, "ends": details.why.ends}
+            lines += fact_table(facts, width - NAME)
     lines += [(), (("RUNNING REPAIRS", "head"),), *_repair_lines(view, partition)]
     if isinstance(details, PartitionDetails):
         lines += [(), *_key_lines(details)]
