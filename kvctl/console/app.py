@@ -123,6 +123,8 @@ class Console(App[None]):
         time. `commands` names the words that can follow in a kvctl command.
         """
         super().__init__()
+        self.register_theme(NIGHT)
+        self.theme = NIGHT.name
         for name, page in SCREENS.items():
             self.add_mode(name, partial(page, self))
         self.feed = feed
@@ -158,10 +160,9 @@ class Console(App[None]):
                 )
 
     def on_mount(self) -> None:
-        """Set up theme and keys, and start the feed."""
+        """Set up the keys, and start the feed."""
         self._own_loop = asyncio.get_running_loop()
-        self.register_theme(NIGHT)
-        self.theme = NIGHT.name
+        self.delay_update()  # the first page is painted once, when it is complete
         if os.environ.get("SSH_CONNECTION") or os.environ.get("SSH_TTY") or self.is_web:
             self.animation_level = "none"
         try:

@@ -12,6 +12,7 @@ from typing import ClassVar
 
 from textual.app import ComposeResult
 from textual.binding import BindingType
+from textual.events import ScreenResume
 from textual.screen import Screen
 from textual.widget import Widget
 from textual.widgets import Input
@@ -22,13 +23,17 @@ from kvctl.console.keymap import CHANGING, PAGE_KEYS, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text.status import status_lines
 from kvctl.console.widgets.keybar import KeyBar
-from kvctl.console.widgets.pane import Text
+from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.prompt import COMMAND, FILTER, Offers, Prompt
 from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.table import KeyTable
 from kvctl.console.widgets.toast import Toast
+from kvctl.console.widgets.tones import TONE_CLASSES
 
 COMMAND_HINT = "name of a screen, or any kvctl command; tab completes, up brings back"
+WIDTHS = [(0, "-tiny"), (60, "-narrow"), (110, "-wide")]
+HEIGHTS = [(0, "-low"), (20, "-short"), (30, "-tall")]
+"""The classes of a page, each with the size from which the page has it."""
 
 
 class Page(Screen[None]):
@@ -40,17 +45,25 @@ class Page(Screen[None]):
     ANSWERS: ClassVar[bool] = False
     """Whether the page itself says how the cluster is, so that the status lines need not."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
-    HORIZONTAL_BREAKPOINTS = [(0, "-tiny"), (60, "-narrow"), (110, "-wide")]  # noqa: RUF012 -- Textual's own name
-    VERTICAL_BREAKPOINTS = [(0, "-low"), (20, "-short"), (30, "-tall")]  # noqa: RUF012
+    HORIZONTAL_BREAKPOINTS = WIDTHS
+    VERTICAL_BREAKPOINTS = HEIGHTS
+    COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     AUTO_FOCUS = ""
     BINDINGS: ClassVar[list[BindingType]] = bindings(PAGE_KEYS)
 
     def __init__(self, board: Board) -> None:
         super().__init__()
+        # Textual would add these after the first layout, and then style and lay out all again.
+        for cells, points in zip(self.app.size, (WIDTHS, HEIGHTS), strict=True):
+            self.add_class([name for least, name in points if cells >= least][-1], update=False)
+        # A new page gets the styles as they are now. Textual would parse them all again for it.
+        self._css_update_count = self.app._css_update_count
         self.board = board
         self._ready = False
         self._panel: Widget | None = None
         """The panel that was given the focus last. It may not have it yet."""
+        self._fitted: object = None
+        """The `_shape` for which the page was filled last."""
 
     def compose(self) -> ComposeResult:
         """Stack the status lines, the body, the names of the screens, the prompt and the keys."""
@@ -89,17 +102,35 @@ class Page(Screen[None]):
 
     def on_mount(self) -> None:
         """Show what is known already. Subclasses call this last, when their widgets are set up."""
+        if not self._ready:
+            self.screen_layout_refresh_signal.subscribe(self, self._on_laid_out)
         self._ready = True
         self.take_focus()
         self.renew()
 
-    def on_screen_resume(self) -> None:
+    def on_screen_resume(self, event: ScreenResume) -> None:
         """Show the views that came while another page was on top."""
+        event.refresh_styles = False  # a change of the theme restyles a page without this
         self.renew()
 
     def on_resize(self) -> None:
         """Fit the status lines to the new width."""
         self.renew()
+
+    def _compositor_refresh(self) -> None:
+        """Paint nothing during a change of the screen: Textual would throw it away."""
+        if not self.app._batch_count:
+            super()._compositor_refresh()
+
+    def _shape(self) -> object:
+        return self.classes, [
+            each.size for each in self.walk_children(Widget) if isinstance(each, Text | Pane)
+        ]
+
+    def _on_laid_out(self, screen: object) -> None:
+        """Fill panels again whose size has changed. A paused replay sends no view that would."""
+        if self._shape() != self._fitted:
+            self.renew()
 
     def _panels(self) -> list[Widget]:
         """The panels in which keys do something: a table without rows is none."""
@@ -140,6 +171,7 @@ class Page(Screen[None]):
         if not (self._ready and self.is_current and self.display):
             return  # a view can arrive while the widgets are being created or removed
         view, now_ms = self.board.view, self.board.now_ms()
+        self._fitted = self._shape()
         with self.app.batch_update():
             self.query_one("#status", Text).show(
                 status_lines(

@@ -8,8 +8,9 @@ import pytest
 from textual._context import active_app
 from textual.css.model import RuleSet
 from textual.css.stylesheet import Stylesheet
+from textual.pilot import Pilot
 
-from tests.harness.pilot import rests
+from tests.harness.pilot import rest
 
 PARSED: dict[tuple[object, ...], list[RuleSet]] = {}
 """A style sheet and the colours of a theme -> its rules."""
@@ -38,7 +39,12 @@ def keys_wait_for_the_console(monkeypatch: pytest.MonkeyPatch) -> None:
     """
 
     async def wait_for_idle(min_sleep: float = 0, max_sleep: float = 1) -> None:
-        await rests(active_app.get(), max_sleep)
+        await rest(active_app.get())
 
+    async def wait_for_screen(pilot: Pilot[None]) -> bool:
+        await rest(pilot.app)
+        return True
+
+    monkeypatch.setattr(Pilot, "_wait_for_screen", wait_for_screen)
     monkeypatch.setattr("textual.app.wait_for_idle", wait_for_idle)
     monkeypatch.setattr("textual.pilot.wait_for_idle", wait_for_idle)

@@ -146,7 +146,7 @@ async def test_a_confirmation_knows_what_the_form_before_it_has_found_out() -> N
         await pilot.press("enter")
         await until(pilot, lambda: isinstance(app.screen, Confirm))
         await settled(pilot)
-        assert runner.previews - before <= 1, "at most that of the form, if the last one is old"
+        assert runner.previews == before
         await pilot.press("y")
         await settled(pilot)
         assert runner.lines == ["kvctl fault kill n1 --for 30s"]
@@ -155,11 +155,16 @@ async def test_a_confirmation_knows_what_the_form_before_it_has_found_out() -> N
 class Late(Noted):
     """A runner whose dry run ends when the dialog that waits for it has just been closed."""
 
-    dialog: Dialog[object] | None = None
+    def __init__(self, preview: Preview) -> None:
+        super().__init__(preview)
+        self.begun = False
+        self.closing: asyncio.Future[Dialog[object]] = asyncio.Future()
 
     async def preview(self, action: Action) -> Preview:
         """Wait until nothing is left in the dialog."""
-        while self.dialog is None or self.dialog.query("*"):
+        self.begun = True
+        dialog = await asyncio.shield(self.closing)
+        while dialog.query("*"):
             await asyncio.sleep(0)
         return SAFE
 
@@ -173,15 +178,13 @@ async def test_a_dialog_can_be_closed_before_its_dry_run_ends(keys: str, ends: b
     async with opened(CALM, runner=runner) as (app, pilot):
         for key in keys.split():
             await pilot.press(key)
-        await until(pilot, lambda: isinstance(app.screen, Dialog))
-        await pilot.pause(0.5)  # the form waits for more keys before it checks
+        await until(pilot, lambda: runner.begun)
         assert isinstance(app.screen, Dialog)
-        runner.dialog = app.screen
+        runner.closing.set_result(app.screen)
         if ends:
             app.exit()
             return
         await pilot.press("escape")
-        await pilot.pause(0.1)
         assert len(app.screen_stack) == 1
         assert runner.lines == []
 

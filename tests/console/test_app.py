@@ -491,3 +491,31 @@ async def test_nothing_to_heal_is_said_as_such() -> None:
         await pilot.press("x")
         await settled(pilot)
         assert "nothing is wrong" in screen_text(app)
+
+
+@pytest.mark.parametrize("size", [(120, 36), (80, 24)])
+@awaited
+async def test_a_page_is_complete_without_a_second_view(size: tuple[int, int]) -> None:
+    """A paused replay sends none. Each panel is filled for the size that it has in the end."""
+    async with opened(SPLIT, size) as (app, pilot):
+        for key in ("1", "3", "enter", "5"):
+            await pilot.press(key)
+            first = screen_text(app)
+            app._renew()
+            await pilot.pause(0.2)
+            assert screen_text(app) == first, key
+
+
+@awaited
+async def test_another_theme_reaches_the_pages_that_were_out_of_sight() -> None:
+    """They look like pages that were opened after the change."""
+    pictures = []
+    for before, after in ((("3", "enter", "1"), ("3",)), ((), ("3", "enter"))):
+        async with opened(SPLIT, (80, 24)) as (app, pilot):
+            await pilot.press(*before)
+            app.theme = "textual-light"
+            await settled(pilot)
+            for keys in (after, ("escape",)):
+                await pilot.press(*keys)
+                pictures.append(app.export_screenshot(simplify=True))
+    assert pictures[:2] == pictures[2:]

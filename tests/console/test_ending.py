@@ -76,13 +76,18 @@ class Shell:
         if select.select([self.master], [], [], 0.1)[0]:
             self.seen += os.read(self.master, 65536)
 
+    def read_rest(self) -> None:
+        """Read all that a program has left which has stopped: a terminal gives 4 KB at a time."""
+        while select.select([self.master], [], [], 0)[0]:
+            self.read()
+
     def wait(self) -> int:
         """Read until the program has ended. Returns its exit code."""
         end = time.monotonic() + END_S
         while self.process.poll() is None:
             assert time.monotonic() < end, "it does not end"
             self.read()
-        self.read()
+        self.read_rest()
         return self.process.returncode
 
     def after(self) -> list[object]:
@@ -143,7 +148,7 @@ def test_ctrl_z_gives_the_shell_back_and_fg_returns_to_the_console(shells: list[
     os.write(shell.master, b"\x1a")
     shell.read_until(b"\x1b[?1049l", END_S)
     os.waitid(os.P_PID, shell.process.pid, os.WSTOPPED | os.WNOWAIT)
-    shell.read()
+    shell.read_rest()
     assert_restored(shell)
     shell.seen = b""
     shell.process.send_signal(signal.SIGCONT)

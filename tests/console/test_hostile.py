@@ -5,8 +5,7 @@ cut.
 from __future__ import annotations
 
 import asyncio
-import threading
-import time
+import sys
 import unicodedata
 from collections.abc import Callable
 
@@ -27,7 +26,7 @@ from kvctl.render.faults import ACTIVE, Listed
 from kvnode.protocol.messages import Event, Explained, RegisterState, ReplicaState
 from kvnode.protocol.ring import Member
 from kvnode.protocol.types import Actor, Ballot, NodeId, Time, Version, encode_record
-from tests.harness.cases import later, many
+from tests.harness.cases import later
 from tests.harness.pilot import (
     CALM,
     SPLIT,
@@ -37,6 +36,7 @@ from tests.harness.pilot import (
     opened,
     screen_text,
     settled,
+    typed,
     view_of,
 )
 from tests.harness.reports import N1, N2, N3, WALL, hints, report, ring3
@@ -47,6 +47,7 @@ LONG = "x" * 10_240
 NASTY = ESCAPES + BIDI + LONG
 LONGEST = NodeId("n" * 64)
 TIME = Time((WALL << 16) + 3)
+FLOOD_TURNS = 20
 
 
 def harmless(text: str) -> None:
@@ -251,48 +252,48 @@ async def test_every_node_down_is_shown_and_not_the_end() -> None:
 
 
 class Flood(Still):
-    """A feed that posts views from a thread as fast as it can."""
+    """A feed that posts a view in every turn of the loop, for as long as it is told to."""
 
     def start(self, post: Callable[[ClusterView], None]) -> None:
-        """Start the thread."""
-        self.end = threading.Event()
+        """Flood the making of the first screen."""
+        super().start(post)
+        self.flow(FLOOD_TURNS)
 
-        def run() -> None:
-            while not self.end.is_set():
-                post(view_of(SPLIT))
-                post(view_of(CALM))
-                time.sleep(0.0005)
-
-        threading.Thread(target=run, daemon=True).start()
-
-    def stop(self) -> None:
-        """Stop the thread."""
-        self.end.set()
+    def flow(self, turns: int) -> None:
+        """Post a view now, and one in each of so many turns."""
+        self.show(view_of(SPLIT if turns % 2 else CALM))
+        if turns:
+            asyncio.get_running_loop().call_soon(self.flow, turns - 1)
 
 
 @awaited
 async def test_views_may_come_at_any_moment_of_a_screens_making() -> None:
     """Views may arrive while the console starts, and while screens are opened and closed."""
-    view_of(SPLIT)
-    app = Console(Flood(view_of(CALM)), runner=Noted())
+    feed = Flood(view_of(CALM))
+    app = Console(feed, runner=Noted())
     async with app.run_test(size=(80, 24)) as pilot:
-        for place in (*SCREEN_TABS, *SCREEN_TABS[:2]):
-            app.action_go(place.name)
-            await asyncio.sleep(0.08)
-        await pilot.press("enter")
-        app.feed.stop()
+        for key in (
+            *(tab.number for tab in (*SCREEN_TABS[1:], *SCREEN_TABS[:2])),
+            "enter",
+            "escape",
+        ):
+            before = app.screen
+            typed(app, key)
+            while app.screen is before or not app.screen.is_mounted:
+                feed.flow(0)
+                await asyncio.sleep(0)
+            feed.flow(FLOOD_TURNS)
+            await settled(pilot)
 
 
+@pytest.mark.parametrize("number", "123")
 @awaited
-async def test_views_may_come_while_the_console_ends() -> None:
+async def test_views_may_come_while_the_console_ends(number: str) -> None:
     """Views may arrive while the widgets of the console are being removed."""
-    for turn in range(many(3, 12)):
-        app = Console(Flood(view_of(CALM)), runner=Noted())
-        async with app.run_test(size=(80, 24)) as pilot:
-            app.action_go(SCREEN_TABS[turn % 3].name)
-            await asyncio.sleep(0.05)
-            await pilot.press("enter")
-        app.feed.stop()
+    feed = Flood(view_of(CALM))
+    async with Console(feed, runner=Noted()).run_test(size=(80, 24)) as pilot:
+        await pilot.press(number, "enter")
+        feed.flow(sys.maxsize)
 
 
 @awaited

@@ -14,12 +14,8 @@ from tests.harness.pilot import CALM, Noted, Still, awaited, settled, until, vie
 
 
 @awaited
-async def test_tab_completes_up_remembers_and_no_letter_leaves_the_line(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+async def test_tab_completes_up_remembers_and_no_letter_leaves_the_line() -> None:
     """`p`, `h` and `k` are keys of the page below. In the line they are letters, after tab too."""
-    # On a busy machine kvctl needs more than a second to read its commands.
-    monkeypatch.setattr("kvctl.console.completion.WAIT_S", 60.0)
     runner = Noted()
     app = Console(Still(view_of(CALM)), runner=runner, commands=partial(offers, None))
     async with app.run_test(size=(120, 36)) as pilot:

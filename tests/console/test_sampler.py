@@ -6,7 +6,6 @@ import os
 import signal
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -19,6 +18,7 @@ from kvctl.console.model.view import ClusterView, advance
 from kvctl.local.cluster import load
 from kvnode.protocol.ring import Ring
 from tests.conftest import Kvctl, eventually
+from tests.harness.clocks import Stopwatch
 from tests.harness.procs import free_ports
 
 LOOK_S_MAX = 3.0
@@ -26,9 +26,9 @@ LOOK_S_MAX = 3.0
 
 def view_of(poller: Poller) -> ClusterView:
     """Poll once, and return the view."""
-    begun = time.monotonic()
-    sample, ring = poller.poll()
-    assert time.monotonic() - begun < LOOK_S_MAX
+    with Stopwatch() as watch:
+        sample, ring = poller.poll()
+    assert watch.running_s < LOOK_S_MAX
     return advance(ClusterView(), sample, ring)
 
 
@@ -37,11 +37,14 @@ def local(three: Kvctl, monkeypatch: pytest.MonkeyPatch) -> Kvctl:
     """A running cluster of three nodes on this machine."""
     monkeypatch.setenv("KVCTL_HOME", str(three.home))
     three("fault", "heal", "--all")
+    assert three("wait", "converged").code == 0
     return three
 
 
-def test_one_look_tells_all_of_a_cluster(local: Kvctl) -> None:
+def test_one_look_tells_all_of_a_cluster(local: Kvctl, monkeypatch: pytest.MonkeyPatch) -> None:
     """One poll through one address finds all nodes, their processes, the ring and the events."""
+    for limit in ("STATUS_S", "REQUEST_S", "EVENTS_S"):  # a node that stalls is not left out
+        monkeypatch.setattr(f"kvctl.console.model.sampler.{limit}", LOOK_S_MAX)
     cluster = load("local")
     poller = Poller(cluster.addresses[:1], cluster)
     view = view_of(poller)
@@ -155,7 +158,10 @@ def test_without_any_node_it_goes_on_looking_and_finds_them_when_they_come(kvctl
     try:
         assert eventually(lambda: bool(got))
         assert got[0][0].problem
-        assert kvctl("up", "--nodes", "1", "-n", "1", "--base-port", str(port)).code == 0
+        assert (
+            kvctl("up", "--nodes", "1", "-n", "1", "--no-fronts", "--base-port", str(port)).code
+            == 0
+        )
         assert eventually(lambda: got[-1][0].asked == "n1")
     finally:
         sampler.stop()

@@ -75,7 +75,6 @@ async def drawn(
             for key in keys:
                 await pilot.press(key)
                 await settled(pilot)
-            await pilot.wait_for_scheduled_animations()
             found[name] = app.export_screenshot()
             while len(app.screen_stack) > 1:
                 app.pop_screen()
@@ -106,7 +105,7 @@ async def test_pages_and_dialogs(
     """Pages and dialogs have a picture at the small size, and so has the overview of a healthy
     cluster.
     """
-    # The picture shows the form before its dry run, however long the machine takes to draw it.
+    # The picture shows the form before its dry run.
     monkeypatch.setattr("kvctl.console.widgets.orderform.PAUSE_S", 3_600)
     visits = {name: (SPLIT, keys) for name, keys in PAGES.items()} | {"calm": (8, ("1",))}
     for name, picture in (await drawn((80, 24), visits)).items():

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from functools import cache, wraps
 from pathlib import Path
 
+import pytest
 from textual.app import App
 from textual.events import Key
 from textual.pilot import Pilot
@@ -19,23 +19,39 @@ from kvctl.console.model.recording import Recording
 from kvctl.console.model.replay import Replay
 from kvctl.console.model.view import ClusterView
 from kvctl.console.widgets.table import KeyTable
+from tests.harness.clocks import SkippingLoop
 
 STORY = Path(__file__).parent / "story.kvrec"
 CALM, SPLIT, KILLED, DRAINING = 8, 22, 50, 57
 """Samples of the story: all is well; a partition; n3 is dead and hints for it grow; it is back and
 they go."""
 
-
-QUIET_TURNS = 5
-"""Turns of the loop in a row in which nobody had anything to do."""
+FRAME_S = 1 / 60
+PATIENCE_S = 10.0
+"""How long a test waits, by the clock of its loop."""
+CLOCKS = (
+    "kvctl.console.app.monotonic",
+    "textual._time.get_time",
+    "textual.message_pump.time",
+    "textual.widget.monotonic",
+)
+"""Where the console and Textual read the time."""
 
 
 def awaited(test: Callable[..., Coroutine[None, None, None]]) -> Callable[..., None]:
-    """A test that awaits, as pytest calls it."""
+    """A test that awaits, as pytest calls it. It has a time of its own, so timers fire at the same
+    point of the test on every machine, and a pause costs nothing.
+    """
 
     @wraps(test)
     def run(*args: object, **named: object) -> None:
-        asyncio.run(test(*args, **named))
+        with (
+            pytest.MonkeyPatch.context() as patch,
+            asyncio.Runner(loop_factory=SkippingLoop) as runner,
+        ):
+            for clock in CLOCKS:
+                patch.setattr(clock, runner.get_loop().time)
+            runner.run(test(*args, **named))
 
     return run
 
@@ -138,36 +154,42 @@ def typed(app: Console, *keys: str) -> None:
         app.post_message(Key(key, character if len(character) == 1 else None))
 
 
-async def settled(pilot: Pilot[None], seconds: float = 10.0) -> None:
-    """Wait until all that was begun is done and painted: the loop has nothing left but timers and
-    the world.
-    """
-    assert await rests(pilot.app, seconds), "it never rests"
+async def settled(pilot: Pilot[None]) -> None:
+    """Wait until all that was begun is done and painted."""
+    await rest(pilot.app)
 
 
-async def rests(app: App[None], seconds: float) -> bool:
-    """Let an app work until it has settled. False if it fails, or does not settle in this time."""
-    loop = asyncio.get_running_loop()
-    end = time.monotonic() + seconds
-    quiet = 0
-    while quiet < QUIET_TURNS:
-        if time.monotonic() > end or app._exception is not None:
-            return False
-        moving = app.animator._animations or app.animator._scheduled or app._resize_timer
-        if moving:
-            await asyncio.sleep(0.01)
-        await asyncio.sleep(0)
-        if app.screen_stack:
-            app.screen._on_timer_update()  # what would be painted at the next sixtieth of a second
-        # A key that waits for a thread, as tab does for its completions, leaves the loop idle.
-        typing = isinstance(app, Console) and app._turns._busy
-        quiet = 0 if loop._ready or typing else quiet + 1  # type: ignore[attr-defined]
-    return True
+def busy(app: App[None]) -> bool:
+    """Whether a task can run, or the app has put off a part of its work."""
+    if asyncio.get_running_loop()._ready:  # type: ignore[attr-defined]
+        return True
+    if app._exit or not app.screen_stack:
+        return False
+    return bool(
+        app._batch_count  # for 50 ms after a change of the screen Textual lays nothing out
+        or app.screen._update_timer._active.is_set()
+        or app.animator._animations
+        or app.animator._scheduled
+        or app._resize_timer
+        or (isinstance(app, Console) and app._turns._busy)
+    )
 
 
-async def until(pilot: Pilot[None], true: Callable[[], bool], seconds: float = 10.0) -> None:
-    """Wait for it."""
-    end = time.monotonic() + seconds
-    while not true():
-        assert time.monotonic() < end, "waited for in vain"
-        await pilot.pause(0.02)
+async def rest(app: App[None]) -> None:
+    """Let an app work until it is not busy."""
+    await frames_until(app, lambda: not busy(app), "it never rests")
+
+
+async def until(pilot: Pilot[None], true: Callable[[], bool]) -> None:
+    """Wait until this is so in a console that has settled."""
+    await frames_until(pilot.app, lambda: not busy(pilot.app) and true(), "waited for in vain")
+
+
+async def frames_until(app: App[None], true: Callable[[], bool], otherwise: str) -> None:
+    """Let time pass until this is so."""
+    for _ in range(round(PATIENCE_S / FRAME_S)):
+        assert app._exception is None
+        if true():
+            return
+        await asyncio.sleep(FRAME_S)
+    raise AssertionError(otherwise)

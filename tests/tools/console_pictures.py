@@ -29,8 +29,6 @@ async def draw(directory: Path) -> None:
             for key in keys:
                 await pilot.press(key)
                 await pilot.pause(0.2)
-            app._renew()  # as once a second: now each panel knows how many lines it has
-            await pilot.pause(0.2)
             picture = app.export_screenshot(title="kvctl dashboard")
         start, end = picture.find("@font-face"), picture.rfind("@font-face")
         assert 0 <= start < end, "Textual draws its SVG another way now"

@@ -21,7 +21,7 @@ from textual.widgets import Button, Input, Label, Static
 
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.widgets.pane import Pane
-from kvctl.console.widgets.tones import Line, clean
+from kvctl.console.widgets.tones import TONE_CLASSES, Line, clean
 
 Answer = TypeVar("Answer")
 NAME = 8
@@ -92,6 +92,7 @@ def fact_table(facts: Mapping[str, str], width: int) -> list[Line]:
 class Dialog(ModalScreen[Answer]):
     """A dialog with text that scrolls, and with a field or buttons that stay visible."""
 
+    COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     BELOW = 4
     """Lines for the frame and for everything that stays visible."""
 
@@ -211,6 +212,7 @@ class TextDialog(ModalScreen[None]):
     """Shows a text to read."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings(TEXT_KEYS)
+    COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
 
     def __init__(self, title: str, lines: Sequence[Line]) -> None:
         super().__init__()

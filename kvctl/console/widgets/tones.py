@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from textwrap import wrap
-from typing import ClassVar, TypeAlias
+from typing import TypeAlias
 
 from rich.cells import cell_len, set_cell_size
 from rich.segment import Segment
@@ -28,6 +28,9 @@ GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN = "good", "warn", "bad", "dim", "head"
 FAULT, ONE, TWO, THREE = "fault", "one", "two", "three"
 """Tones of plots: the time of a fault, and up to three series."""
 TONES = (GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN, FAULT, ONE, TWO, THREE)
+TONE_CLASSES = {f"tone--{tone}" for tone in (*TONES, "cursor", "blur")}
+"""The component classes of every screen. Textual computes each of them at every change of screen or
+focus, so widgets share those of their screen."""
 TEXT_CHARS_MAX = 4_000
 """A longer cell is cut before it is measured."""
 CUT = "…"
@@ -102,12 +105,9 @@ def fit(text: str, width: int, *, right: bool = False) -> str:
 
 
 class Toned(Widget):
-    """A widget that draws text with tones. The style sheet defines how tones look."""
-
-    COMPONENT_CLASSES: ClassVar[set[str]] = {f"tone--{tone}" for tone in TONES} | {
-        "tone--cursor",
-        "tone--blur",
-    }
+    """A widget that draws text with tones, on a screen that has the `TONE_CLASSES`. The style sheet
+    defines how tones look.
+    """
 
     _styles_of: dict[str, Style] | None = None
 
@@ -127,8 +127,8 @@ class Toned(Widget):
 
     def _style_of(self, name: str) -> Style:
         """Compute the style of a tone over the widget's background."""
-        styles, behind = self.get_component_styles(f"tone--{name}"), self.background_colors[1]
-        ground = behind + styles.background
+        styles = self.screen.get_component_styles(f"tone--{name}")
+        ground = self.background_colors[1] + styles.background
         return (
             Style(
                 color=(ground + styles.color).rich_color if styles.has_rule("color") else None,
