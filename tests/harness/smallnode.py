@@ -29,6 +29,8 @@ class SmallNode:
     def __init__(self) -> None:
         self.mute = False
         """Whether it answers nothing but greetings."""
+        self.unanswered = 0
+        """How many requests it has heard while it was mute."""
         self.values: dict[bytes, bytes] = {}
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self._router = self._context.socket(zmq.ROUTER)
@@ -70,6 +72,7 @@ class SmallNode:
         if isinstance(ask, m.Hello):
             return msgspec.structs.replace(self._welcome, rid=ask.rid)
         if self.mute:
+            self.unanswered += 1
             return None
         if isinstance(ask, m.Get):
             return m.Got(ask.rid, 1, self._record(ask.key))

@@ -7,9 +7,9 @@ import os
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -18,6 +18,7 @@ import zmq
 from kvctl import AsyncClient, Client, Indeterminate, KvError, Misused, Unavailable
 from kvctl.client.pool import shared_author
 from tests.conftest import eventually
+from tests.harness.clocks import Stopwatch
 from tests.harness.smallnode import SmallNode
 
 CALLS: dict[str, Callable[[Any], Any]] = {
@@ -95,8 +96,8 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
 ) -> None:
     """It never left the client, so there is no doubt to tell of."""
     with SmallNode() as node:
-        kv = Client(node.address, timeout=0.3)
-        kv.put("k", b"v")
+        kv = Client(node.address, timeout=1.5)
+        kv.put("k", b"v", timeout=60)
     (pump,) = kv._pool.idle
     (socket,) = pump.links.sockets()
     assert eventually(lambda: not socket.get(zmq.EVENTS) & zmq.POLLOUT), "it is still connected"
@@ -110,22 +111,18 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
 def test_no_call_outlives_its_timeout(node: SmallNode, name: str) -> None:
     """The node is there, and says nothing."""
     node.mute = True
-    with Client(node.address, timeout=0.2) as kv:
-        begun = time.monotonic()
+    with Client(node.address, timeout=0.2) as kv, Stopwatch() as watch:
         try:
             assert all(isinstance(each, Indeterminate) for each in errors_of(done(kv, name)))
         except Indeterminate:
             pass
-        assert 0.15 < time.monotonic() - begun < 0.5
+    assert watch.passed_s > 0.15 and watch.running_s < 0.5
 
     async def later() -> None:
         async with AsyncClient(node.address, timeout=0.2) as kv:
-            begun = time.monotonic()
-            try:
+            with Stopwatch() as watch, suppress(Indeterminate):
                 assert all(isinstance(each, KvError) for each in errors_of(await awaited(kv, name)))
-            except Indeterminate:
-                pass
-            assert 0.15 < time.monotonic() - begun < 0.5
+            assert watch.passed_s > 0.15 and watch.running_s < 0.5
 
     asyncio.run(later())
 
@@ -134,10 +131,9 @@ def test_the_timeout_of_a_call_counts_before_that_of_the_client(node: SmallNode)
     """Both ways: shorter here."""
     node.mute = True
     with Client(node.address, timeout=60) as kv:
-        begun = time.monotonic()
-        with pytest.raises(Indeterminate):
+        with Stopwatch() as watch, pytest.raises(Indeterminate):
             kv.get("k", timeout=0.1)
-        assert time.monotonic() - begun < 0.4
+        assert watch.running_s < 0.4
 
 
 def test_threads_share_a_client(node: SmallNode) -> None:
@@ -175,7 +171,7 @@ def test_a_close_lets_the_calls_of_other_threads_end(node: SmallNode) -> None:
     kv = Client(node.address, timeout=0.5)
     thread = threading.Thread(target=ask, args=(kv,))
     thread.start()
-    assert eventually(lambda: not kv._pool.idle)
+    assert eventually(lambda: node.unanswered > 0)
     kv.close()
     thread.join()
     assert isinstance(ended[0], Indeterminate)
@@ -189,7 +185,7 @@ def test_a_close_ends_the_calls_under_way_of_an_asynchronous_client(node: SmallN
         async with AsyncClient(node.address, timeout=60) as kv:
             node.mute = True
             calls = [asyncio.ensure_future(awaited(kv, name)) for name in ("get", "put")]
-            await asyncio.sleep(0.05)
+            assert await asyncio.to_thread(eventually, lambda: node.unanswered >= len(calls))
         get, put = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), 5)
         assert isinstance(get, Indeterminate) and get.applied == "no"
         assert isinstance(put, Indeterminate) and put.applied == "maybe"

@@ -23,7 +23,8 @@ from kvctl import (
     Unavailable,
     Written,
 )
-from tests.conftest import Kvctl
+from tests.conftest import Kvctl, eventually
+from tests.harness.clocks import Stopwatch
 from tests.harness.procs import Cluster, free_ports
 
 
@@ -96,13 +97,14 @@ def test_conditions_are_judged_after_a_read(kv: Client) -> None:
 
 def test_a_value_with_a_time_to_live_goes_when_it_is_over(kv: Client) -> None:
     """It reads as absent everywhere, without anyone deleting it."""
+    kv.put("lasting", b"still here", ttl=600)
+    begun = time.time()
     kv.put("brief", b"soon gone", ttl=0.3)
-    assert kv.get("brief").value == b"soon gone"
 
-    deadline = time.monotonic() + 5
-    while kv.fetch("brief").found and time.monotonic() < deadline:
-        time.sleep(0.02)
+    assert eventually(lambda: not kv.fetch("brief").found)
 
+    assert time.time() - begun > 0.29, "it went before its time"
+    assert kv.get("lasting").value == b"still here"
     assert not kv.fetch("brief", r="all").found
 
 
@@ -187,10 +189,9 @@ def test_keys_are_bytes(kv: Client) -> None:
 
 def test_no_endpoint_is_said_within_two_seconds() -> None:
     """A dead port never fails in ZeroMQ; the handshake's time does."""
-    start = time.monotonic()
-    with pytest.raises(NoEndpoint):
+    with Stopwatch() as watch, pytest.raises(NoEndpoint):
         Client(f"127.0.0.1:{free_ports(1)[0]}")
-    assert time.monotonic() - start < 4
+    assert watch.running_s < 4
 
 
 def test_the_async_client_does_the_same(cluster: Cluster) -> None:
@@ -238,10 +239,9 @@ def test_a_killed_node_costs_a_retry_and_not_the_request(tmp_path: Path) -> None
         assert all(
             isinstance(r, Item) and [s.value for s in r.siblings] == [b"new"] for r in read.values()
         )
-        start = time.monotonic()
-        with pytest.raises(Unavailable):
+        with Stopwatch() as watch, pytest.raises(Unavailable):
             kv.put("k1", b"x", w="all")
-        assert time.monotonic() - start < 2
+        assert watch.running_s < 2
         cluster.start("n2")
         cluster.wait_up()
         assert kv.put("k1", b"again", w="all").acked == 3

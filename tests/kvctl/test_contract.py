@@ -186,9 +186,10 @@ def on_a_terminal(kvctl: Kvctl, *args: str, **env: str) -> bytes:
         )
         sent, deadline = b"", time.monotonic() + 20
         while time.monotonic() < deadline:
+            ended = process.poll() is not None  # first: it may write and end after the select
             if select.select([ours], [], [], 0.05)[0]:
                 sent += os.read(ours, 65536)
-            elif process.poll() is not None:
+            elif ended:
                 return sent
     finally:
         os.close(theirs)

@@ -34,7 +34,10 @@ def pids(kvctl: Kvctl) -> dict[str, int]:
 
 def runs(pid: int) -> bool:
     """Whether there is such a process, and it is no zombie."""
-    return psutil.pid_exists(pid) and psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
 
 
 def faults(kvctl: Kvctl) -> list[dict[str, str | None]]:
@@ -328,7 +331,10 @@ def test_a_node_that_dies_while_starting_is_told_with_its_last_words(
     settings = tmp_path / "bad.toml"
     settings.write_text("deadline_ms = -1\n")
 
-    ran = kvctl("up", "--nodes", "2", "--base-port", "18990", "--config", str(settings))
+    port = free_ports(2, in_a_row=True)[0]
+    ran = kvctl(
+        "up", "--nodes", "2", "--no-fronts", "--base-port", str(port), "--config", str(settings)
+    )
 
     assert ran.code == 1
     assert re.search("n[12] ended while starting", ran.errors), "whichever was noticed first"

@@ -53,9 +53,13 @@ def offspring(kvctl: Kvctl, process: subprocess.Popen[bytes]) -> set[psutil.Proc
 
 
 def gone(processes: set[psutil.Process]) -> Callable[[], bool]:
-    return lambda: (
-        not any(each.is_running() and each.status() != psutil.STATUS_ZOMBIE for each in processes)
-    )
+    def runs(process: psutil.Process) -> bool:
+        try:
+            return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:  # it went between the two questions
+            return False
+
+    return lambda: not any(map(runs, processes))
 
 
 @pytest.mark.parametrize(

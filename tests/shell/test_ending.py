@@ -7,7 +7,6 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from kvnode.protocol.ring import Member
 from kvnode.protocol.types import NodeId
 from kvnode.shell.ending import BugReports, shape_of
 from kvnode.shell.transport import Transport
+from tests.harness.clocks import Stopwatch
 from tests.harness.hand import N1, ring_of
 from tests.harness.procs import free_ports
 
@@ -43,9 +43,9 @@ def test_a_peer_that_cannot_be_dialled_is_named_and_stops_nothing(address: str) 
     assert transport.join_ring(ring_of(), (odd,)) == ["n9"]
     assert transport.join_ring(ring_of(), (odd,)) == ["n9"]
     assert transport.counters["undialled"] == 2
-    before = time.monotonic()
-    transport.close()
-    assert time.monotonic() - before < 1
+    with Stopwatch() as watch:
+        transport.close()
+    assert watch.running_s < 1
 
 
 @pytest.mark.parametrize(
@@ -101,14 +101,14 @@ def test_a_broken_invariant_ends_the_process_within_two_seconds_with_its_reason(
     while "stops, for there is a bug" not in line:
         line = node.stderr.readline()
         assert line, "it ended without a word"
-    told = time.monotonic()
     try:
-        assert node.wait(10) == 1
+        with Stopwatch() as watch:
+            assert node.wait(10) == 1
     finally:
         node.kill()
         node.stderr.close()
 
-    assert time.monotonic() - told < 3, "two seconds, and what Python takes"
+    assert watch.running_s < 3, "two seconds, and what Python takes"
     (report,) = (tmp_path / "n1" / "reports").iterdir()
     assert str(report) in line
     assert "an invariant" in report.read_text()

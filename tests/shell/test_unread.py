@@ -84,7 +84,7 @@ def test_who_was_not_heard_and_reads_again_is_disconnected(wire: Wire) -> None:
     """It would wait for an answer that nobody owes it."""
     unread = wire.transport.unread
     socket, name = wire.client()
-    wire.tell(name, 2 * SHARE)
+    count = wire.tell(name, 2 * SHARE)
     now = unread.lines[name].moved_at
     while not unread.deaf:
         now += config.UNREAD_LOOK_MS
@@ -92,7 +92,8 @@ def test_who_was_not_heard_and_reads_again_is_disconnected(wire: Wire) -> None:
     wire.ask(socket)
     assert wire.hear() == []
 
-    while socket.poll(100):
+    for _ in range(count):
+        assert socket.poll(5_000)
         socket.recv()
     assert unread.watch(now + config.UNREAD_LOOK_MS) == 1
 
@@ -128,9 +129,12 @@ def test_a_peer_that_does_not_read_is_told_no_more_until_it_does(wire: Wire) -> 
         assert told >= config.PEER_BYTES_MAX // 1_000_000
         assert wire.transport.send(say) == ["n2"]
 
-        while peer.poll(200):
-            peer.recv_multipart()
-        assert wire.transport.send(say) == []
+        def told_again() -> bool:
+            while peer.poll(0):
+                peer.recv_multipart()
+            return wire.transport.send(say) == []
+
+        assert eventually(told_again)
     finally:
         context.destroy(0)
 

@@ -14,6 +14,7 @@ from kvnode.core.healing.hints import FULL
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId, Version, decode_record, encode_record
+from tests.harness.cases import later
 from tests.harness.hand import (
     CLIENT,
     N1,
@@ -83,11 +84,15 @@ def test_a_hint_that_would_grow_too_large_stays_where_it_is(
     assert kept.owners_of(KEY) == (N2, N5)
 
 
-def test_a_merge_never_makes_a_record_that_cannot_be_read_back() -> None:
+@pytest.mark.parametrize("cap", [64, *later(config.SIBLINGS_CAP)])
+def test_a_merge_never_makes_a_record_that_cannot_be_read_back(
+    cap: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Two halves of the most versions a decoder takes, and one more: refused, or pruned, or kept
     readable.
     """
-    half = config.SIBLINGS_CAP // 2 + 1
+    monkeypatch.setattr(config, "SIBLINGS_CAP", cap)
+    half = cap // 2 + 1
     first, second = (
         tuple(Version(actor + at, 1 << 40, {}, b"v") for actor in range(half)) for at in (1, 10_000)
     )
@@ -97,7 +102,7 @@ def test_a_merge_never_makes_a_record_that_cannot_be_read_back() -> None:
             N2,
             m.WriteReplica(rid=1, epoch=1, key=b"k", record=encode_record(record), deadline=LATER),
         )
-    assert decode_record(hand.store.records[b"k"].blob)
+    assert 0 < len(decode_record(hand.store.records[b"k"].blob)) <= cap
 
 
 def test_versions_that_bury_each_other_stop_no_node() -> None:
@@ -259,12 +264,16 @@ def test_a_delivery_that_is_acknowledged_by_another_node_or_of_another_record_dr
     assert not hand.store.kept
 
 
-def test_a_hint_that_would_merge_into_more_than_a_record_can_be_is_refused() -> None:
+@pytest.mark.parametrize("cap", [64, *later(config.SIBLINGS_CAP)])
+def test_a_hint_that_would_merge_into_more_than_a_record_can_be_is_refused(
+    cap: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Two readable hints for one key: the second is malformed together with the first, and stops no
     node.
     """
     hand = Hand(FIVE)
-    half = config.SIBLINGS_CAP // 2 + 1
+    monkeypatch.setattr(config, "SIBLINGS_CAP", cap)
+    half = cap // 2 + 1
     for first in (0, half):
         record = blob(*(version(1_000 + i, i) for i in range(first, first + half)))
         sent = hand.say(
