@@ -167,7 +167,7 @@ def test_one_is_caught_one_survives_one_hangs_and_the_tree_stays_as_it_is(tmp_pa
     before = (ROOT / QUICK.file).read_bytes()
     bench = Bench(tmp_path)
     slow = bench.base / "tests" / "test_slow.py"
-    slow.write_text("def test_slow():\n    while True:\n        pass\n")
+    slow.write_text("import time\ndef test_slow():\n    time.sleep(3600)\n")
     mutants = [
         QUICK,
         msgspec.structs.replace(QUICK, name="unseen", new="COUNTER_BITS = 8 + 8"),

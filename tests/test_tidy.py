@@ -197,6 +197,7 @@ def test_a_test_file_imports_no_other_one() -> None:
     wrong = [
         f"{path} imports {name}"
         for path in sorted(str(p.relative_to(ROOT)) for p in (ROOT / "tests").rglob("*.py"))
+        if re.search(r"(?<!def )\btest_", (ROOT / path).read_text())  # the others need no parsing
         for _, name in imports(path)
         if re.match(r"tests\.(\w+\.)*test_", name) and "/console/" not in path
     ]

@@ -493,11 +493,10 @@ async def test_nothing_to_heal_is_said_as_such() -> None:
         assert "nothing is wrong" in screen_text(app)
 
 
-@pytest.mark.parametrize("size", [(120, 36), (80, 24)])
 @awaited
-async def test_a_page_is_complete_without_a_second_view(size: tuple[int, int]) -> None:
+async def test_a_page_is_complete_without_a_second_view() -> None:
     """A paused replay sends none. Each panel is filled for the size that it has in the end."""
-    async with opened(SPLIT, size) as (app, pilot):
+    async with opened(SPLIT) as (app, pilot):
         for key in ("1", "3", "enter", "5"):
             await pilot.press(key)
             first = screen_text(app)

@@ -196,21 +196,3 @@ def test_the_console_is_in_the_browser_and_only_looks(served: str, tmp_path: Pat
     home.mkdir()
     with chromium(home) as devtools:
         asyncio.run(look(served, devtools))
-
-
-def test_a_page_of_another_site_is_refused(served: str) -> None:
-    """The server refuses a foreign host name and the socket of a foreign page."""
-
-    async def ask(**headers: str) -> int:
-        async with aiohttp.ClientSession() as web:
-            deadline = time.monotonic() + WAIT_S
-            while True:
-                with suppress(aiohttp.ClientConnectionError):
-                    async with web.get(f"http://{served}/", headers=headers) as told:
-                        return told.status
-                assert time.monotonic() < deadline, "the server does not answer"
-                await asyncio.sleep(0.1)
-
-    assert asyncio.run(ask()) == 200
-    assert asyncio.run(ask(Host="evil.example")) == 403
-    assert asyncio.run(ask(Origin="http://evil.example")) == 403

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import random
+import time
 from pathlib import Path
 
 import pytest
@@ -123,11 +124,16 @@ def test_the_answers_are_those_that_memcached_gave() -> None:
 def test_memcached_still_gives_those_answers(tmp_path: Path) -> None:
     """So the dialogue is no invention of ours."""
     with memcached_server(tmp_path) as theirs:
-        wrong = [
-            f"{sent!r}: {answer!r}, not {answered!r}"
-            for sent, answered in DIALOGUE
-            if (answer := theirs.ask(sent)) != answered
-        ]
+        begun = time.monotonic()
+        answers = [theirs.ask(sent) for sent, _ in DIALOGUE]
+        ticks = int(time.monotonic() - begun) + 1
+    # Its clock may tick between the command that sets 30 s and the one that reads them.
+    aged = {b"HD t%d\r\n" % (30 - tick): b"HD t30\r\n" for tick in range(1, ticks + 1)}
+    wrong = [
+        f"{sent!r}: {answer!r}, not {answered!r}"
+        for (sent, answered), answer in zip(DIALOGUE, answers, strict=True)
+        if aged.get(answer, answer) != answered
+    ]
     assert not wrong, "\n".join(wrong)
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import random
+import select
 import shutil
 import signal
 import sqlite3
@@ -234,8 +235,11 @@ def settle(engine: SqliteEngine, turn: int) -> None:
     """Until a turn is durable and no flush is under way."""
     wait(engine, turn)
     deadline = time.monotonic() + 20
+    poller = select.poll()
+    poller.register(engine.fileno(), select.POLLIN)
     while engine._layers.frozen is not EMPTY:  # one of registers alone has no records
         assert time.monotonic() < deadline, "the flush does not end"
+        poller.poll(5)  # spinning would keep the interpreter from the thread that flushes
         engine.durable()
     engine.durable()
 

@@ -7,9 +7,9 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -18,7 +18,6 @@ import zmq
 from kvctl import AsyncClient, Client, Indeterminate, KvError, Misused, Unavailable
 from kvctl.client.pool import shared_author
 from tests.conftest import eventually
-from tests.harness.clocks import Stopwatch
 from tests.harness.smallnode import SmallNode
 
 CALLS: dict[str, Callable[[Any], Any]] = {
@@ -111,18 +110,22 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
 def test_no_call_outlives_its_timeout(node: SmallNode, name: str) -> None:
     """The node is there, and says nothing."""
     node.mute = True
-    with Client(node.address, timeout=0.2) as kv, Stopwatch() as watch:
+    with Client(node.address, timeout=0.2) as kv:
+        begun = time.monotonic()
         try:
             assert all(isinstance(each, Indeterminate) for each in errors_of(done(kv, name)))
         except Indeterminate:
             pass
-    assert watch.passed_s > 0.15 and watch.running_s < 0.5
+        assert 0.15 < time.monotonic() - begun < 0.5
 
     async def later() -> None:
         async with AsyncClient(node.address, timeout=0.2) as kv:
-            with Stopwatch() as watch, suppress(Indeterminate):
+            begun = time.monotonic()
+            try:
                 assert all(isinstance(each, KvError) for each in errors_of(await awaited(kv, name)))
-            assert watch.passed_s > 0.15 and watch.running_s < 0.5
+            except Indeterminate:
+                pass
+            assert 0.15 < time.monotonic() - begun < 0.5
 
     asyncio.run(later())
 
@@ -131,9 +134,10 @@ def test_the_timeout_of_a_call_counts_before_that_of_the_client(node: SmallNode)
     """Both ways: shorter here."""
     node.mute = True
     with Client(node.address, timeout=60) as kv:
-        with Stopwatch() as watch, pytest.raises(Indeterminate):
+        begun = time.monotonic()
+        with pytest.raises(Indeterminate):
             kv.get("k", timeout=0.1)
-        assert watch.running_s < 0.4
+        assert time.monotonic() - begun < 0.4
 
 
 def test_threads_share_a_client(node: SmallNode) -> None:

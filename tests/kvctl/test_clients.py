@@ -273,11 +273,10 @@ def test_a_paused_node_costs_its_keys_a_part_of_a_second_once(tmp_path: Path) ->
         kv.put_many({f"k{i}": b"v" for i in range(100)})
         cluster.processes["n2"].send_signal(signal.SIGSTOP)
         try:
-            start = time.monotonic()
-            for i in range(100):
-                kv.put(f"k{i}", b"w")
-                assert [s.value for s in kv.get(f"k{i}").siblings] == [b"w"]
-            took = time.monotonic() - start
+            with Stopwatch() as watch:
+                for i in range(100):
+                    kv.put(f"k{i}", b"w")
+                    assert [s.value for s in kv.get(f"k{i}").siblings] == [b"w"]
         finally:
             cluster.processes["n2"].send_signal(signal.SIGCONT)
-        assert took < 20, "one wait for n2 each few seconds, not one a key"
+        assert watch.running_s < 20, "one wait for n2 each few seconds, not one a key"

@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from tests.conftest import Kvctl, eventually
+from tests.harness.cases import later
 
 SOON_S = 6.0
 """It takes two seconds at most, on a machine that has nothing else to do."""
@@ -62,16 +63,23 @@ def gone(processes: set[psutil.Process]) -> Callable[[], bool]:
     return lambda: not any(map(runs, processes))
 
 
+COMMANDS = {"simulate": (SIMULATE, 2), "scenario": (SCENARIO, 4), "demo": (("demo", "quorum"), 5)}
+"""Commands, and how many processes each starts."""
+
+
 @pytest.mark.parametrize(
-    ("args", "children"),
-    [(SIMULATE, 2), (SCENARIO, 4), (("demo", "quorum"), 5)],
-    ids=["simulate", "scenario", "demo"],
+    ("command", "number"),
+    [
+        *((command, signal.SIGKILL) for command in COMMANDS),
+        *(("simulate", signal.SIGINT), ("scenario", signal.SIGTERM), ("demo", signal.SIGINT)),
+        *later(("simulate", signal.SIGTERM), ("scenario", signal.SIGINT), ("demo", signal.SIGTERM)),
+    ],
 )
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_what_a_command_has_started_ends_with_it(
-    kvctl: Kvctl, args: tuple[str, ...], children: int, number: signal.Signals
+    kvctl: Kvctl, command: str, number: signal.Signals
 ) -> None:
     """Also if it is killed, and cannot do anything about it."""
+    args, children = COMMANDS[command]
     with started(kvctl, *args) as process:
         assert eventually(lambda: len(offspring(kvctl, process)) >= children, 30)
         started_by_it = offspring(kvctl, process)

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
+from types import CodeType
 from typing import Literal, TypeAlias
 
 import msgspec
@@ -100,6 +101,18 @@ def chosen(mutants: Sequence[Mutant], only: Sequence[str]) -> tuple[Mutant, ...]
 
 
 @cache
+def _gist(source: str) -> list[object]:
+    """What each function of a source uses, whatever its layout is. Raises `SyntaxError`."""
+    codes = [compile(source, "mutant", "exec")]
+    for code in codes:
+        codes += [each for each in code.co_consts if isinstance(each, CodeType)]
+    return [
+        (code.co_names, [each for each in code.co_consts if not isinstance(each, CodeType)])
+        for code in codes
+    ]
+
+
+@cache
 def _program(source: str) -> str:
     """The syntax tree as text: comments and layout do not count."""
     return ast.dump(ast.parse(source))
@@ -122,8 +135,8 @@ def planted(mutant: Mutant, source: str) -> str:
         raise Wrong(f"{mutant.name}: its text stands {count} times in {mutant.file}, not once")
     mutated = source.replace(mutant.old, mutant.new)
     try:
-        changed = ast.dump(ast.parse(mutated)) != _program(source)
-        compile(mutated, mutant.file, "exec")
+        # Other names or constants are quick to see. Only without them are the trees compared.
+        changed = _gist(mutated) != _gist(source) or _program(mutated) != _program(source)
     except SyntaxError as error:
         raise Wrong(f"{mutant.name}: {mutant.file} with it is no Python: {error}") from error
     if not changed:

@@ -10,12 +10,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
+from rich.cells import cell_len
 
 from kvctl.console.model.replay import Position
 from kvctl.console.model.troubles import CRITICAL, DEGRADED, NOTE, Availability, availability_of
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text.figures import age, clock, count, rate, took, trend
-from kvctl.console.widgets.tones import Cell, Line, spark, width_of
+from kvctl.console.widgets.tones import Cell, Line, spark
 from kvctl.facts.health import DOWN, SUSPECT, UP
 from kvnode.protocol.ring import Ring, majority
 
@@ -158,4 +159,4 @@ def fitted(left: Sequence[Part], right: Sequence[Part], width: int) -> Line:
 
 def _size(parts: Sequence[Part]) -> int:
     cells = (part.cell for part in parts)
-    return sum(width_of(cell if isinstance(cell, str) else cell[0]) for cell in cells)
+    return sum(cell_len(cell if isinstance(cell, str) else cell[0]) for cell in cells)

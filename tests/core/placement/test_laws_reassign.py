@@ -210,10 +210,11 @@ def some(rng: Random) -> list[Member]:
 
 # ---- everywhere the same, and soon -------------------------------------------------------------
 
-_ELSEWHERE = """
-from tests.core.placement.test_laws_reassign import assign, changed, named, node, nodes
-odd = [node(i, f"h{i % 5}", f"r{i % 3}", i % 4) for i in range(2, 11)]
-print(hash(tuple(changed(odd, named(nodes(9), assign(nodes(9), 64, 3))))))
+_ODD = [node(i, f"h{i % 5}", f"r{i % 3}", i % 4) for i in range(2, 11)]
+_ELSEWHERE = f"""
+from kvnode.core.placement.reassignment import reassign
+from kvnode.protocol.ring import Member
+print(reassign({_ODD}, {named(nodes(9), assign(nodes(9), 64, 3))}, 64, 3))
 """
 
 
@@ -221,7 +222,7 @@ def test_every_process_computes_the_same_change() -> None:
     """A plan names its ring by a hash: the hash seed, and so the order of sets, plays no part."""
     told = set()
     for seed in ("0", "1", "4242"):
-        script = [sys.executable, "-c", _ELSEWHERE.replace("hash(", "repr(")]
+        script = [sys.executable, "-c", _ELSEWHERE]
         told.add(
             subprocess.run(
                 script,

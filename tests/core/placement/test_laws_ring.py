@@ -279,11 +279,11 @@ def test_a_host_is_in_one_rack_whatever_its_members_say() -> None:
     )
 
 
-_ELSEWHERE = """
-from tests.core.placement.test_laws_ring import CROWDED, UNEVEN
+_ELSEWHERE = f"""
+from kvnode.protocol.ring import Member
 from kvnode.core.placement.assignment import assign
 from kvnode.core.placement.founding import found, parse_members
-print(hash((assign(CROWDED, 64, 3), assign(UNEVEN, 64, 2))))
+print(hash((assign({CROWDED}, 64, 3), assign({UNEVEN}, 64, 2))))
 print(found("demo", parse_members("a=h1:1,b=h2:1,c=h3:1,d=h3:2"), 3, 64).cluster_id)
 """
 
