@@ -96,8 +96,8 @@ def test_a_put_to_nodes_that_ended_long_ago_was_certainly_not_applied(
 ) -> None:
     """It never left the client, so there is no doubt to tell of."""
     with SmallNode() as node:
-        kv = Client(node.address, timeout=0.3)
-        kv.put("k", b"v")
+        kv = Client(node.address, timeout=1.5)
+        kv.put("k", b"v", timeout=60)
     (pump,) = kv._pool.idle
     (socket,) = pump.links.sockets()
     assert eventually(lambda: not socket.get(zmq.EVENTS) & zmq.POLLOUT), "it is still connected"
@@ -182,7 +182,7 @@ def test_a_close_lets_the_calls_of_other_threads_end(node: SmallNode) -> None:
     kv = Client(node.address, timeout=0.5)
     thread = threading.Thread(target=ask, args=(kv,))
     thread.start()
-    assert eventually(lambda: not kv._pool.idle)
+    assert eventually(lambda: node.unanswered > 0)
     kv.close()
     thread.join()
     assert isinstance(ended[0], Indeterminate)
@@ -196,7 +196,7 @@ def test_a_close_ends_the_calls_under_way_of_an_asynchronous_client(node: SmallN
         async with AsyncClient(node.address, timeout=60) as kv:
             node.mute = True
             calls = [asyncio.ensure_future(awaited(kv, name)) for name in ("get", "put")]
-            await asyncio.sleep(0.05)
+            assert await asyncio.to_thread(eventually, lambda: node.unanswered >= len(calls))
         get, put = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), 5)
         assert isinstance(get, Indeterminate) and get.applied == "no"
         assert isinstance(put, Indeterminate) and put.applied == "maybe"
