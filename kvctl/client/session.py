@@ -287,7 +287,9 @@ class Session:
         in_time = self.now < call.deadline
         if failed.error == Error.OVERLOADED and in_time:
             # This attempt left no trace. The one before it may have left one, and then the nodes
-            # know by its name that this is the same write.
+            # know by its name that this is the same write. A node that forwards makes attempts, too.
+            if failed.maybe_applied and isinstance(call.ask, Put):
+                call.ask = msgspec.structs.replace(call.ask, retry=True)
             if _speaks_for_others(call.ask):
                 self._throttle(address, ended=1).refuse(call, self.now)
             else:

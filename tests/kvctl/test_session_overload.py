@@ -10,7 +10,7 @@ from kvctl.client.call import BACKOFF_S
 from kvctl.client.errors import Indeterminate, Overloaded, Refused, error_of
 from kvctl.client.session import BURST, Call, Session
 from kvnode.protocol.authors import Author
-from kvnode.protocol.messages import Error, Failed, Get, Got
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put
 from tests.harness.sessions import get, owners, put, sent, session, start, welcome
 
 
@@ -177,3 +177,18 @@ def test_what_waits_for_an_overloaded_node_goes_elsewhere_when_that_is_lost() ->
     out = s.take()
     assert address not in out
     assert sum(isinstance(ask, Get) for box in out.values() for ask in box) == len(calls)
+
+
+def test_a_write_that_a_forwarder_may_have_made_keeps_its_name() -> None:
+    """The node had passed it to one owner, lost that one, and found the next one overloaded. Under a
+    new number it would be made again, over whatever others have written since.
+    """
+    s = session()
+    start(s, put(s))
+    address, before = sent(s)
+    assert isinstance(before, Put)
+    s.receive(address, [Failed(before.rid, 1, Error.OVERLOADED, "busy", maybe_applied=True)])
+    s.tick(s.now + 2 * BACKOFF_S)
+    _, after = sent(s)
+    assert isinstance(after, Put)
+    assert (after.number, after.retry) == (before.number, True)
