@@ -205,3 +205,21 @@ def test_a_damaged_record_that_no_other_owner_has_goes_and_holds_up_nothing(worl
     world.crash("n2")
     world.run(3_000)
     assert isinstance(scanned(world), Scanned)
+
+
+@pytest.mark.parametrize(("nodes", "kind"), [(3, ChangeKind.LEAVE), (2, ChangeKind.JOIN)])
+def test_one_damaged_register_does_not_become_two_when_the_number_of_owners_changes(
+    nodes: int, kind: ChangeKind, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two owners with a hole would wait for each other, until an operator gives the key up."""
+    monkeypatch.setattr(config, "BALLOTS_DEAD_MS", 800)
+    world = World(seed=1, nodes=nodes)
+    if kind == ChangeKind.JOIN:
+        world.add("n3")
+    assert put(world, BAD, "v").written
+    world.run(600)
+    world.disk(f"n{nodes}").damage_register(BAD.encode())
+    world.reshape("n1", (kind, "n3", ""))
+    world.run_until(lambda: world.ring.epoch > 2 and not world.ring.moves)
+    world.run(1_200)
+    assert get(world, BAD, "n1") == [b"v"]

@@ -88,6 +88,8 @@ class Taken(Struct, gc=False):
     due: Millis = 0
     """When the next step begins, or the present one is tried again."""
     bytes_left: int = 0
+    mended_by: Millis = 0
+    """Until when a source may take to mend the registers that it cannot read; 0 if it named none."""
     noted: bool = False
     """Whether all of it is here, and the note of that has been written."""
     ready: bool = False
@@ -369,6 +371,10 @@ class Taker:
         del self._asked[batch.rid]
         taken.rid = 0
         now = self._local.now
+        if batch.damaged and self._awaits_mending(taken):
+            taken.due = now + config.TRANSFER_REFUSED_MS
+            taken.waiting = f"{sender}: it learns a damaged register again"
+            return None
         if not self._take_in(taken, batch):
             taken.due = now + config.TRANSFER_RETRY_MS
             return None
@@ -381,6 +387,14 @@ class Taker:
         # The next batch follows once this one is durable: no faster than this disk.
         self._outbox.when_durable(self._on_taken_in, taken)
         return None
+
+    def _awaits_mending(self, taken: Taken) -> bool:
+        """Whether to wait a while for registers that a source cannot read. Where the number of owners
+        changes, two of them would have the hole afterwards, and each would wait for the other.
+        """
+        step, now = self._local.routes.pending[taken.partition], self._local.now
+        taken.mended_by = taken.mended_by or now + 2 * config.BALLOTS_DEAD_MS
+        return None in (step.gained, step.lost) and now < taken.mended_by
 
     def _goes_on(self, taken: Taken, batch: Batch) -> bool:
         """Whether a batch brings something new, so that copying ends some time."""
