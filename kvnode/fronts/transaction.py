@@ -139,6 +139,9 @@ class Spanning:
 
     def _read(self) -> Request:
         others = [key for key in self._steps if key != self._written]
+        if len(others) == 1 and others[0] not in self._watched:
+            # The only read is itself the moment. So a key that changes all the time stops nothing.
+            self._versions[others[0]] = b""
         return self._ask([Run(key, b"kv:exec", self._args(key)) for key in others], self._write)
 
     def _write(self, replies: dict[bytes, tuple[Reply, ...]]) -> Request:

@@ -115,6 +115,16 @@ def test_of_two_that_each_watch_what_the_other_writes_one_succeeds(second: str) 
     assert sorted(ask(world, "MGET a b")) == [b"off", b"on"]
 
 
+def test_the_one_key_that_is_read_may_change_all_the_time() -> None:
+    """A counter that never rests does not keep the transaction from its end."""
+    world = world_of(3)
+    told = send(world.node("n2").door.connect(), "MULTI", "EXISTS a", "INCR b", "EXEC")
+    while len(told) < 4:
+        ask(world, "INCR a")
+
+    assert told[3] == [1, 1]
+
+
 class Done(NamedTuple):
     """A transaction, which has the name of the word that it may append."""
 
