@@ -15,8 +15,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple, Self, Unpack
@@ -82,7 +82,7 @@ class Stage:
     def __enter__(self) -> Self:
         self._exit.callback(shutil.rmtree, self._home, ignore_errors=True)
         self._exit.enter_context(guarded(self._home))
-        port = free_ports(self._nodes)
+        port = self._exit.enter_context(own_ports(self._nodes))
         ran = self.kvctl("up", "--nodes", str(self._nodes), "--base-port", str(port), show=False)
         if ran.exit:
             self._exit.close()
@@ -202,15 +202,20 @@ class Stage:
         return all(node["state"] == "up" and node["pid"] for node in self.status()["nodes"])
 
 
-def free_ports(count: int) -> int:
-    """The first of `count` ports in a row that are free now."""
-    for base in range(17001, 60000, 100):
-        try:
-            with ExitStack() as stack:
+@contextmanager
+def own_ports(count: int) -> Iterator[int]:
+    """The first of `count` free ports in a row. The port before them is held, so that no other demo
+    takes them while their nodes start, or are dead.
+    """
+    for base in range(17001, 60000, 20):
+        with socket.socket() as held:
+            try:
+                held.bind(("127.0.0.1", base - 1))
                 for port in range(base, base + count):
-                    probe = stack.enter_context(socket.socket())
-                    probe.bind(("127.0.0.1", port))
-        except OSError:
-            continue
-        return base
+                    with socket.socket() as probe:
+                        probe.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+            yield base
+            return
     raise SystemExit("no free ports")

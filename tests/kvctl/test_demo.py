@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from kvctl_demo.stage import HOME, Stage
+from kvctl_demo.stage import HOME, Stage, own_ports
 
 
 def test_a_step_waits_for_enter_but_never_while_a_fault_is_running_out(
@@ -25,3 +25,9 @@ def test_a_step_waits_for_enter_but_never_while_a_fault_is_running_out(
         monkeypatch.setattr(stage._console, "input", lambda text, line=line: waited.append(line))
         stage._pause(tuple(line.split()))
     assert waited == ["put k v", "fault partition n1 n2 --for 60s", "status"]
+
+
+def test_two_demos_take_different_ports_though_no_node_listens() -> None:
+    """Nodes take a while to start, and stories kill all of them."""
+    with own_ports(5) as first, own_ports(5) as second:
+        assert abs(first - second) > 5
