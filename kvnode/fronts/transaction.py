@@ -24,6 +24,7 @@ from kvnode import config
 from kvnode.core.functions import READS, Problem, Reply, pack_step
 from kvnode.core.functions.together import LINK, LINKED
 from kvnode.fronts.asking import NOT_SURE, Fan, Known, Request, Run, Then, first_problem
+from kvnode.protocol.types import STRONG
 
 SEVERAL_KEYS = Problem(
     "EXECABORT Transaction discarded because it writes several keys, and this server decides each key "
@@ -31,6 +32,10 @@ SEVERAL_KEYS = Problem(
 )
 NOT_ONE_KEY = Problem(
     "EXECABORT Transaction discarded because one of its commands is not about a single key."
+)
+NOT_STRONG = Problem(
+    "EXECABORT Transaction discarded because only mode strong can make it exact. "
+    "Send KV.MODE strong first."
 )
 BUSY = Problem("TRYAGAIN Transaction discarded because other clients kept using its keys.")
 UNLINKED = Problem(
@@ -56,6 +61,8 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
                 continue
             case _:
                 return Known(NOT_ONE_KEY)
+    if any(run.mode != STRONG for run in runs):
+        return Known(NOT_STRONG)
     keys = frozenset([run.key for run in runs]) | watched.keys()
     written = {run.key for run in runs if run.function not in READS}
     if len(written) > 1:

@@ -111,6 +111,13 @@ def test_a_transaction_that_cannot_be_exact_is_refused(command: str) -> None:
     assert not node.contents
 
 
+def test_a_transaction_in_another_mode_is_refused() -> None:
+    """It would make a register of the key, which the next SET of this connection could not write."""
+    node = OneDict()
+    *_, reply = talk(RedisConnection(1), "KV.MODE eventual", "MULTI", "SET a 1", "EXEC", node=node)
+    assert (reply[:10], node.contents) == ("-EXECABORT", {})
+
+
 def test_a_watched_key_that_changes_stops_the_transaction() -> None:
     """The reply is null, in the words of either protocol."""
     node, connection, other = OneDict(), RedisConnection(1), RedisConnection(2)
