@@ -36,7 +36,7 @@ from tests.mutants.listing import (
 
 ROOT = Path(__file__).parents[2]
 LEFT_OUT = shutil.ignore_patterns("__pycache__", ".*", "*.egg-info", "build")
-BASELINE_S = 600
+BASELINE_S = 1_800
 TELLS = ("-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider", "-p", "no:textual-snapshot")
 
 Tell = Callable[[Result], None]

@@ -145,6 +145,17 @@ def test_a_damaged_copy_without_other_owners_goes_when_an_operator_gives_it_up()
     assert world.wait(world.put("k", "w", via="n1")).written
 
 
+def test_the_only_copy_is_written_anew_if_the_cache_still_has_it() -> None:
+    """The scrubber has found its row damaged, and yet it can be read."""
+    world = world_of(1)
+    assert world.wait(world.put("k", "v", via="n1")).written
+    node = world.node("n1").node
+
+    node._healer.heal(b"k", ())
+
+    assert node.end().writes[b"k"].record()[0].value == b"v"
+
+
 def test_a_waiver_goes_to_a_node_where_only_a_damaged_copy_waits() -> None:
     """It counts and votes in all its partitions. The same holds of a damaged register."""
     world = world_of(3)

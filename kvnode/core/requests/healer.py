@@ -70,7 +70,7 @@ class Healer:
 
     def heal(self, key: bytes, peers: tuple[NodeId, ...]) -> None:
         """This node's copy of a key is damaged. peers: the key's other owners."""
-        if not peers:
+        if not peers and not self._saved(key):
             self._wait_for_waiver(key)
         if key in self._healing or not peers or len(self._healing) >= config.HEALING_MAX:
             return
@@ -148,7 +148,7 @@ class Healer:
         partition = self._local.routes.partition
         waiting: set[int] = {partition(key) for key in self._stuck}
         for key in sorted(self._stuck):
-            if self._local.routes.peers[partition(key)] == () and not self._whole(key):
+            if self._local.routes.peers[partition(key)] == () and not self._saved(key):
                 self._local.event("unreadable", f"an operator gave up the only copy of {key!r}")
                 self._outbox.erase(key)
         self._stuck.clear()
@@ -217,7 +217,7 @@ class Healer:
         self._healing.discard(quorum.key)
         self._stuck.discard(quorum.key)
         if quorum.held is None:
-            if self._whole(quorum.key):
+            if self._saved(quorum.key):
                 return None  # it was written meanwhile, and others may have that from here only
             self._local.event(
                 "unreadable", f"no other owner has any of {quorum.key!r}: the damaged copy goes"
@@ -227,12 +227,16 @@ class Healer:
         self._local.counters["healed"] += 1
         return self._outbox.write(quorum.key, self._with_own(quorum.key, quorum.held))
 
-    def _whole(self, key: bytes) -> bool:
-        """Whether this node's own copy can be read again."""
+    def _saved(self, key: bytes) -> bool:
+        """Whether this node's own copy can be read after all. Then it is written anew: it may have come
+        from the cache, with the damage still below it.
+        """
         try:
-            self._outbox.read(key)
+            held = self._outbox.read(key)
         except Unreadable:
             return False
+        if held is not None:
+            self._outbox.write(key, held)
         return True
 
     def _with_own(self, key: bytes, held: Held) -> Held:
