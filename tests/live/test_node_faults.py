@@ -229,6 +229,10 @@ def test_a_slow_disk_delays_acks_and_nothing_else(cluster: Cluster, client: Clie
     assert sorted(reads)[len(reads) // 2] < SLOW_MS / 1000 / 2
     assert view(client, N1, N2).state == "up"
 
+    begun = time.monotonic()
+    assert client.put(key_of(client, N1, "slow"), b"v", w=3).acked == 3
+    assert time.monotonic() - begun >= SLOW_DISK_MS / 1000, "its ack to another node waits, too"
+
 
 def test_a_skewed_clock_is_told_and_comes_back(client: Client) -> None:
     """Five seconds ahead while it lasts; the end is kept by another clock."""
