@@ -11,7 +11,7 @@ from kvnode.config import Settings
 from kvnode.protocol.messages import Got
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
-from tests.harness.reshaping import JOIN, committed
+from tests.harness.reshaping import JOIN, REPLACE, committed
 
 MODES = ("quorum", "strong")
 
@@ -67,3 +67,28 @@ def test_a_new_disk_does_not_go_by_owners_that_have_missed_a_flip(whose: str) ->
     world.heal()
     world.run(600)
     assert not stale(world, tag, second)
+
+
+def test_owners_that_never_met_a_member_do_not_vouch_for_its_new_disk() -> None:
+    """n1 and n2 acknowledge writes. While n1 is down, n4 and n5 replace n2 and n3. They remember no
+    disk of n1, and that does not mean that it never had one.
+    """
+    world = World(seed=1, settings=Settings(deadline_ms=300, write_deadline_ms=600))
+    world.network.holds_cut = 0.0
+    world.add("n4")
+    world.add("n5")
+    world.run(600)
+    split(world, "n3")
+    assert all(world.wait(world.put(mode, "v", "n1", mode=mode)).written for mode in MODES)
+    world.wipe("n1")
+    world.heal()
+    committed(world, "n2", (REPLACE, "n2", "n4"), (REPLACE, "n3", "n5"))
+    world.run_until(lambda: not world.node("n2").up and not world.node("n3").up)
+    world.run(20)
+    (holder,) = (name for name in ("n4", "n5") if world.disk(name).accepted(b"strong"))
+    world.partition({"n4"}, {"n5"})
+    world.restart("n1")
+    world.run_until(lambda: world.node("n1").node._tenures._settled)
+    world.run(50)
+    world.crash(holder)
+    assert not stale(world, "", "n1")

@@ -170,7 +170,18 @@ class Recovery:
 
     def vouched(self, partition: int) -> bool:
         """Whether every other owner of a partition says that this disk lost nothing."""
-        return not self._amnesiac and set(self._others(partition)).issubset(self._vouching())
+        others = set(self._others(partition))
+        return not self._amnesiac and others.issubset(self._vouching()) and self._can_know(others)
+
+    def _can_know(self, others: set[NodeId]) -> bool:
+        """Whether these would remember an earlier disk. Who joined while this node was down does not.
+        The ring names the disks of those who joined, and none of a founder.
+        """
+        local = self._local
+        disks = {member.id: member.disk_id for member in local.routes.ring.members}
+        if not others or disks.get(local.me) == local.disk_id:
+            return True
+        return not disks.get(local.me) and not all(disks[other] for other in others)
 
     def on_ring(self, unproven: set[int]) -> set[int]:
         """The ring has changed.
