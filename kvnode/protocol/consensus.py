@@ -76,6 +76,8 @@ class ReadRegister(Wire, frozen=True, tag=71):
     rid: Rid
     epoch: Count
     key: WireKey
+    floor: bool = False
+    """Whether a register that is not there is to tell the floor as its promise."""
 
 
 class RegisterRead(Wire, frozen=True, tag=72):

@@ -24,12 +24,15 @@ def accepted(world: World, value: bytes | None, ago_ms: int) -> Register:
     return Register(ballot, ballot, encode_record((Version(7, ballot.time, {}, value),)))
 
 
-@pytest.mark.parametrize("before", ["a value", "a promise", "a floor"])
+@pytest.mark.parametrize(
+    ("before", "lost"),
+    [("a value", "disk"), ("a promise", "disk"), ("a floor", "disk"), ("a floor", "row")],
+)
 def test_one_of_five_owners_learns_what_it_may_have_promised(
-    before: str, monkeypatch: pytest.MonkeyPatch
+    before: str, lost: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """n4 and n5 accepted b. Then n1, n2 and n3 promised a higher ballot, whose value only n1 accepted.
-    n2 loses its disk, and learns b. What n2, n4 and n5 show then must stay when n1 is back.
+    n2 loses that, and learns b. What n2, n4 and n5 show then must stay when n1 is back.
     """
     monkeypatch.setattr(config, "BALLOT_LIFE_MS", 300)
     monkeypatch.setattr(config, "BALLOTS_DEAD_MS", 600)
@@ -43,10 +46,15 @@ def test_one_of_five_owners_learns_what_it_may_have_promised(
     for name, kept in (("n3", Register(c.promised, a.accepted, a.value)), ("n4", b), ("n5", b)):
         world.disk(name).write_registers({b"k": encode_register(kept)})
     monkeypatch.setattr(config, "REGISTER_WAIT_MS", 60_000)
-    world.wipe("n2")
-    world.run(1_000)
-    world.restart("n2")
-    world.run_until(lambda: not world.node("n2").local.standing.voteless)
+    if lost == "disk":
+        world.wipe("n2")
+        world.run(1_000)
+        world.restart("n2")
+        world.run_until(lambda: not world.node("n2").local.standing.voteless)
+    else:
+        world.disk("n2").write_registers({b"k": world.disk("n3").register(b"k")})
+        world.disk("n2").damage_register(b"k")
+        world.run_until(lambda: not world.disk("n2").damaged_registers)
     world.crash("n3")
     shown = get(world, "n4").values
 

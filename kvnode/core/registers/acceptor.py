@@ -77,7 +77,7 @@ class Acceptor:
 
     def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:
         """Say what was promised and accepted, once that is durable."""
-        register = self._readable(sender, ask.rid, ask.key)
+        register = self._readable(sender, ask.rid, ask.key, ballot=ask.floor)
         if register is not None:
             told = RegisterRead(ask.rid, register.promised, register.accepted, register.value)
             self._outbox.ack(sender, told)

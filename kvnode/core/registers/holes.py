@@ -128,9 +128,11 @@ class Holes:
         if not hole.rid:
             hole.rid = self._rids.next()
             self._asked[hole.rid] = key
+        many = local.routes.ring.n >= config.MANY_OWNERS
+        question = ReadRegister(hole.rid, local.routes.epoch_of(key), key, floor=many)
         for owner in self._others(key):
             if owner not in hole.told and owner not in local.peers.suspected:
-                self._outbox.send(owner, ReadRegister(hole.rid, local.routes.epoch_of(key), key))
+                self._outbox.send(owner, question)
         return self._settle(key, hole)
 
     def _on_register_read(self, sender: NodeId, told: RegisterRead) -> None:
