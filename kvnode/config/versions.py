@@ -82,3 +82,6 @@ clock of a key."""
 
 FOREVER_MS = 1 << 60
 """Later than any wall clock."""
+
+MERGED_PAIRWISE_MAX = 32
+"""Up to so many versions a merge compares each with each. Beyond, it first sorts their pasts by actor."""

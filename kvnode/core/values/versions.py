@@ -42,7 +42,8 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from heapq import nlargest
 from random import Random
 
 import msgspec
@@ -159,6 +160,8 @@ def merge(mine: Record, theirs: Record) -> Record:
     for version in theirs:
         union.setdefault((version.time, version.actor), version)
     versions = union.values()
+    if len(union) > config.MERGED_PAIRWISE_MAX:
+        return _undominated([v for _, v in sorted(union.items(), key=_dot_order)])
     return tuple(v for _, v in sorted(union.items(), key=_dot_order) if not _dominated(v, versions))
 
 
@@ -166,8 +169,22 @@ def _dot_order(item: tuple[tuple[Time, Actor], Version]) -> tuple[Time, Actor]:
     return item[0]
 
 
-def _dominated(version: Version, others: object) -> bool:
-    return any(other is not version and covers(other.past, version) for other in others)  # type: ignore[attr-defined]
+def _dominated(version: Version, others: Iterable[Version]) -> bool:
+    return any(other is not version and covers(other.past, version) for other in others)
+
+
+def _undominated(versions: list[Version]) -> Record:
+    """Those of many versions that no other one covers. For each actor it is enough to ask the two
+    that have seen most of it: one of them is another version.
+    """
+    seers: dict[Actor, list[tuple[Time, int]]] = {v.actor: [] for v in versions}
+    for place, version in enumerate(versions):
+        for actor in version.past.keys() & seers.keys():
+            seers[actor].append((version.past[actor], place))
+    best = {
+        actor: [versions[place] for _, place in nlargest(2, seen)] for actor, seen in seers.items()
+    }
+    return tuple(v for v in versions if not _dominated(v, best[v.actor] if v.time else versions))
 
 
 def _merge_single(mine: Record, theirs: Record) -> Record:
