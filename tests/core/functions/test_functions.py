@@ -17,6 +17,7 @@ from kvnode.core.functions import (
     Problem,
     Simple,
     apply,
+    pack_step,
     size_problem,
 )
 
@@ -180,5 +181,8 @@ def test_every_other_function_can_write() -> None:
         for args in arguments
         if apply(name, args.encode().split(), before, NOW).content is not None
     }
+    linked = [b"a link", b"", pack_step(b"SET", [b"1"])]
+    if apply(b"kv:linked", linked, Content(None), NOW).content is not None:
+        wrote.add(b"kv:linked")
     missing = FUNCTIONS.keys() - READS - wrote
     assert missing <= {b"kv:exec", b"kv:delete"}, missing  # their arguments are made, not typed
