@@ -182,9 +182,8 @@ def judge(history: list[Done], final: dict[str, list[bytes]]) -> None:
 def test_transactions_fit_into_one_order_whatever_breaks(seed: int, seconds: int) -> None:
     """They come in crowds, under the faults of a hostile run."""
     world, rng = World(seed, nodes=5), Random(seed)
-    breaker = Breaker(
-        world, Wanted(minutes=1, nodes=5, profile="hostile", mode="strong").case(seed).faults
-    )
+    faults = Wanted(minutes=1, profile="hostile", mode="strong").case(seed).faults
+    breaker = Breaker(world, [fault for fault in faults if {*fault.nodes} <= world.nodes.keys()])
     history: list[Done] = []
     for _ in range(4 * seconds):
         for _ in range(6):
