@@ -155,3 +155,6 @@ LEFTOVER_RETRY_MS = 1_000
 
 LEFTOVER_LOOK_MS = 10_000
 """How often a node looks for records that came to its disk after the owners had changed."""
+
+WAIT_NOTED_MS = 2_000
+"""How often a taker that has lost its disk notes how long it must still wait. A restart costs it so much."""

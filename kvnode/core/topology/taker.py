@@ -28,6 +28,7 @@ be chosen when the source returns. See ARCHITECTURE.md "Changing shape", and doc
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import ceil
 
 import msgspec
 from msgspec import Struct
@@ -47,7 +48,7 @@ from kvnode.protocol.types import NO_BALLOT, Millis, NodeId
 TAKE = "take:"
 """Fact: how far a partition has come."""
 TAKE_LATER = "take-later"
-"""Fact: this disk has lost something, and has not waited long enough since."""
+"""Fact: this disk has lost something, and must wait so many more ms."""
 
 
 class Progress(Struct, frozen=True, array_like=True):
@@ -138,8 +139,8 @@ class Taker:
         self._not_before: Millis = 0.0
         """When copying may begin. What a lost disk had helped to decide must have come to the
         sources by then."""
-        self._waits = bool(local.store.fact(TAKE_LATER))
-        """Whether the next boot must wait anew."""
+        self._wait_ms = int(local.store.fact(TAKE_LATER) or 0)
+        """What was left of that wait when it was noted last. The next boot goes on from there."""
         self._unheard: dict[NodeId, Millis] = {}
         """Sources that leave this node's questions without an answer, and since when. Others may hear
         them all the while."""
@@ -154,19 +155,26 @@ class Taker:
         already. A copy of that owner must not be taken before the write has come there, or is
         refused.
         """
-        self._wait()
-        self._waits = True
-        self._outbox.note(TAKE_LATER, b"yes")
+        local = self._local
+        wait_ms = max(config.BALLOTS_DEAD_MS, local.settings.write_deadline_ms)
+        self._not_before = local.now + wait_ms
+        self._note_wait(wait_ms)
         for p, taken in list(self._taken.items()):
             self._asked.pop(taken.rid, None)
             self._outbox.note(f"{TAKE}{p}", b"")
             self._taken[p] = self._anew(taken.partition, taken.since)
         self._withdrawn, self._next_ready = bool(self._taken), 0.0
 
-    def _wait(self) -> None:
-        local = self._local
-        wait_ms = max(config.BALLOTS_DEAD_MS, local.settings.write_deadline_ms)
-        self._not_before = local.now + wait_ms
+    def _note_wait(self, ms: int) -> None:
+        self._wait_ms = ms
+        self._outbox.note(TAKE_LATER, b"%d" % ms if ms else b"")
+
+    def _wait(self, now: Millis) -> None:
+        """Count the wait down. Only time in which this node ran counts: that needs no true clock."""
+        self._not_before = self._not_before or now + self._wait_ms
+        left = max(0, ceil(self._not_before - now))
+        if not left or left <= self._wait_ms - config.WAIT_NOTED_MS:
+            self._note_wait(left)
 
     # ---- which partitions ------------------------------------------------------------------
 
@@ -259,11 +267,8 @@ class Taker:
 
     def on_tick(self, now: Millis) -> None:
         """Take the next steps of a few partitions; tell the steward which are ready."""
-        if self._waits and not self._not_before:
-            self._wait()
-        elif self._waits and now >= self._not_before:
-            self._waits = False
-            self._outbox.note(TAKE_LATER, b"")
+        if self._wait_ms:
+            self._wait(now)
         if not self._taken:
             return
         # One that is down for everybody gets new patience when it is back.

@@ -393,13 +393,13 @@ def test_registers_are_asked_for_anew_when_a_partition_is_not_shared_any_more() 
 
 
 def test_a_taker_that_lost_its_disk_waits_in_its_next_boot_too() -> None:
-    """What it had helped to decide may still be on its way to the source. Once it has waited, a
-    further boot copies at once.
+    """What it had helped to decide may still be on its way to the source. Once two boots have each
+    waited half the time, a third one copies at once.
     """
     hand = Hand(replace(three_of_four(), moves=(Move(0, (0, 1, 3)),)), me=N4)
     hand.wait(1)
     hand.node.shaping.taking.on_lost()
-    for waits in (True, False):
+    for waits in (True, True, False):
         hand.wait(1)
         hand.commit()
         hand = Hand(hand.ring, me=N4, store=hand.store)
@@ -408,4 +408,4 @@ def test_a_taker_that_lost_its_disk_waits_in_its_next_boot_too() -> None:
             hand.say(owner, m.Beat(m.Alive(owner, 1, 1, wall_ms=WALL, steady_ms=WALL, epoch=1)))
         sent = to(N3, hand.wait(config.TRANSFER_RETRY_MS))
         assert any(isinstance(said, m.AskBatch) for said in sent) != waits
-        hand.wait(hand.local.settings.write_deadline_ms)
+        hand.wait(hand.local.settings.write_deadline_ms / 2)
