@@ -11,8 +11,10 @@ import os
 import re
 import shlex
 import sys
+import termios
 import threading
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from prompt_toolkit import PromptSession, print_formatted_text
@@ -73,7 +75,13 @@ class ShellPrompt:
 
     def ask(self) -> str:
         """Read a line. Raises `KeyboardInterrupt` for Ctrl-C and `EOFError` for Ctrl-D."""
-        return self._session.prompt()
+        modes = termios.tcgetattr(sys.stdin)
+        try:
+            return self._session.prompt()
+        finally:
+            # A signal may strike when the prompt has set its modes, and does not guard them yet.
+            with suppress(termios.error):  # the terminal is gone
+                termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)
 
     def tell(self, took_s: float, coordinator: str) -> None:
         """Say how long a command took, and who answered."""
