@@ -4,6 +4,7 @@ rows.
 
 from __future__ import annotations
 
+import random
 import shutil
 import sqlite3
 from collections.abc import Iterator
@@ -213,6 +214,16 @@ def test_a_page_of_leaves_that_rots_while_the_node_runs_is_put_right_by_the_next
         settle(engine, 2)
 
     assert_saved_leaves_are_exact(tmp_path / "n1")
+
+
+@pytest.mark.parametrize("held", [1, 6, 60, 63, 64])
+def test_empty_leaves_take_little_room(held: int) -> None:
+    """Hashes that begin or end with zeros come back, too."""
+    leaves = [(b"\1" * (1 + at % 16)).center(16, b"\0") for at in range(held)]
+    page = b"".join(random.Random(held).sample(leaves + [bytes(16)] * (64 - held), 64))
+    row = encode_page(7, page)
+    assert decode_page(7, row) == page
+    assert len(row) <= 140 + 16 * held
 
 
 def test_any_flipped_bit_of_a_page_is_noticed() -> None:

@@ -8,7 +8,7 @@ key, or a batch under another number. Never: uses pickle.
     hint row    flags | since | crc32 | record, zlib where flags say so
     fact row    crc32 | fact
     register    crc32 | register
-    leaves      crc32 | a page of the hash tree; nothing after the sum where all leaves are empty
+    leaves      crc32 | a page of the hash tree, or msgpack [what stands between its empty leaves]
     meta        0 | crc32 | text; in format 1, and for `format` itself, the text alone
 
 In a log row an empty record means that the key was dropped, or the hint delivered. The aside is one
@@ -26,7 +26,7 @@ from struct import Struct
 
 import msgspec
 
-from kvnode.core.values.hashtree import PAGE_BYTES
+from kvnode.core.values.hashtree import NOTHING, PAGE_BYTES
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.types import NodeId, decode_record
@@ -141,13 +141,22 @@ def decode_register_row(key: bytes, row: bytes) -> bytes:
 
 
 def encode_page(slot: int, page: bytes) -> bytes:
-    """The row of a slot's leaves; `page` is empty where all leaves are."""
-    return _sealed(b"%d" % slot, b"", page)
+    """The row of a slot's leaves; `page` is empty where all leaves are.
+
+    Below a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
+    """
+    sparse = _encoder.encode(page.split(NOTHING))
+    return _sealed(b"%d" % slot, b"", sparse if len(sparse) < len(page) else page)
 
 
 def decode_page(slot: int, row: bytes) -> bytes:
     """The leaves in a row; empty where all of them are. Raises `Damaged`."""
     page = _opened(b"%d" % slot, row, 0)[1]
+    if 0 < len(page) < PAGE_BYTES:
+        try:
+            page = NOTHING.join(_batch.decode(page))
+        except msgspec.MsgspecError as error:
+            raise Damaged("the row is no page") from error
     if len(page) not in (0, PAGE_BYTES):
         raise Damaged("the page has the wrong size")
     return page
