@@ -136,7 +136,7 @@ def _values(keys: Words, reply: Reply, *, cas: bool) -> bytes:
     lines = []
     for key, found in zip(keys, reply, strict=True):
         match found:
-            case (bytes(value), int(flags), int(ballot), _):
+            case (bytes(value), int(flags), int(ballot), _, _):
                 unique = b" %d" % ballot if cas else b""
                 lines.append(
                     b"VALUE %b %d %d%b\r\n%b\r\n" % (key, flags, len(value), unique, value)

@@ -1,8 +1,7 @@
 """The meta commands of memcached: two letters, a key, and flags of one letter each.
 
 Promises: the reply has what the flags ask for, in their order. Never: accepts a flag that it would
-ignore. Those that mark items as stale (I, N and R of `mg`, x) need a state that a register does not
-have.
+ignore: h and l ask when a key was last read, which nobody notes.
 
     mg cart:1 v t ──► VA 4 t-1 / milk
 """
@@ -20,8 +19,12 @@ from kvnode.core.functions.content import Refused
 from kvnode.core.functions.memcached import (
     BAD_LINE,
     EXISTS,
+    LEASED,
     NOT_FOUND,
     NOT_STORED,
+    STALE,
+    WON,
+    is_due,
     signed,
     unsigned,
 )
@@ -38,6 +41,9 @@ BAD_TOKEN = Problem("CLIENT_ERROR bad token in command line format")
 BAD_OR_TWICE = Problem("CLIENT_ERROR invalid or duplicate flag")
 
 REFUSALS = {NOT_STORED: b"NS", EXISTS: b"EX", NOT_FOUND: b"NF"}
+LEASE_LETTERS = {LEASED: b"Z", STALE: b"X", WON: b"W"}
+FOR_PROXIES = b"PL"
+"""Flags that are addressed to a proxy on the way, and not to a server."""
 SET_MODES = {
     b"S": b"mc:set", b"E": b"mc:add", b"R": b"mc:replace", b"A": b"mc:append", b"P": b"mc:prepend",
 }  # fmt: skip
@@ -56,7 +62,7 @@ class Flags:
             letter = word[:1]
             if letter in self.tokens:
                 raise Refused(TWICE)
-            if letter not in known:
+            if letter not in known + FOR_PROXIES:
                 raise Refused(BAD_FLAG)
             self.tokens[letter] = word[1:]
         if len(key) > config.MEMCACHED_KEY_MAX:
@@ -66,17 +72,21 @@ class Flags:
     def __contains__(self, letter: bytes) -> bool:
         return letter in self.tokens
 
+    def follows(self, letter: bytes, earlier: bytes) -> bool:
+        """Whether both letters are there, in this order: flags take effect from left to right."""
+        return letter in b"".join(self.tokens).partition(earlier)[2]
+
     def number(self, letter: bytes, default: bytes = b"") -> bytes:
         """The number behind a letter, still as text."""
         token = self.tokens.get(letter, default)
         if token:
-            (signed if letter in b"TN" else unsigned)(token, self._bad_token)
+            (signed if letter in b"TNR" else unsigned)(token, self._bad_token)
         elif letter in self.tokens:
             raise Refused(self._bad_token)
         return token
 
-    def line(self, code: bytes, told: dict[bytes, int]) -> bytes:
-        """A code, and what the flags ask for."""
+    def line(self, code: bytes, told: dict[bytes, int], lease: int = 0) -> bytes:
+        """A code, what the flags ask for, and the state of the lease."""
         parts = [code]
         for letter, token in self.tokens.items():
             if letter == b"k":
@@ -86,6 +96,7 @@ class Flags:
                 parts.append(b"O" + token)
             elif letter in told:
                 parts.append(b"%b%d" % (letter, told[letter]))
+        parts += [letter for bit, letter in LEASE_LETTERS.items() if lease & bit]
         return b" ".join(parts) + b"\r\n"
 
 
@@ -104,27 +115,51 @@ def _found(flags: Flags, reply: Reply) -> bytes:
     match reply:
         case Problem():
             return error_line(reply)
-        case (bytes(value), int(client_flags), int(cas), int(left)):
+        case (bytes(value), int(client_flags), int(cas), int(left), int(lease)):
             told = {b"f": client_flags, b"c": cas, b"t": left, b"s": len(value)}
             if b"v" in flags:
-                return flags.line(b"VA %d" % len(value), told) + value + b"\r\n"
-            return flags.line(b"HD", told)
+                return flags.line(b"VA %d" % len(value), told, lease) + value + b"\r\n"
+            return flags.line(b"HD", told, lease)
         case _:
             return b"" if b"q" in flags else flags.line(b"EN", {})
 
 
 def get(words: Words, data: bytes | None) -> tuple[Request, Packer]:
-    """`mg`. With T the key gets a new expiry, which is a write, so its new cas is read after it."""
-    flags = Flags(words, b"bcfkOqstvT")
-    expiry = flags.number(b"T")
+    """`mg` only reads, unless the key gets a new expiry (T) or its lease is due (N, R, stale)."""
+    flags = Flags(words, b"bcfkNOqRstTuv")
+    born, early, expiry = (flags.number(letter) for letter in (b"N", b"R", b"T"))
     read = Run(flags.key, b"mc:get")
-    if not expiry:
-        return read, partial(_found, flags)
-    touch = Run(flags.key, b"mc:gat", (expiry,))
-    if b"c" not in flags:
-        return touch, partial(_found, flags)
-    again = Then(touch, lambda reply: read if isinstance(reply, tuple) else Known(reply))
-    return again, partial(_found, flags)
+    write: Request = Run(flags.key, b"mc:lease", (born, early, expiry))
+    if b"c" in flags or flags.follows(b"t", b"T"):
+        write = Then(write, partial(_read_again, flags))
+
+    def decide(reply: Reply) -> Request:
+        match reply:
+            case None if born:
+                return write
+            case (_, _, _, int(left), int(lease)) if is_due(lease, left, early):
+                return write
+            case _:
+                return Known(reply)
+
+    return write if expiry else Then(read, decide), partial(_found, flags)
+
+
+def _read_again(flags: Flags, written: Reply) -> Request:
+    """Cas and expiry after a write of `mg`. If somebody has changed the value since, the cas is 0."""
+    if not isinstance(written, tuple):
+        return Known(written)
+    value, client_flags, _, left, lease = written
+
+    def told(found: Reply) -> Request:
+        match found:
+            case (now, now_flags, cas, now_left, _) if (now, now_flags) == (value, client_flags):
+                shown = now_left if flags.follows(b"t", b"T") else left
+                return Known((value, client_flags, cas, shown, lease))
+            case _:
+                return Known((value, client_flags, 0, left, lease))
+
+    return Then(Run(flags.key, b"mc:get"), told)
 
 
 # ---- ms, md, ma --------------------------------------------------------------------------------
@@ -157,7 +192,7 @@ def _looked_up(run: Run, value: Callable[[Reply], bytes | None]) -> Request:
 
         def told(found: Reply) -> Request:
             match found:
-                case (bytes(now), _, int(cas), int(left)):
+                case (bytes(now), _, int(cas), int(left), _):
                     return Known((reply, cas if now == written else 0, left))
                 case _:
                     return Known((reply, 0, 0))
@@ -169,10 +204,12 @@ def _looked_up(run: Run, value: Callable[[Reply], bytes | None]) -> Request:
 
 def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     """`ms`: the mode is one of E (add), A, P, R and S."""
-    flags = Flags([words[0], *words[2:]], b"bcCFkOqsTM")
+    flags = Flags([words[0], *words[2:]], b"bcCFIkOqsTM")
     function = SET_MODES.get(flags.tokens.get(b"M", b"S"))
     if function is None:
         raise Refused(Problem("CLIENT_ERROR invalid mode for ms M token"))
+    if b"I" in flags and b"C" in flags and function in (b"mc:set", b"mc:replace"):
+        function = b"mc:refill"
     sent = data or b""
     numbers = (flags.number(b"F", b"0"), flags.number(b"T", b"0"), flags.number(b"C"))
     run = Run(flags.key, function, (sent, *numbers))
@@ -183,9 +220,12 @@ def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
 
 
 def delete(words: Words, data: bytes | None) -> tuple[Request, Packer]:
-    """`md`."""
-    flags = Flags(words, b"bCkOq", BAD_OR_TWICE)
-    return Run(flags.key, b"mc:delete", (flags.number(b"C"),)), partial(_status, flags)
+    """`md`. With I the value stays as a stale one, and T gives it a new expiry."""
+    flags = Flags(words, b"bCIkOqT", BAD_OR_TWICE)
+    cas, expiry = flags.number(b"C"), flags.number(b"T")
+    if b"I" in flags:
+        return Run(flags.key, b"mc:invalidate", (cas, expiry)), partial(_status, flags)
+    return Run(flags.key, b"mc:delete", (cas,)), partial(_status, flags)
 
 
 def count(words: Words, data: bytes | None) -> tuple[Request, Packer]:
@@ -224,7 +264,7 @@ def debug(words: Words, data: bytes | None) -> tuple[Request, Packer]:
         match reply:
             case Problem():
                 return error_line(reply)
-            case (bytes(value), _, int(cas), int(left)):
+            case (bytes(value), _, int(cas), int(left), _):
                 facts = b"exp=%d cas=%d size=%d" % (left, cas, len(value))
                 return b"ME %b %b\r\n" % (flags.shown_key, facts)
             case _:

@@ -22,7 +22,8 @@ NAMES = (
 )  # fmt: skip
 KINDS = {
     b"mc:get": "get", b"mc:gat": "touch", b"mc:touch": "touch", b"mc:delete": "delete",
-    b"mc:incr": "incr", b"mc:decr": "decr", b"mc:cas": "cas",
+    b"mc:incr": "incr", b"mc:decr": "decr", b"mc:cas": "cas", b"mc:refill": "cas",
+    b"mc:lease": "touch", b"mc:invalidate": "delete",
 }  # fmt: skip
 """Function -> the word under which it is counted. All others count as `set`."""
 

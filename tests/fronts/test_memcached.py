@@ -12,11 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE, Pairs, Problem
+from kvnode.core.functions import TOO_LARGE, Content, Pairs, Problem
+from kvnode.core.functions.memcached import LEASED, STALE
+from kvnode.core.functions.stored import content_of, meta_of
 from kvnode.fronts.asking import Run
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
+from kvnode.protocol.types import Version
 from tests.harness.dialogue import read_dialogue
 from tests.harness.memcached_server import memcached_server, needs_memcached
 from tests.harness.one_dict import OneDict
@@ -66,7 +69,7 @@ def test_a_cas_of_a_write_that_was_overwritten_fits_nothing() -> None:
     assert run == Run(b"a", b"mc:set", (b"x", b"0", b"0", b""))
     connection.answer(number, OneDict().ask(run))
     ((number, run),) = connection.take().questions
-    connection.answer(number, (b"y", 0, 77, -1))
+    connection.answer(number, (b"y", 0, 77, -1, 0))
     assert connection.take().output == b"HD c0\r\n"
 
 
@@ -177,6 +180,54 @@ def test_random_commands_have_the_replies_of_memcached(seed: int, tmp_path: Path
         for _ in range(3_000):
             line = random_line(draw)
             assert node.serve(connection, line) == theirs.ask(line), f"seed {seed}: {line!r}"
+
+
+LEASE_LINES = (
+    "mg a v", "mg a v f N1000", "mg a s R500", "mg a v R5000 u", "mg a v T1000", "mg a N1000 R5000 q",
+    "md a", "md a I", "md a I T100", "md a I C0", "ms a 1 T1000\r\nx", "ms a 1\r\ny", "get a",
+    "ms a 1 I C1 F3\r\nz", "ms a 1 MA\r\n+", "ms a 1 ME\r\ne", "touch a 100", "mg a Lfar Pnear",
+    "ms a 1 I C0\r\nz",
+)  # fmt: skip
+
+
+@needs_memcached
+def test_leases_are_those_of_memcached(tmp_path: Path) -> None:
+    """Who wins (W), who is told to wait (Z), and what is stale (X)."""
+    draw, node, connection = random.Random(1), OneDict(), MemcachedConnection(1)
+    lines = [f"{line}\r\n".encode() for line in draw.choices(LEASE_LINES, k=2_000)]
+    with memcached_server(tmp_path) as theirs:
+        theirs.ask(b"ms first 0\r\n\r\n")  # takes cas 1, which is older than all from now on
+        for at, line in enumerate(lines):
+            assert node.serve(connection, line) == theirs.ask(line), lines[: at + 1][-6:]
+
+
+def test_of_clients_that_all_found_nothing_one_gets_the_lease() -> None:
+    """The read only saves a write: the function decides."""
+    node, clients = OneDict(), [MemcachedConnection(number) for number in range(3)]
+    for client in clients:
+        client.receive(b"mg a N30\r\n")
+    for client in 2 * clients:
+        ((number, question),) = client.take().questions
+        client.answer(number, node.ask(question))
+    assert [client.take().output for client in clients] == [b"HD W\r\n", b"HD Z\r\n", b"HD Z\r\n"]
+
+
+def test_the_cas_of_a_lease_fits_until_the_key_is_invalidated() -> None:
+    """Clients that wait write nothing, so they do not spoil it."""
+    node = OneDict()
+    for between, after in (("mg a N30", "VA 1\r\nx\r\n"), ("md a I", "VA 1 X W\r\nx\r\n")):
+        _, cas, left, won = talk("md a\r\nmg a N30 c t\r\n", node).splitlines()[1].split()
+        assert (left, won) == ("t30", "W")
+        talk(f"{between}\r\nms a 1 I C{cas[1:]}\r\nx\r\n", node)
+        assert talk("mg a v\r\n", node) == after
+    assert talk("mg a T90 t\r\nmg a t T60\r\n", node) == "HD t90 Z X\r\nHD t90 Z X\r\n"
+
+
+def test_a_lease_is_kept_with_the_value_and_apart_from_its_flags() -> None:
+    """Nodes keep one number for kind, flags and lease."""
+    content = Content(b"v", flags=(1 << 32) - 1, cas=5, lease=STALE | LEASED)
+    version = Version(actor=1, time=5, past={}, value=b"v", meta=meta_of(content))
+    assert content_of(version) == content
 
 
 def test_stats_count_what_all_clients_of_a_node_were_answered() -> None:

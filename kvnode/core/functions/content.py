@@ -62,6 +62,8 @@ class Content(NamedTuple):
     kind: int = STRING
     cas: int = 0
     """The ballot of the register. What a function puts here is ignored."""
+    lease: int = 0
+    """`STALE` and `LEASED` of `memcached.py`. A new value has neither."""
 
 
 class Outcome(NamedTuple):

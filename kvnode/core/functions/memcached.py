@@ -5,6 +5,11 @@ value. `cas` compares the register's ballot. Never: pads a number with spaces, a
 same value is a number to Redis clients, too.
 
 Redis and memcached clients see the same keys. To a memcached client a hash is an error.
+
+A lease tells one client, and no other, to compute a value anew (Nishtala et al., NSDI 2013, §3.2.1):
+
+    value ── md I ──► STALE ── mg ──► STALE, LEASED ── ms ──► value
+    none ─── mg N ──────────────────► LEASED, empty ── ms ──► value
 """
 
 from __future__ import annotations
@@ -30,6 +35,9 @@ MONTH_S = 30 * 24 * 60 * 60
 
 WORD = 1 << 64
 """Counters have 64 bits without a sign. They wrap upwards, and stop at 0."""
+
+STALE, LEASED, WON = 1, 2, 4
+"""The value is out of date; some client has the lease; this client has it. `WON` is only in replies."""
 
 STORED, NOT_STORED = Simple("STORED"), Simple("NOT_STORED")
 EXISTS, NOT_FOUND = Simple("EXISTS"), Simple("NOT_FOUND")
@@ -78,18 +86,72 @@ def held(content: Content) -> bytes | None:
 
 
 def get(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`mc:get`: value, flags, cas, and the seconds it has left, or -1; null without a value. `mc:gat`
-    also gives the value a new expiry; the reply shows what was there before.
+    """`mc:get`: value, flags, cas, the seconds it has left or -1, and its lease; null without a value.
+    `mc:gat` also gives the value a new expiry; the reply shows what was there before.
     """
     value = held(content)
     if value is None:
         return Outcome(None)
-    left = (content.expires_at - now + 999) // 1000 if content.expires_at else -1
-    found = (value, content.flags, content.cas, left)
+    found = (value, content.flags, content.cas, _left(content, now), content.lease)
     return Outcome(found, content._replace(expires_at=moment(args[0], now)) if args else None)
 
 
+def _left(content: Content, now: int) -> int:
+    return (content.expires_at - now + 999) // 1000 if content.expires_at else -1
+
+
+# ---- leases ------------------------------------------------------------------------------------
+
+
+def is_due(lease: int, left: int, early: bytes) -> bool:
+    """Whether a value needs a client that computes it anew: it is stale, or has fewer than `early`
+    seconds left, and nobody has the lease yet.
+    """
+    return not lease & LEASED and bool(lease & STALE or (early and 0 <= left < signed(early)))
+
+
+def take_lease(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`mc:lease`: answers as `mc:get`, and takes the lease if it is due. The arguments may be empty: the
+    expiry of an empty value that is made where there is none, `early`, and a new expiry.
+    """
+    born, early, expiry = args
+    if held(content) is not None:
+        wins = is_due(content.lease, _left(content, now), early)
+    elif born:
+        content, wins = Content(b"", moment(born, now)), True
+    else:
+        return Outcome(None)
+    shown = get(content._replace(lease=content.lease | WON * wins), (), now).reply
+    if expiry:
+        content = content._replace(expires_at=moment(expiry, now))
+    written = content._replace(lease=content.lease | LEASED * wins)
+    return Outcome(shown, written if wins or expiry else None)
+
+
+def invalidate(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`mc:invalidate`: marks the value as stale and takes its lease back. Cas and expiry may be empty."""
+    cas, expiry = args
+    refusal = NOT_FOUND if held(content) is None else _changed(content, cas)
+    if refusal is not None:
+        return Outcome(refusal)
+    expires_at = moment(expiry, now) if expiry else content.expires_at
+    return Outcome(DELETED, content._replace(expires_at=expires_at, lease=STALE))
+
+
+def refill(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`mc:refill`: as `mc:cas`, but a value with an older cas is stored, too, and is stale."""
+    value, flags, _, cas = args
+    if held(content) is None or not 0 < unsigned(cas) < content.cas:
+        return _set(content, args, now)
+    late = Content(value, content.expires_at, _flags(flags), lease=content.lease | STALE)
+    return Outcome(STORED, late)
+
+
 # ---- storage -----------------------------------------------------------------------------------
+
+
+def _flags(text: bytes) -> int:
+    return unsigned(text) & 0xFFFFFFFF
 
 
 def _changed(content: Content, cas: bytes) -> Simple | None:
@@ -111,7 +173,7 @@ def _store(change: Change) -> Function:
     def store(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         value, flags, expiry = args[:3]
         held(content)
-        sent = Content(value, moment(expiry, now), unsigned(flags) & 0xFFFFFFFF)
+        sent = Content(value, moment(expiry, now), _flags(flags))
         refusal = _changed(content, args[3] if len(args) > 3 else b"")
         if refusal is not None:
             return Outcome(refusal)
@@ -126,7 +188,7 @@ def _joined(content: Content, sent: Content, *, before: bool) -> Content | None:
     if content.value is None or sent.value is None:
         return None
     first, second = (sent, content) if before else (content, sent)
-    return content._replace(value=(first.value or b"") + (second.value or b""))
+    return content._replace(value=(first.value or b"") + (second.value or b""), lease=0)
 
 
 _set = _store(lambda content, sent: sent)
@@ -182,6 +244,9 @@ def _count(add: Callable[[int, int], int]) -> Function:
 FUNCTIONS: dict[bytes, Function] = table(
     (b"mc:get", get, 0, 0),
     (b"mc:gat", get, 1, 1),
+    (b"mc:lease", take_lease, 3, 3),
+    (b"mc:invalidate", invalidate, 2, 2),
+    (b"mc:refill", refill, 4, 4),
     (b"mc:set", _set, 3, 4),
     (b"mc:add", _add, 3, 4),
     (b"mc:replace", _replace, 3, 4),
