@@ -106,9 +106,16 @@ def row_of(in_flight: int, name: str, figure: Figure, base: Figure | None) -> st
     ratio = "-" if base is None else f"{figure.per_s / base.per_s:.2f}"
     server = "-" if figure.server_us is None else f"{figure.server_us:.0f}"
     cells = [
-        str(in_flight), name, f"{figure.per_s:,.0f}", ratio, f"{figure.p50_ms:.2f}",
-        f"{figure.p99_ms:.2f}", f"{figure.p999_ms:.2f}", server, f"{figure.client_us:.0f}",
-    ]  # fmt: skip
+        str(in_flight),
+        name,
+        f"{figure.per_s:,.0f}",
+        ratio,
+        f"{figure.p50_ms:.2f}",
+        f"{figure.p99_ms:.2f}",
+        f"{figure.p999_ms:.2f}",
+        server,
+        f"{figure.client_us:.0f}",
+    ]
     return f"| {' | '.join(cells)} |"
 
 

@@ -10,10 +10,17 @@ from . import conflict, crash, grow, hints, merkle, partition, quorum, redis, re
 from .stage import Stage
 
 STORIES: dict[str, ModuleType] = {
-    "quorum": quorum, "conflict": conflict, "partition": partition, "register": register,
+    "quorum": quorum,
+    "conflict": conflict,
+    "partition": partition,
+    "register": register,
     "redis": redis,
-    "hints": hints, "merkle": merkle, "crash": crash, "grow": grow, "replace": replace,
-}  # fmt: skip
+    "hints": hints,
+    "merkle": merkle,
+    "crash": crash,
+    "grow": grow,
+    "replace": replace,
+}
 
 
 TOUR = [name for name in STORIES if name not in ("grow", "replace")]

@@ -116,7 +116,7 @@ def test_no_exception_is_swallowed() -> None:
 TWO_MEANINGS: dict[str, set[str]] = {
     "kvnode": set(),
     "kvctl": set(),
-}  # fmt: skip
+}
 """Class names that still mean two things: the list only shrinks."""
 
 

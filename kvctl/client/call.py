@@ -28,9 +28,20 @@ class Call:
     """A request on its way."""
 
     __slots__ = (
-        "address", "ask", "deadline", "due", "grace", "lost", "notify", "outcome", "pause", "pinned",
-        "refused", "sent_at", "tried",
-    )  # fmt: skip
+        "address",
+        "ask",
+        "deadline",
+        "due",
+        "grace",
+        "lost",
+        "notify",
+        "outcome",
+        "pause",
+        "pinned",
+        "refused",
+        "sent_at",
+        "tried",
+    )
 
     def __init__(
         self,

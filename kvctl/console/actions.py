@@ -53,7 +53,7 @@ EFFECTS: dict[tuple[str, ...], str] = {
     ("cluster", "commit"): "Commit the plan {0}. Its replicas begin to move.",
     ("cluster", "cancel"): "Cancel the pending moves. Partitions that have moved stay where they "
     "are.",
-}  # fmt: skip
+}
 """The commands that need a confirmation, with their effects. The numbers stand for the words after
 the command.
 """

@@ -25,9 +25,11 @@ from kvnode.protocol.requests import Change, ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Ring
 
 WORDS = {
-    ChangeKind.JOIN: "join", ChangeKind.LEAVE: "leave", ChangeKind.REPLACE: "replace",
+    ChangeKind.JOIN: "join",
+    ChangeKind.LEAVE: "leave",
+    ChangeKind.REPLACE: "replace",
     ChangeKind.FORCE_REMOVE: "force-remove",
-}  # fmt: skip
+}
 
 
 # ---- staged --------------------------------------------------------------------------------

@@ -45,8 +45,12 @@ LEASE_LETTERS = {LEASED: b"Z", STALE: b"X", WON: b"W"}
 FOR_PROXIES = b"PL"
 """Flags that are addressed to a proxy on the way, and not to a server."""
 SET_MODES = {
-    b"S": b"mc:set", b"E": b"mc:add", b"R": b"mc:replace", b"A": b"mc:append", b"P": b"mc:prepend",
-}  # fmt: skip
+    b"S": b"mc:set",
+    b"E": b"mc:add",
+    b"R": b"mc:replace",
+    b"A": b"mc:append",
+    b"P": b"mc:prepend",
+}
 COUNT_MODES = {b"I": b"mc:incr", b"+": b"mc:incr", b"D": b"mc:decr", b"-": b"mc:decr"}
 
 

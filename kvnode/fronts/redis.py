@@ -39,9 +39,17 @@ AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
 """Commands that a transaction does not queue."""
 
 ASKED = {
-    "client", "cluster", "config", "debug", "info", "kv.explain",
-    "kv.siblings", "kv.story", "time", "wait",
-}  # fmt: skip
+    "client",
+    "cluster",
+    "config",
+    "debug",
+    "info",
+    "kv.explain",
+    "kv.siblings",
+    "kv.story",
+    "time",
+    "wait",
+}
 """Commands that go to the node as they are, subcommands included, unless the connection knows the
 answer."""
 

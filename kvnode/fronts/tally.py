@@ -21,10 +21,17 @@ NAMES = (
     "touch_hits", "touch_misses",
 )  # fmt: skip
 KINDS = {
-    b"mc:get": "get", b"mc:gat": "touch", b"mc:touch": "touch", b"mc:delete": "delete",
-    b"mc:incr": "incr", b"mc:decr": "decr", b"mc:cas": "cas", b"mc:refill": "cas",
-    b"mc:lease": "touch", b"mc:invalidate": "delete",
-}  # fmt: skip
+    b"mc:get": "get",
+    b"mc:gat": "touch",
+    b"mc:touch": "touch",
+    b"mc:delete": "delete",
+    b"mc:incr": "incr",
+    b"mc:decr": "decr",
+    b"mc:cas": "cas",
+    b"mc:refill": "cas",
+    b"mc:lease": "touch",
+    b"mc:invalidate": "delete",
+}
 """Function -> the word under which it is counted. All others count as `set`."""
 
 

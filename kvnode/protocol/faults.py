@@ -21,8 +21,13 @@ from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Count, Rid, Text, Wire
 
 PARTITION, DELAY, DROP, DUPLICATE, REORDER, CORRUPT = (
-    "partition", "delay", "drop", "duplicate", "reorder", "corrupt",
-)  # fmt: skip
+    "partition",
+    "delay",
+    "drop",
+    "duplicate",
+    "reorder",
+    "corrupt",
+)
 SLOW_DISK, FULL_DISK, FAIL_FSYNC, SKEW = "slow-disk", "full-disk", "fail-fsync", "skew"
 
 SHARES = (DROP, DUPLICATE, REORDER, CORRUPT)

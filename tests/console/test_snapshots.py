@@ -26,9 +26,12 @@ MOMENTS = {"hints": KILLED, "repair": DRAINING, "plots": DRAINING, "events": DRA
 TIME = 1_765_000_000_000 << 16
 SIZES = {"120x36": (120, 36), "80x24": (80, 24)}
 PAGES = {
-    "node": ("3", "enter"), "partition": ("2", "enter"), "help": ("6", "question_mark"),
-    "new-fault": ("6", "n"), "kill": ("3", "ctrl+k"),
-}  # fmt: skip
+    "node": ("3", "enter"),
+    "partition": ("2", "enter"),
+    "help": ("6", "question_mark"),
+    "new-fault": ("6", "n"),
+    "kill": ("3", "ctrl+k"),
+}
 
 
 class Shop:

@@ -245,9 +245,13 @@ def test_stats_count_what_all_clients_of_a_node_were_answered() -> None:
     send(b"stats detail on\r\nset a:1 0 0 1 noreply\r\nx\r\nget a:1 a:2\r\n")
     send(b"mg a:1 v\r\ncas a:1 0 0 1 5\r\ny\r\nincr a:1 1\r\ndelete b\r\n")
     assert counted() == {
-        b"cmd_get": 3, b"get_hits": 2, b"get_misses": 1, b"cmd_set": 2, b"cas_badval": 1,
+        b"cmd_get": 3,
+        b"get_hits": 2,
+        b"get_misses": 1,
+        b"cmd_set": 2,
+        b"cas_badval": 1,
         b"delete_misses": 1,
-    }  # fmt: skip
+    }
     assert send(b"stats detail dump\r\n") == b"PREFIX a get 3 hit 2 set 2 del 0\r\nEND\r\n"
     assert send(b"stats reset\r\nstats slabs\r\nstats x\r\n") == b"RESET\r\nEND\r\nERROR\r\n"
     assert counted() == {}

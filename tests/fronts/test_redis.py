@@ -61,14 +61,18 @@ def test_a_command_waits_for_those_before_it_on_its_keys() -> None:
     connection.receive(b"MSET a 1 b 2\r\nMGET b c\r\nGET d\r\nGET a\r\n")
     asked = connection.take().questions
     assert [question for _, question in asked] == [
-        Run(b"a", b"SET", (b"1",)), Run(b"b", b"SET", (b"2",)), Run(b"d", b"GET"),
-    ]  # fmt: skip
+        Run(b"a", b"SET", (b"1",)),
+        Run(b"b", b"SET", (b"2",)),
+        Run(b"d", b"GET"),
+    ]
 
     for number, _ in asked:
         connection.answer(number, None)
     assert [question for _, question in connection.take().questions] == [
-        Run(b"b", b"GET"), Run(b"c", b"GET"), Run(b"a", b"GET"),
-    ]  # fmt: skip
+        Run(b"b", b"GET"),
+        Run(b"c", b"GET"),
+        Run(b"a", b"GET"),
+    ]
 
 
 def test_together_too_large_is_asked_one_by_one() -> None:
@@ -147,8 +151,10 @@ def test_replies_can_be_turned_off() -> None:
     connection = RedisConnection(1)
     assert talk(connection, "CLIENT REPLY SKIP", "PING", "ECHO a") == ["$1", "a"]
     assert talk(connection, "CLIENT REPLY OFF", "PING", "CLIENT REPLY ON", "ECHO b") == [
-        "+OK", "$1", "b",
-    ]  # fmt: skip
+        "+OK",
+        "$1",
+        "b",
+    ]
 
 
 def test_a_weaker_mode_does_nothing_approximately() -> None:
@@ -165,8 +171,13 @@ def test_a_connection_begins_in_the_mode_that_the_node_is_set_to() -> None:
     """And goes back to it with RESET."""
     connection = RedisConnection(1, mode=EVENTUAL)
     assert talk(connection, "KV.MODE", "KV.MODE strong", "RESET", "KV.MODE") == [
-        "$8", "eventual", "+OK", "+RESET", "$8", "eventual",
-    ]  # fmt: skip
+        "$8",
+        "eventual",
+        "+OK",
+        "+RESET",
+        "$8",
+        "eventual",
+    ]
     assert not Settings(redis_mode="eventual").problems()
     assert "redis_mode must be strong, quorum or eventual" in Settings(redis_mode="x").problems()[0]
 
@@ -250,8 +261,9 @@ def test_a_scan_passes_over_what_is_deleted() -> None:
         return looked, connection.take().output
 
     assert scan((5, ()), (6, ()), (7, (b"a",))) == (
-        [10, 40, 160], b"*2\r\n$1\r\n7\r\n*1\r\n$1\r\na\r\n",
-    )  # fmt: skip
+        [10, 40, 160],
+        b"*2\r\n$1\r\n7\r\n*1\r\n$1\r\na\r\n",
+    )
     assert scan((5, ()), (0, ())) == ([10, 40], b"*2\r\n$1\r\n0\r\n*0\r\n")
     looked, reply = scan(*[(5, ())] * 5)
     assert (looked[-1], reply) == (config.WALK_KEYS, b"*2\r\n$1\r\n5\r\n*0\r\n")

@@ -125,9 +125,13 @@ PACKED: list[tuple[Reply, bytes, bytes]] = [
     (b"a\r\n", b"$3\r\na\r\n\r\n", b"$3\r\na\r\n\r\n"),
     (Simple("OK"), b"+OK\r\n", b"+OK\r\n"),
     (Problem("ERR a\r\nb"), b"-ERR a  b\r\n", b"-ERR a  b\r\n"),
-    ((1, None, (b"",)), b"*3\r\n:1\r\n$-1\r\n*1\r\n$0\r\n\r\n", b"*3\r\n:1\r\n_\r\n*1\r\n$0\r\n\r\n"),
+    (
+        (1, None, (b"",)),
+        b"*3\r\n:1\r\n$-1\r\n*1\r\n$0\r\n\r\n",
+        b"*3\r\n:1\r\n_\r\n*1\r\n$0\r\n\r\n",
+    ),
     (Pairs(((b"a", 1),)), b"*2\r\n$1\r\na\r\n:1\r\n", b"%1\r\n$1\r\na\r\n:1\r\n"),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("reply", "second", "third"), PACKED)

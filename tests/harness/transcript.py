@@ -57,10 +57,7 @@ DELETED = "(deleted)"
 STEP_MS = 50
 
 
-HIDDEN = (
-    BACKGROUND
-    | m.DiskRemembered | m.TreeCompared | m.ExchangeDone
-)  # fmt: skip
+HIDDEN = BACKGROUND | m.DiskRemembered | m.TreeCompared | m.ExchangeDone
 """What nodes tell each other all the time; `show` shows it."""
 
 

@@ -25,9 +25,12 @@ from tests.mutants.listing import Mutant, Result, Wrong, chosen, load
 from tests.mutants.runner import Bench
 
 SURVEY = (
-    "simulate hostile quorum 1min 1..5", "simulate hostile eventual 1min 1..5", "short 1..30",
-    "short-loud 1..15", "strong 1..30",
-)  # fmt: skip
+    "simulate hostile quorum 1min 1..5",
+    "simulate hostile eventual 1min 1..5",
+    "short 1..30",
+    "short-loud 1..15",
+    "strong 1..30",
+)
 """What seeds alone are given to find a bug: random work, made for no bug in particular."""
 SURVEY_S = 240
 COLOURS = {

@@ -17,9 +17,12 @@ from tests.harness import short_seeds as workload
 
 SHORT = {"short": None, "short-loud": workload.LOUD}
 STRONG = {
-    "strong": None, "strong-slow": registers.SLOW, "strong-split": registers.SPLIT,
-    "strong-crowd": registers.CROWD, "strong-wiped": registers.WIPED,
-}  # fmt: skip
+    "strong": None,
+    "strong-slow": registers.SLOW,
+    "strong-split": registers.SPLIT,
+    "strong-crowd": registers.CROWD,
+    "strong-wiped": registers.WIPED,
+}
 
 
 def runner(words: list[str]) -> Callable[[int], list[Violation]]:

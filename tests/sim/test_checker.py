@@ -100,9 +100,16 @@ def claims(ops: list[Op], final: dict[bytes, dict[str, Record]], *, quiet: bool 
 SAW_1 = {"given": {A: 1}, "saw": frozenset({Dot(A, 1)})}
 
 CLEAN: dict[str, tuple[list[Op], dict[bytes, dict[str, Record]]]] = {
-    "a write and a read of it": ([wrote(1, (A, 1)), read(2, v(1, (A, 1)), quorum=True)], held(v(1, (A, 1)))),
+    "a write and a read of it": (
+        [wrote(1, (A, 1)), read(2, v(1, (A, 1)), quorum=True)],
+        held(v(1, (A, 1))),
+    ),
     "written over by one who saw it": (
-        [wrote(1, (A, 1)), wrote(2, (B, 2), {A: 1}, **SAW_1), read(3, v(2, (B, 2), {A: 1}), quorum=True)],
+        [
+            wrote(1, (A, 1)),
+            wrote(2, (B, 2), {A: 1}, **SAW_1),
+            read(3, v(2, (B, 2), {A: 1}), quorum=True),
+        ],
         held(v(2, (B, 2), {A: 1})),
     ),
     "two siblings of two who knew nothing": (
@@ -134,7 +141,7 @@ CLEAN: dict[str, tuple[list[Op], dict[bytes, dict[str, Record]]]] = {
         [wrote(1, (A, 1)), wrote(2, (B, 2), {A: 1}, None, **SAW_1), read(3, v(1, (A, 1)))],
         held(dead((B, 2), {A: 1})),
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("name", CLEAN)

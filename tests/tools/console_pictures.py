@@ -14,8 +14,10 @@ from kvctl.console.app import Console
 from tests.harness.pilot import DRAINING, SPLIT, Noted, Still, view_of
 
 PICTURES = {
-    "overview": (SPLIT, ("1",)), "nodes": (SPLIT, ("3",)), "plots": (DRAINING, ("8",)),
-}  # fmt: skip
+    "overview": (SPLIT, ("1",)),
+    "nodes": (SPLIT, ("3",)),
+    "plots": (DRAINING, ("8",)),
+}
 FONTS = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
 
 

@@ -31,9 +31,14 @@ LOAD = Load(
 )
 STRIKES = tuple(kind for kind in KINDS if kind != "wipe")
 AMOUNTS = {
-    "delay": (20, 100, 400), "drop": (5, 30), "duplicate": (10, 50), "reorder": (10, 50),
-    "corrupt": (2, 20), "slow-disk": (20, 100, 500), "skew": (-5_000, -200, 200, 5_000),
-}  # fmt: skip
+    "delay": (20, 100, 400),
+    "drop": (5, 30),
+    "duplicate": (10, 50),
+    "reorder": (10, 50),
+    "corrupt": (2, 20),
+    "slow-disk": (20, 100, 500),
+    "skew": (-5_000, -200, 200, 5_000),
+}
 
 
 def storm_case(seed: int, rounds: int) -> Case:

@@ -30,13 +30,24 @@ from kvctl.output import show, utc
 from kvctl.render.faults import ACTIVE, Listed
 
 COLUMNS = (
-    Column("ID", most=12), Column("KIND"), Column("TARGET", most=40), Column("VALUE", most=18),
-    Column("SINCE"), Column("ENDS", most=24), Column("STATE"), Column("ON", flex=True, rank=1),
-)  # fmt: skip
+    Column("ID", most=12),
+    Column("KIND"),
+    Column("TARGET", most=40),
+    Column("VALUE", most=18),
+    Column("SINCE"),
+    Column("ENDS", most=24),
+    Column("STATE"),
+    Column("ON", flex=True, rank=1),
+)
 PAST_COLUMNS = (
-    Column("ID", most=12), Column("KIND"), Column("TARGET", most=40), Column("FROM"), Column("TO"),
-    Column("LASTED", right=True), Column("", flex=True, rank=3),
-)  # fmt: skip
+    Column("ID", most=12),
+    Column("KIND"),
+    Column("TARGET", most=40),
+    Column("FROM"),
+    Column("TO"),
+    Column("LASTED", right=True),
+    Column("", flex=True, rank=3),
+)
 TALL = 30
 """The height from which there is room for explanations."""
 KINDS = fault_kinds((), {})

@@ -34,11 +34,17 @@ from kvctl.render.repair import left_s
 
 PLOT_MS = 300_000
 COLUMNS = (
-    Column("HOLDER", most=20), Column("FOR", most=20), Column("HINTS", right=True),
-    Column("SHARE", rank=3), Column("BYTES", right=True, rank=2), Column("OLDEST", right=True),
-    Column("RATE", right=True), Column("LEFT", right=True), Column("DELIVERED", right=True, rank=4),
+    Column("HOLDER", most=20),
+    Column("FOR", most=20),
+    Column("HINTS", right=True),
+    Column("SHARE", rank=3),
+    Column("BYTES", right=True, rank=2),
+    Column("OLDEST", right=True),
+    Column("RATE", right=True),
+    Column("LEFT", right=True),
+    Column("DELIVERED", right=True, rank=4),
     Column("OWNER IS", flex=True, rank=1),
-)  # fmt: skip
+)
 ACTS = (
     Key(
         id="deliver",

@@ -40,10 +40,14 @@ VALUE_BYTES = 4_000
 """How much of a value is shown beside the list."""
 ONE_OWNER = "; not all owners answer, so values may be old"
 COLUMNS = (
-    Column("KEY", most=48), Column("KIND"), Column("SIBLINGS", right=True),
-    Column("BYTES", right=True, rank=2), Column("PART", right=True, rank=3),
-    Column("OWNERS", most=24, rank=4), Column("VALUE", flex=True, rank=1),
-)  # fmt: skip
+    Column("KEY", most=48),
+    Column("KIND"),
+    Column("SIBLINGS", right=True),
+    Column("BYTES", right=True, rank=2),
+    Column("PART", right=True, rank=3),
+    Column("OWNERS", most=24, rank=4),
+    Column("VALUE", flex=True, rank=1),
+)
 ACTS = (
     Key(
         id="more_keys",

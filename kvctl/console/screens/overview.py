@@ -47,16 +47,23 @@ ANSWER_LINES_LOW = 2
 MIDDLE = {"-wide": (8, 10), "-narrow": (5, 8)}
 """The least and the greatest height of the nodes and the plot."""
 NODE_COLUMNS = (
-    Column("ST"), Column("NODE", most=16), Column("SIDE", right=True, rare=True),
+    Column("ST"),
+    Column("NODE", most=16),
+    Column("SIDE", right=True, rare=True),
     Column("OPS/S", right=True, rank=1),
-    Column("P99", right=True), Column("HINTS", right=True), Column("SEEN", right=True),
-    Column("KEYS", right=True, rank=3), Column("LOAD", right=True, rank=4),
+    Column("P99", right=True),
+    Column("HINTS", right=True),
+    Column("SEEN", right=True),
+    Column("KEYS", right=True, rank=3),
+    Column("LOAD", right=True, rank=4),
     Column("FAULT", flex=True, rank=2),
-)  # fmt: skip
+)
 TROUBLE_COLUMNS = (
-    Column("", most=8), Column("WHAT", most=44), Column("WHY", flex=True, rank=1),
+    Column("", most=8),
+    Column("WHAT", most=44),
+    Column("WHY", flex=True, rank=1),
     Column("ENDS", most=32),
-)  # fmt: skip
+)
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
 STATE_TONES = {"up": "good", "suspect": "warn"}
 KEYS = (
@@ -254,10 +261,18 @@ def node_row(row: NodeRow) -> table.Row:
             (fault or "-", "warn" if fault else "dim"),
         ),
         order=(
-            row.state, row.id, row.side, point.ops_s, point.p99_ms, point.hints, row.seen_by, keys,
-            load, fault,
+            row.state,
+            row.id,
+            row.side,
+            point.ops_s,
+            point.p99_ms,
+            point.hints,
+            row.seen_by,
+            keys,
+            load,
+            fault,
         ),
-    )  # fmt: skip
+    )
 
 
 def trouble_row(trouble: Trouble) -> table.Row:

@@ -43,14 +43,19 @@ HEAD_MOST = 5
 FRAME = 2
 """Lines of a frame."""
 COLUMNS = (
-    Column("NODE", most=20), Column("MEMBER"), Column("BEFORE", right=True),
-    Column("AFTER", right=True), Column("TAKES", right=True, rare=True),
-    Column("GIVES", right=True, rare=True), Column("TO TAKE", right=True, rank=1, rare=True),
-    Column("DONE", rank=3, rare=True), Column("LEFT", right=True, rank=2, rare=True),
+    Column("NODE", most=20),
+    Column("MEMBER"),
+    Column("BEFORE", right=True),
+    Column("AFTER", right=True),
+    Column("TAKES", right=True, rare=True),
+    Column("GIVES", right=True, rare=True),
+    Column("TO TAKE", right=True, rank=1, rare=True),
+    Column("DONE", rank=3, rare=True),
+    Column("LEFT", right=True, rank=2, rare=True),
     Column("RATE", right=True, rank=2, rare=True),
     Column("TIME LEFT", right=True, rank=1, rare=True),
     Column("WAITS FOR", flex=True, rank=4, rare=True),
-)  # fmt: skip
+)
 ACTS = (
     Key(
         id="stage",

@@ -33,18 +33,29 @@ KINDS = ("repair", "recovered", "votes")
 """The kinds of events that belong to repair."""
 STEPS = ("root", "branches", "leaves", "keys", "records")
 NODE_COLUMNS = (
-    Column("NODE", most=20), Column("REPAIR"), Column("WAITING", right=True),
-    Column("EXCHANGES", right=True), Column("HASHES", right=True, rank=4),
-    Column("KEYS", right=True, rank=3), Column("REPAIRED", right=True),
-    Column("SENT", right=True, rank=1), Column("OLDEST CHECK", right=True), Column("MISSED", right=True),
-    Column("FAILED", right=True, rank=2), Column("RECOVERING", right=True),
-)  # fmt: skip
+    Column("NODE", most=20),
+    Column("REPAIR"),
+    Column("WAITING", right=True),
+    Column("EXCHANGES", right=True),
+    Column("HASHES", right=True, rank=4),
+    Column("KEYS", right=True, rank=3),
+    Column("REPAIRED", right=True),
+    Column("SENT", right=True, rank=1),
+    Column("OLDEST CHECK", right=True),
+    Column("MISSED", right=True),
+    Column("FAILED", right=True, rank=2),
+    Column("RECOVERING", right=True),
+)
 EXCHANGE_COLUMNS = (
-    Column("PARTITION", right=True), Column("BETWEEN", most=32), Column("STEP", most=40),
+    Column("PARTITION", right=True),
+    Column("BETWEEN", most=32),
+    Column("STEP", most=40),
     Column("LEAVES", right=True, rank=2),
-    Column("HASHES", right=True), Column("KEYS", right=True), Column("REPAIRED", right=True),
+    Column("HASHES", right=True),
+    Column("KEYS", right=True),
+    Column("REPAIRED", right=True),
     Column("BYTES", right=True, rank=1),
-)  # fmt: skip
+)
 ACTS = (
     Key(
         id="run_repair",

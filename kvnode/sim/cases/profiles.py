@@ -38,9 +38,18 @@ class Profile(Struct, frozen=True, kw_only=True):
 
 
 ROUGH = (
-    "kill", "stop", "pause", "partition", "delay", "drop", "duplicate", "reorder", "corrupt",
-    "slow-disk", "skew",
-)  # fmt: skip
+    "kill",
+    "stop",
+    "pause",
+    "partition",
+    "delay",
+    "drop",
+    "duplicate",
+    "reorder",
+    "corrupt",
+    "slow-disk",
+    "skew",
+)
 PROFILES = {
     "calm": Profile(every_ms=(0, 0), lasts_ms=(0, 0), kinds=()),
     "rough": Profile(

@@ -138,8 +138,10 @@ def test_a_front_door_is_known_wherever_it_moves() -> None:
     gossip(hand, replace(word(N3, 6), redis="10.0.0.3:8003"))
     says(hand, replace(word(N2, 6), redis="10.0.0.2:8002"))
     assert [hand.node.membership.door_of(node) for node in (N1, N2, N3)] == [
-        "", "10.0.0.2:8002", "10.0.0.3:8003",
-    ]  # fmt: skip
+        "",
+        "10.0.0.2:8002",
+        "10.0.0.3:8003",
+    ]
     says(hand, replace(word(N2, 1, incarnation=2), redis="10.0.0.2:9002"))
     assert hand.node.membership.door_of(N2) == "10.0.0.2:9002"
 

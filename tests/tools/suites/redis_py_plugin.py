@@ -15,8 +15,14 @@ from kvnode.fronts.commands import SPECS
 
 CALL = re.compile(r"\b(?:r|r2|decoded_r|pipe)\.(\w+)\(|\)\s*\.([lsz]add|[lr]push|llen)\(")
 OURS = {re.sub(r"[|-]", "_", name) for name in SPECS} | {
-    "delete", "scan_iter", "hscan_iter", "client_kill_filter", "pipeline", "execute", "transaction",
-}  # fmt: skip
+    "delete",
+    "scan_iter",
+    "hscan_iter",
+    "client_kill_filter",
+    "pipeline",
+    "execute",
+    "transaction",
+}
 """Our commands, as redis-py names its methods."""
 
 

@@ -14,9 +14,16 @@ from tests.harness.procs import free_ports
 from tests.tools.suites.servers import HOST, arguments, conclude, run, server
 
 UNITS = (
-    "unit/type/string", "unit/type/incr", "unit/keyspace", "unit/expire", "unit/scan",
-    "unit/protocol", "unit/quit", "unit/info-command", "unit/other",
-)  # fmt: skip
+    "unit/type/string",
+    "unit/type/incr",
+    "unit/keyspace",
+    "unit/expire",
+    "unit/scan",
+    "unit/protocol",
+    "unit/quit",
+    "unit/info-command",
+    "unit/other",
+)
 GOAL = 210
 """A Redis with nothing but strings passes 223."""
 UNIT_S = 1_800
