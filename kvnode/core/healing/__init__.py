@@ -1,10 +1,15 @@
 """Healing: how owners that missed something come to hold it, and how deletions end.
 
 If a put cannot reach an owner, another node, the fallback, keeps the record on its own disk as a
-hint (`hintstore.py`). It drops the hint once the owner has confirmed that it holds the record
-(`hints.py`), or after hours once most other owners hold it. Only an operator drops one sooner.
-Anti-entropy finds what no hint covers: owners compare hash trees and send each other
-what differs.
+hint (`hintstore.py`); with no fallback left, the coordinator does. It drops the hint once the owner
+has confirmed that it holds the record, or after hours once a majority of the owners do (`hints.py`).
+A hint is passed on if the owners change or its keeper leaves. It is dropped undelivered only on an
+operator's order, if it is damaged, or if it comes from a backup and is older than the grace.
+
+Anti-entropy finds what no hint covers: owners compare hash trees and send each other what differs.
+
+The scrubber finds tombstones. The first owner then asks all others, and if they hold exactly that
+tombstone, each erases it (`reaper.py`).
 
     hints.py         hinted handoff: keep, deliver, drop
     hintstore.py     the hints of this node; `hintqueue.py` is those for one owner
@@ -18,6 +23,6 @@ what differs.
     agreement.py     since when all owners of a partition hold the same: what may be forgotten
     scrubber.py      reads everything now and then, so that no damage stays unseen
     reaper.py        drops a tombstone once no copy of what it deleted can come back. Mode `strong`
-                     has a reaper of its own, in `core/registers`. The scrubber shows both what is dead
+                     has a reaper of its own, in `core/registers`
     wiring.py        hands each of these what it needs of the others
 """

@@ -1,10 +1,10 @@
 """Hinted handoff: writes that an owner could not take are kept for it here, and delivered later.
 
-Promises: an acknowledged hint is dropped only after an owner has acknowledged it durably; it is
-delivered as the merge of all records that came for its key; hints take a bounded amount of memory
-and disk. Never: lets a client's write fail for want of room: the hint is refused, and the partition
-is noted as differing. Input: KeepHint, ReadHint, ReplicaWritten and ReplicaRefused of deliveries,
-orders of operators, ticks.
+Promises: an acknowledged hint stays until its owner, or after hours a majority of the owners, holds
+it durably (`__init__.py` names the three exceptions); it is delivered as the merge of all records
+that came for its key; hints take a bounded amount of memory and disk. Never: lets a client's write
+fail for want of room: the hint is refused, and the partition is noted as differing. Input: KeepHint,
+ReadHint, ReplicaWritten and ReplicaRefused of deliveries, orders of operators, ticks.
 
     coordinator ─ KeepHint ─► fallback ─ commit ─► HintKept      a vote for W, in mode `eventual` only
     fallback ─ WriteReplica ─► owner                             once it can be reached, at a limited rate

@@ -9,7 +9,9 @@ all members learn it       ─► heldring.py keeps it durably, and helps member
 the new owners copy        ─► taker.py    from `source.py` on an old owner, at the speed of `pace.py`
 ... and are ready          ─► steward.py  proposes the ring in which they own the partition
 
-Who should own what in the next ring is arithmetic: `core/placement` computes it.
+Who should own what in the next ring is arithmetic: `core/placement` computes it. The node that an
+operator asked proposes the plan, and the steward, the first member that is up and stays, the rings
+that follow. A majority of the present members decides. Only `force-remove` can do without one.
 
 gate.py        keeps messages of one epoch from acting in another, if their partition has changed
 leftovers.py   hands over and drops copies of partitions that this node does not own any more
