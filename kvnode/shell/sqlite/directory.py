@@ -1,8 +1,9 @@
 """The data directory: it has one owner at a time, and its files are checked before they are
 trusted.
 
-Promises: it refuses, each with one clear sentence: a second process, another node's directory, a
-newer format, a corrupt file, and files that do not belong together. The boot number is durable, and
+Promises: it refuses, each with one clear sentence: a second process, the directory of another node
+or engine, a newer format, a corrupt file, and files that do not belong together.
+The boot number is durable, and
 outside any WAL, before anything else is written. Below durability `fsync` it is known whether the
 last end may have lost acknowledged writes. If it may, a log whose tail is missing or torn counts as
 whole.
@@ -29,6 +30,8 @@ from kvnode.shell.store import Identity, StoreFailed, StoreLocked
 
 WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"
 LOG, TABLE = "log.db", "table.db"
+TABLES = {"sqlite": TABLE, "rocksdb": "table.rocks"}
+"""Engine -> the name of its table. By that name a directory tells which engine made it."""
 SCHEMAS = {
     LOG: ("CREATE TABLE IF NOT EXISTS log (n INTEGER PRIMARY KEY, batch BLOB NOT NULL)",),
     TABLE: (
@@ -59,9 +62,12 @@ PROCESS = b"process"
 class Directory:
     """An open, locked, checked data directory."""
 
+    engine = "sqlite"
+
     def __init__(self, path: Path, node: str, durability: str = "fsync") -> None:
         """Open and lock the directory, or create it. Raises `StoreFailed`."""
         self.path = path
+        self.table = path / TABLES[self.engine]
         self.node = node
         self.disk_id = 0
         self.boot = 0
@@ -79,6 +85,7 @@ class Directory:
         self._take_lock()
         with contextlib.ExitStack() as undo:
             undo.callback(self.release)
+            self._refuse_other_engines()
             self._open_files()
             undo.pop_all()
 
@@ -97,6 +104,14 @@ class Directory:
 
     # ---- the files -------------------------------------------------------------------------
 
+    def _refuse_other_engines(self) -> None:
+        for engine, table in TABLES.items():
+            if engine != self.engine and (self.path / table).exists():
+                raise StoreFailed(
+                    f"{self.path} was made by engine {engine}, not {self.engine}: "
+                    f"start with --engine {engine}, or name another directory"
+                )
+
     def _open_files(self) -> None:
         """Check both files, then find out whose they are."""
         with contextlib.ExitStack() as stack:
@@ -104,7 +119,9 @@ class Directory:
                 stack.enter_context(contextlib.closing(self._open(name))) for name in (LOG, TABLE)
             )
             with refusing_damage(self.path):
-                self._identify(log, table)
+                self._identify(log, read_meta(table, "disk_id"))
+                write_meta(table, {"format": FORMAT, "disk_id": self.disk_id})
+                table.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
     def _open(self, name: str) -> sqlite3.Connection:
         """Create a file with its tables, or check the existing one."""
@@ -171,7 +188,7 @@ class Directory:
 
     # ---- whose it is -----------------------------------------------------------------------
 
-    def _identify(self, log: sqlite3.Connection, table: sqlite3.Connection) -> None:
+    def _identify(self, log: sqlite3.Connection, its_disk_id: bytes | None) -> None:
         """Find out whose directory this is, and count the boot. Both are durable when this returns."""
         owner = (read_meta(log, "node") or self.node.encode()).decode(errors="replace")
         if owner != self.node:
@@ -180,10 +197,11 @@ class Directory:
             )
         # The log is written first. So a table that names a disk_id has, or had, a log that names
         # the same.
-        disk_id, its_disk_id = read_meta(log, "disk_id"), read_meta(table, "disk_id")
+        disk_id = read_meta(log, "disk_id")
         if its_disk_id is not None and disk_id != its_disk_id:
             raise StoreFailed(
-                f"{self.path}: {LOG} is not the one that {TABLE} was filled from. {WAY_OUT}"
+                f"{self.path}: {LOG} is not the one that {self.table.name} was filled from. "
+                f"{WAY_OUT}"
             )
         self.disk_id = secrets.randbits(DISK_ID_BITS) if disk_id is None else int(disk_id)
         self.boot = int(read_meta(log, "boot") or b"0") + 1
@@ -198,11 +216,9 @@ class Directory:
             CUT: self.cut,
         }
         write_meta(log, {**ours, ENDS_WITH: self._outlives.decode()})
-        write_meta(table, {"format": FORMAT, "disk_id": self.disk_id})
-        # Both are written into the file itself: damage to a WAL may cost commits, but must not
-        # repeat a boot number.
-        for connection in (log, table):
-            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        # It is written into the file itself: damage to a WAL may cost commits, but must not repeat
+        # a boot number.
+        log.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
     def identity(self) -> Identity:
         """The node, disk and boot of this directory, and its ring. Raises `StoreFailed`."""
@@ -217,9 +233,9 @@ class Directory:
     def disk_bytes(self) -> int:
         """The size of all its files."""
         total = 0
-        for name in os.listdir(self.path):
+        for file in (*self.path.iterdir(), *self.table.glob("*")):
             with contextlib.suppress(FileNotFoundError):
-                total += (self.path / name).stat().st_size
+                total += file.stat().st_size
         return total
 
     def disk_free_bytes(self) -> int:

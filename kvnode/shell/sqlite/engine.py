@@ -27,12 +27,13 @@ from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.store import CUT, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
-from kvnode.shell.sqlite.directory import ENDS_WITH, LOG, TABLE, WAY_OUT, Directory
-from kvnode.shell.sqlite.flusher import Flush, Flusher
+from kvnode.shell.sqlite.directory import ENDS_WITH, LOG, WAY_OUT, Directory
+from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.log import CommitLog
 from kvnode.shell.sqlite.memtable import EMPTY
+from kvnode.shell.sqlite.table import Table, TableReader
 from kvnode.shell.store import EngineStats, StoreFailed
 from kvnode.shell.wake import Wake
 
@@ -57,30 +58,40 @@ class SqliteEngine:
         self._flush_waits = False
         self._last_turn = 0
         self._flushes = 0
+        self._rows_indexed = 0
         self._closed = False
         self._votes: deque[int] = deque()
         """Turns with facts or registers that are not durable yet; used at durability `none`."""
         with contextlib.ExitStack() as undo:
             self._wake = Wake()
             undo.callback(self._wake.close)
-            self._directory = Directory(path, node, durability)
+            self._directory = self._open_directory(path, node)
             undo.callback(self._directory.release)
             self.identity = self._directory.identity()
             self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake)
             undo.callback(self._log.close, config.STOP_S_MAX)
-            boot = self.identity.boot
-            self._rows_indexed = index_table(path / TABLE)
-            self._flusher = Flusher(path / TABLE, boot, settings.compress_min_bytes, self._wake)
+            self._flusher = self._open_flusher()
             undo.callback(self._flusher.stop, config.STOP_S_MAX)
-            self._layers = self._open_layers(path / TABLE, boot)
+            self._layers = self._open_layers(self._directory.table)
             undo.callback(self._layers.close)
             self._flusher.start()
             undo.pop_all()
 
-    def _open_layers(self, path: Path, boot: int) -> Layers:
+    def _open_directory(self, path: Path, node: str) -> Directory:
+        return Directory(path, node, self.durability)
+
+    def _open_flusher(self) -> FlushThread:
+        table = self._directory.table
+        self._rows_indexed = index_table(table)
+        return Flusher(table, self.identity.boot, self._settings.compress_min_bytes, self._wake)
+
+    def _open_table(self) -> Table:
+        return TableReader(self._directory.table, self.identity.boot)
+
+    def _open_layers(self, path: Path) -> Layers:
         """Begin with what the table holds, then apply the newer batches of the log."""
         try:
-            layers = Layers(path, boot, self._settings.cache_bytes)
+            layers = Layers(self._open_table(), self._settings.cache_bytes)
             self._log.replay(layers.table.meta("mark"), layers.table.meta("logged"), layers.replay)
         except UNUSABLE as error:
             raise StoreFailed(f"{path.parent} cannot be read ({error}). {WAY_OUT}") from error

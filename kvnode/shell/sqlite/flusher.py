@@ -17,6 +17,7 @@ It only has to be done before the next memtable is full (`may_rest`).
 from __future__ import annotations
 
 import time
+from abc import ABC, abstractmethod
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Event, Thread
@@ -58,29 +59,19 @@ def may_rest(done: float, fill: float, fill_before: float, took_s: float) -> boo
     return fill > fill_before and min(done, 1) > due
 
 
-class Flusher(Thread):
+class FlushThread(Thread, ABC):
     """The one thread that writes to the table."""
 
-    def __init__(self, path: Path, boot: int, compress_min: int, wake: Wake) -> None:
-        """Open the file. Raises `StoreFailed`. The caller calls `start` afterwards."""
+    def __init__(self, wake: Wake) -> None:
         super().__init__(name="flusher", daemon=True)
         self._wake = wake
         self._jobs: SimpleQueue[Flush | list[Emptied] | None] = SimpleQueue()
         self._stopping = Event()
-        # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
-        self._worker = Worker(path, "FULL", autocommit=False)
-        self._steps = Steps(boot, compress_min)
-        self._keys = self._count("keys")
-        self._value_bytes = self._count("value_bytes")
         self.finished: SimpleQueue[Flush] = SimpleQueue()
         self.failure = ""
         """Why nothing more can be flushed; empty while all is well."""
         self.fill = 0.0
         """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
-
-    def _count(self, name: str) -> int:
-        row = self._worker.ask("SELECT value FROM meta WHERE key=?", (name,))
-        return 0 if row is None else int(decode_meta(name, row[0]))
 
     # ---- what the loop calls ---------------------------------------------------------------
 
@@ -99,7 +90,7 @@ class Flusher(Thread):
         if self.is_alive():
             self.join(seconds)
             return not self.is_alive()
-        return self._worker.close(seconds)
+        return self._close(seconds)
 
     # ---- the thread ------------------------------------------------------------------------
 
@@ -118,9 +109,40 @@ class Flusher(Thread):
             self.failure = f"the flusher stopped: {error!r}"
             raise
         finally:
-            self._worker.close(config.STOP_S_MAX)
+            self._close(config.STOP_S_MAX)
             if self.failure:
                 self._wake.ring()
+
+    @abstractmethod
+    def _write(self, job: Flush) -> None:
+        """Do a flush, and put it into `finished` once it is durable. Raises `StoreFailed`."""
+
+    def _close(self, seconds: float) -> bool:
+        """Close what this thread has open. False if that did not happen in time."""
+        return True
+
+    def _empty(self, part: Emptied) -> None:
+        while part and not self._stopping.wait(config.FORGET_PAUSE_S):
+            for _ in range(min(config.FORGET_ROWS, len(part))):
+                part.popitem()
+        part.clear()  # an empty dict keeps its table
+
+
+class Flusher(FlushThread):
+    """The thread for a table in SQLite."""
+
+    def __init__(self, path: Path, boot: int, compress_min: int, wake: Wake) -> None:
+        """Open the file. Raises `StoreFailed`. The caller calls `start` afterwards."""
+        super().__init__(wake)
+        # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
+        self._worker = Worker(path, "FULL", autocommit=False)
+        self._steps = Steps(boot, compress_min)
+        self._keys = self._count("keys")
+        self._value_bytes = self._count("value_bytes")
+
+    def _count(self, name: str) -> int:
+        row = self._worker.ask("SELECT value FROM meta WHERE key=?", (name,))
+        return 0 if row is None else int(decode_meta(name, row[0]))
 
     def _write(self, job: Flush) -> None:
         keys, value_bytes = self._keys, self._value_bytes
@@ -153,8 +175,5 @@ class Flusher(Thread):
         self._worker.ask("COMMIT")
         self._worker.ask(CHECKPOINT)
 
-    def _empty(self, part: Emptied) -> None:
-        while part and not self._stopping.wait(config.FORGET_PAUSE_S):
-            for _ in range(min(config.FORGET_ROWS, len(part))):
-                part.popitem()
-        part.clear()  # an empty dict keeps its table
+    def _close(self, seconds: float) -> bool:
+        return self._worker.close(seconds)

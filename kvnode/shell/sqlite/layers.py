@@ -47,7 +47,6 @@ import contextlib
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
-from pathlib import Path
 
 from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, Span, leaf_of
@@ -58,7 +57,7 @@ from kvnode.protocol.ring import SLOTS
 from kvnode.shell.sqlite.cache import HotCache
 from kvnode.shell.sqlite.format import LogRow
 from kvnode.shell.sqlite.memtable import EMPTY, Emptied, Memtable
-from kvnode.shell.sqlite.table import TableReader
+from kvnode.shell.sqlite.table import Table
 
 UNUSABLE = (sqlite3.Error, ValueError, Unreadable)
 """What reading a damaged file raises, and decoding a number that is damaged."""
@@ -67,9 +66,9 @@ UNUSABLE = (sqlite3.Error, ValueError, Unreadable)
 class Layers:
     """All that one data directory holds. Only the loop's thread calls it."""
 
-    def __init__(self, path: Path, boot: int, cache_bytes: int) -> None:
+    def __init__(self, table: Table, cache_bytes: int) -> None:
         """Begin with what the table holds. Raises one of `UNUSABLE`."""
-        self.table = TableReader(path, boot)
+        self.table = table
         self.keys, self.value_bytes = self.table.meta("keys"), self.table.meta("value_bytes")
         self.memtable = Memtable()
         self.frozen = EMPTY

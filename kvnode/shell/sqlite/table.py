@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
+from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
@@ -43,22 +44,115 @@ ROWS_AT_ONCE = 512
 T = TypeVar("T")
 
 
-class TableReader:
-    """Reads single rows and ranges, beside the connection that writes."""
+class Table(ABC):
+    """What the layers ask of a table, in SQLite or in RocksDB."""
 
-    def __init__(self, path: Path, boot: int) -> None:
+    def __init__(self, boot: int) -> None:
         self._boot = boot
-        self._connection = open_to_read(path)
-        self._connection.execute("PRAGMA wal_autocheckpoint=0")
-        self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
         self.unreadable = 0
         """Reads that met a damaged row or page."""
         self.unreadable_hints = 0
         self.misplaced = False
         """Whether the index has an entry under the wrong leaf. Then some key is in no leaf."""
 
+    def decode(self, key: bytes, row: bytes) -> Held:
+        """The record in a row. Raises `Unreadable`."""
+        try:
+            return decode_row(key, row, self._boot)
+        except Damaged as error:
+            raise self._unreadable(key) from error
+
+    def decode_register(self, key: bytes, row: bytes) -> bytes | None:
+        """The register in a row; None where it is damaged."""
+        try:
+            return decode_register_row(key, row)
+        except Damaged:
+            self.unreadable += 1
+            return None
+
+    def _unreadable(self, *key: bytes) -> Unreadable:
+        self.unreadable += 1
+        return Unreadable(*key)
+
+    @abstractmethod
     def get(self, key: bytes) -> Held | None:
         """The record in the table; None where there is none. Raises `Unreadable`."""
+
+    @abstractmethod
+    def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Up to `limit` rows above `after` whose key starts with `prefix`, in byte order, not
+        decoded. Raises `Unreadable`.
+        """
+
+    @abstractmethod
+    def register(self, key: bytes) -> bytes:
+        """A key's register; empty where there is none. Raises `Unreadable`."""
+
+    @abstractmethod
+    def register_keys(self) -> Iterator[bytes]:
+        """Every key with a register. Raises `Unreadable` or `sqlite3.Error`."""
+
+    @abstractmethod
+    def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """The same as `rows`, for registers."""
+
+    @abstractmethod
+    def is_orphan(self, leaf: int, key: bytes) -> bool:
+        """Whether the index names a key that has neither a record nor a register. Raises
+        `Unreadable`.
+        """
+
+    @abstractmethod
+    def keys_in(self, leaf: int) -> list[bytes]:
+        """The keys of a leaf. Some of them may have no row any more. Raises `Unreadable`."""
+
+    @abstractmethod
+    def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
+        """The readable keys of these leaves, by leaf, each with its digest or mark. Raises
+        `Unreadable`.
+        """
+
+    @abstractmethod
+    def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
+        """What `get` returns for each of these keys. Those that cannot be read are left out."""
+
+    @abstractmethod
+    def pages(self) -> Iterator[tuple[int, bytes | None]]:
+        """The saved leaves, slot by slot: empty where all leaves of the slot are, None where they
+        are damaged.
+        """
+
+    @abstractmethod
+    def leaves(self) -> Iterator[int]:
+        """The leaves of which the table has, or had, a key."""
+
+    @abstractmethod
+    def hints(self) -> dict[HintKey, Hint | None]:
+        """Every hint; None where it is damaged."""
+
+    @abstractmethod
+    def facts(self) -> tuple[dict[str, bytes], set[str]]:
+        """The facts that can be read, and the names of the damaged ones."""
+
+    @abstractmethod
+    def meta(self, name: str) -> int:
+        """A number from the table's meta; 0 where there is none."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Stop reading."""
+
+
+class TableReader(Table):
+    """Reads single rows and ranges, beside the connection that writes."""
+
+    def __init__(self, path: Path, boot: int) -> None:
+        super().__init__(boot)
+        self._connection = open_to_read(path)
+        self._connection.execute("PRAGMA wal_autocheckpoint=0")
+        self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
+
+    def get(self, key: bytes) -> Held | None:
         try:
             row = self._connection.execute("SELECT value FROM kv WHERE key=?", (key,)).fetchone()
         except sqlite3.Error as error:
@@ -66,9 +160,6 @@ class TableReader:
         return None if row is None else self.decode(key, row[0])
 
     def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Up to `limit` rows above `after` whose key starts with `prefix`, in byte order, not
-        decoded. Raises `Unreadable`.
-        """
         return self._page("kv", after, prefix, limit)
 
     def _page(
@@ -86,15 +177,7 @@ class TableReader:
         except sqlite3.Error as error:
             raise self._unreadable() from error
 
-    def decode(self, key: bytes, row: bytes) -> Held:
-        """The record in a row. Raises `Unreadable`."""
-        try:
-            return decode_row(key, row, self._boot)
-        except Damaged as error:
-            raise self._unreadable(key) from error
-
     def register(self, key: bytes) -> bytes:
-        """A key's register; empty where there is none. Raises `Unreadable`."""
         try:
             row = self._connection.execute(
                 "SELECT value FROM registers WHERE key=?", (key,)
@@ -104,33 +187,19 @@ class TableReader:
             raise self._unreadable(key) from error
 
     def register_keys(self) -> Iterator[bytes]:
-        """Every key with a register. Raises `sqlite3.Error`."""
         for (key,) in self._connection.execute("SELECT key FROM registers"):
             yield key
 
     def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """The same as `rows`, for registers."""
         return self._page("registers", after, prefix, limit)
 
-    def decode_register(self, key: bytes, row: bytes) -> bytes | None:
-        """The register in a row; None where it is damaged."""
-        try:
-            return decode_register_row(key, row)
-        except Damaged:
-            self.unreadable += 1
-            return None
-
     def is_orphan(self, leaf: int, key: bytes) -> bool:
-        """Whether the index names a key that has neither a record nor a register. Raises
-        `Unreadable`.
-        """
         try:
             return self._connection.execute(ORPHAN, (leaf, key)).fetchone() is not None
         except sqlite3.Error as error:
             raise self._unreadable(key) from error
 
     def keys_in(self, leaf: int) -> list[bytes]:
-        """The keys of a leaf. Some of them may have no row any more. Raises `Unreadable`."""
         try:
             found = self._connection.execute(
                 "SELECT key FROM places WHERE leaf=?", (leaf,)
@@ -142,9 +211,6 @@ class TableReader:
         return keys
 
     def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
-        """The readable keys of these leaves, by leaf, each with its digest or mark. Raises
-        `Unreadable`.
-        """
         found: defaultdict[int, list[tuple[bytes, bytes]]] = defaultdict(list)
         keys: dict[bytes, int] = {}
         for some in _pieces(sorted(leaves)):
@@ -164,7 +230,6 @@ class TableReader:
         return found
 
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
-        """What `get` returns for each of these keys. Those that cannot be read are left out."""
         found: dict[bytes, Held | None] = {}
         for some in _pieces(keys):
             try:
@@ -195,16 +260,9 @@ class TableReader:
         except sqlite3.Error as error:
             raise self._unreadable() from error
 
-    def _unreadable(self, *key: bytes) -> Unreadable:
-        self.unreadable += 1
-        return Unreadable(*key)
-
     # ---- at boot ---------------------------------------------------------------------------
 
     def pages(self) -> Iterator[tuple[int, bytes | None]]:
-        """The saved leaves, slot by slot: empty where all leaves of the slot are, None where they
-        are damaged.
-        """
         for slot, row in self._connection.execute("SELECT slot, hashes FROM leaves"):
             try:
                 page = decode_page(slot, row)
@@ -214,12 +272,10 @@ class TableReader:
             yield slot, page
 
     def leaves(self) -> Iterator[int]:
-        """The leaves of which the table has, or had, a key."""
         for (leaf,) in self._connection.execute("SELECT DISTINCT leaf FROM places"):
             yield leaf
 
     def hints(self) -> dict[HintKey, Hint | None]:
-        """Every hint; None where it is damaged."""
         found: dict[HintKey, Hint | None] = {}
         for owner, key, row in self._connection.execute("SELECT owner, key, value FROM hints"):
             of = NodeId(str(owner)), key
@@ -231,7 +287,6 @@ class TableReader:
         return found
 
     def facts(self) -> tuple[dict[str, bytes], set[str]]:
-        """The facts that can be read, and the names of the damaged ones."""
         found, damaged = {}, set()
         for name, row in self._connection.execute("SELECT name, value FROM facts"):
             try:
@@ -241,12 +296,10 @@ class TableReader:
         return found, damaged
 
     def meta(self, name: str) -> int:
-        """A number from the table's meta; 0 where there is none."""
         row = self._connection.execute("SELECT value FROM meta WHERE key=?", (name,)).fetchone()
         return int(decode_meta(name, row[0])) if row is not None else 0
 
     def close(self) -> None:
-        """Close the connection."""
         self._connection.close()
 
 
