@@ -75,7 +75,7 @@ def command_line() -> argparse.ArgumentParser:
     add("--weight", type=int, default=1, help="If it joins: its share of the data (default: 1).")
     add("--redis", default="", help="HOST:PORT for clients of Redis (default: none).")
     add("--memcached", default="", help="HOST:PORT for clients of memcached (default: none).")
-    add("--engine", default="sqlite", help="sqlite (default) or memory.")
+    add("--engine", default="sqlite", help="sqlite (default), rocksdb or memory.")
     add("--durability", default="fsync", help="fsync (default), os or none.")
     add("--allow-faults", action="store_true", help="Let clients order faults inside this node.")
     add(

@@ -68,7 +68,20 @@ ENTRY_OVERHEAD_BYTES = 300
 dict."""
 
 TABLE_CACHE_KB = 8 * 1024
-"""SQLite's own page cache, on the connection that reads the table."""
+"""SQLite's own page cache, on the connection that reads the table; or RocksDB's cache of blocks."""
+
+ROCKS_BUFFER_BYTES = 1024 * 1024 * 1024
+"""RocksDB writes its buffer to a file by itself at this size. It is so large that the end of our flush
+comes first; memory is taken only as it is used."""
+
+ROCKS_ARENA_BYTES = 1024 * 1024
+"""The pieces in which that buffer takes memory."""
+
+ROCKS_PAUSE_S = 0.0001
+"""How long a flush to RocksDB leaves the interpreter to the loop after each batch."""
+
+ROCKS_TEXT_LOG_BYTES, ROCKS_TEXT_LOGS = 1024 * 1024, 2
+"""Size and number of the files in which RocksDB tells what it does. The oldest one is deleted."""
 
 ABSENT_REMEMBERED = 4096
 """Keys that were found absent a moment ago. Their first write need not look again."""

@@ -5,7 +5,7 @@ loop.py        one thread: reads messages, takes a turn, sends, commits, acknowl
 transport.py   frames over ZeroMQ. `sharing.py` and `unread.py` keep greedy and deaf clients in bounds
 doors.py       sockets for clients of Redis and memcached
 store.py       what a storage engine promises
-engines.py     the engines by name: `sqlite/`, and `memory.py` for tests and caches
+engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world
 joining.py     how a new node learns of its cluster
 vitals.py      the process and the disk in figures

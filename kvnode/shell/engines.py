@@ -11,9 +11,9 @@ from pathlib import Path
 from kvnode.config import Settings
 from kvnode.shell.memory import MemoryEngine
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.store import Engine
+from kvnode.shell.store import Engine, StoreFailed
 
-ENGINES = ("sqlite", "memory")
+ENGINES = ("sqlite", "rocksdb", "memory")
 
 
 def open_engine(
@@ -24,4 +24,13 @@ def open_engine(
     if name == "memory":
         return MemoryEngine(node)
     assert path is not None
+    if name == "rocksdb":
+        try:
+            from kvnode.shell.rocks.engine import RocksEngine
+        except ImportError as error:
+            raise StoreFailed(
+                f"engine rocksdb needs the package rocksdict ({error}): "
+                "run pip install '.[rocksdb]' in the source of kvctl"
+            ) from error
+        return RocksEngine(path, node, durability, settings)
     return SqliteEngine(path, node, durability, settings)

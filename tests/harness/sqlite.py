@@ -32,6 +32,7 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId
+from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.sqlite.format import decode_meta, decode_page, decode_register_row, decode_row
 from kvnode.shell.sqlite.memtable import EMPTY
@@ -134,10 +135,10 @@ def aside_after(turn: int) -> Aside:
     return Aside({of: hint for of, hint in hints.items() if hint is not None}, facts)
 
 
-def child(path: str, first: str, flush_rows: str) -> None:
+def child(path: str, first: str, flush_rows: str, name: str) -> None:
     """Write turns from `first` on, and say which are durable, until killed."""
     config.FLUSH_ROWS, config.FLUSH_STATEMENTS = int(flush_rows), 2
-    engine = opened(Path(path))
+    engine = open_engine(name, Path(path), "n1", "fsync", SMALL)
     turn = int(first)
     rng = random.Random()
     told = 0
@@ -157,10 +158,12 @@ def child(path: str, first: str, flush_rows: str) -> None:
 class Child:
     """A process that writes to a directory."""
 
-    def __init__(self, path: Path, first: int = 1, flush_rows: int = 7) -> None:
+    def __init__(
+        self, path: Path, first: int = 1, flush_rows: int = 7, engine: str = "sqlite"
+    ) -> None:
         call = (
             f"from tests.harness.sqlite import child; child({str(path)!r}, '{first}', "
-            f"'{flush_rows}')"
+            f"'{flush_rows}', {engine!r})"
         )
         root = Path(__file__).parents[2]
         self._process = subprocess.Popen(
@@ -178,6 +181,12 @@ class Child:
             if not self.durable:
                 deadline = time.monotonic() + seconds
             self.durable = int(line)
+
+    def run_to(self, turn: int) -> None:
+        """Let it write until this turn is durable."""
+        assert self._process.stdout is not None
+        while self.durable < turn:
+            self.durable = int(self._process.stdout.readline())
 
     def _read_all(self) -> None:
         assert self._process.stdout is not None

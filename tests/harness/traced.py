@@ -6,15 +6,18 @@ from pathlib import Path
 
 from kvnode.config import Settings
 from kvnode.core.values.store import Aside
+from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 from tests.harness.store import held, wait
 
 
-def child(path: str, durability: str, turns: str, memtable: str) -> None:
+def child(path: str, durability: str, turns: str, memtable: str, name: str = "sqlite") -> None:
     """Write turns one by one, and say which are durable, and how it ended."""
     try:
-        engine = SqliteEngine(Path(path), "n1", durability, Settings(memtable_bytes=int(memtable)))
+        engine = open_engine(
+            name, Path(path), "n1", durability, Settings(memtable_bytes=int(memtable))
+        )
     except StoreFailed as failed:
         return print(f"refused: {failed}", flush=True)
     try:

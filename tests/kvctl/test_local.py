@@ -352,6 +352,7 @@ def test_a_node_that_dies_while_starting_is_told_with_its_last_words(
         ("--name", ""),
         ("--base-port", "70000"),
         ("--durability", "hope"),
+        ("--engine", "steam"),
         ("--config", "/no/such/file"),
     ],
     ids=" ".join,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 NODES, N, Q, BASE_PORT = 5, 3, 256, 7001
 DURABILITIES = ("fsync", "os", "none")
+ENGINES = ("sqlite", "rocksdb")
 
 Name = Annotated[str, typer.Option("--name", metavar="NAME", help="The cluster's name.")]
 
@@ -53,6 +55,9 @@ def up(
     ] = None,
     durability: Annotated[
         str | None, typer.Option(metavar="LEVEL", help="fsync (default), os or none.")
+    ] = None,
+    engine: Annotated[
+        str | None, typer.Option(metavar="NAME", help="sqlite (default) or rocksdb, an extra.")
     ] = None,
     settings: Annotated[
         str | None, typer.Option("--config", metavar="FILE.toml", help="Settings for every node.")
@@ -105,6 +110,7 @@ def up(
         "q": q,
         "base_port": base_port,
         "durability": durability,
+        "engine": engine,
         "config": settings,
         "allow_faults": allow_faults,
         "fronts": fronts,
@@ -197,6 +203,11 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         raise Usage(f"-q must be a power of two, {Q_MIN}..{Q_MAX}, not {q}")
     if durability not in DURABILITIES:
         raise Usage(f"--durability must be one of {', '.join(DURABILITIES)}, not {durability!r}")
+    engine = str(asked["engine"] or ENGINES[0])
+    if engine not in ENGINES:
+        raise Usage(f"--engine must be one of {', '.join(ENGINES)}, not {engine!r}")
+    if engine == "rocksdb" and find_spec("rocksdict") is None:
+        raise Usage("--engine rocksdb needs pip install '.[rocksdb]' in the source of kvctl")
     settings = str(asked["config"] or "")
     if settings and not Path(settings).is_file():
         raise Usage(f"there is no file {settings}")
@@ -208,6 +219,7 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         nodes=nodes,
         n=n,
         q=q,
+        engine=engine,
         durability=durability,
         config=config,
         allow_faults=allowed,
@@ -225,6 +237,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "n": spec.n,
         "q": spec.q,
         "durability": spec.durability,
+        "engine": spec.engine,
         "base_port": spec.base_port,
         "config": spec.config,
         "allow_faults": spec.allow_faults,

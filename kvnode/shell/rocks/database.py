@@ -1,0 +1,133 @@
+"""RocksDB as a sorted map of bytes. All calls of rocksdict are here.
+
+Promises: a crash leaves the batches up to some point, each one whole, and at least those before the
+last `sync`. Damage raises `Damaged`, also in the middle of a range.
+Never: uses the WAL of RocksDB, or pickle; waits for a write to the disk while it holds the
+interpreter, except to open and to close.
+
+rocksdict holds the interpreter in every call but a flush. So `write` goes to memory alone and
+declines when RocksDB would stall, and `sync` does all the waiting. Its errors are plain `Exception`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import rocksdict
+
+from kvnode import config
+from kvnode.core.values.order import upper_bound
+from kvnode.shell.sqlite.directory import WAY_OUT, make_durably
+from kvnode.shell.sqlite.format import Damaged
+from kvnode.shell.store import StoreFailed
+
+Change = tuple[bytes, bytes | None]
+"""The name of a row, and the row; None deletes it."""
+
+BLOOM_BITS = 10
+"""Bits of filter for each row: one in a hundred absent keys costs the read of a block."""
+
+
+class Database:
+    """One open RocksDB. One thread reads it and one writes it."""
+
+    def __init__(self, path: Path) -> None:
+        """Open or create it. Raises `StoreFailed`."""
+        self.path = path
+        self._writing = rocksdict.WriteOptions()
+        self._writing.disable_wal = True  # type: ignore[assignment, method-assign]  # a wrong stub
+        self._writing.no_slowdown = True
+        options = _options()
+        try:
+            make_durably(path)
+            # Without its file CURRENT, RocksDB would begin anew and delete all rows.
+            options.create_if_missing(not any(path.glob("*.sst")))
+            # A family that is not named gets the options of the last start.
+            self._db = rocksdict.Rdict(str(path), options, {"default": options})
+        except Exception as error:
+            raise StoreFailed(
+                f"{path} cannot be opened ({error}). If the disk is sound, it is damaged. {WAY_OUT}"
+            ) from error
+
+    def get(self, name: bytes) -> bytes | None:
+        """The row of this name; None where there is none. Raises `Damaged`."""
+        try:
+            return self._db.get(name)
+        except Exception as error:
+            raise Damaged(str(error)) from error
+
+    def under(self, prefix: bytes, first: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+        """The names that start with `prefix`, from `first` on, with their rows. Raises `Damaged`."""
+        reading, end = rocksdict.ReadOptions(), upper_bound(prefix)
+        assert end is not None
+        reading.set_iterate_upper_bound(end)
+        cursor = self._db.iter(reading)
+        try:
+            cursor.seek(max(prefix, first))
+            while cursor.valid():
+                yield cursor.key(), cursor.value()
+                cursor.next()
+            cursor.status()  # a damaged block looks like the end
+        except Exception as error:
+            raise Damaged(str(error)) from error
+        finally:
+            del cursor  # in a traceback it would keep the files open and locked
+
+    def write(self, changes: Iterable[Change]) -> bool:
+        """Apply a batch in memory. False if RocksDB takes none for now. Raises `StoreFailed`."""
+        batch = rocksdict.WriteBatch(raw_mode=True)
+        for name, row in changes:
+            if row is None:
+                batch.delete(name)
+            else:
+                batch.put(name, row)
+        try:
+            self._db.write(batch, self._writing)
+        except Exception as error:
+            if "Write stall" in str(error):
+                return False
+            raise self._failed(error) from error
+        return True
+
+    def sync(self) -> None:
+        """Make all batches durable. Raises `StoreFailed`."""
+        try:
+            self._db.flush(wait=True)
+        except Exception as error:
+            raise self._failed(error) from error
+
+    def close(self) -> None:
+        """Close the files. Raises `StoreFailed` if a write has failed."""
+        try:
+            self._db.close()
+        except Exception as error:
+            raise self._failed(error) from error
+        finally:
+            del self._db
+
+    def _failed(self, error: Exception) -> StoreFailed:
+        if str(error).startswith("Corruption"):
+            return StoreFailed(f"{self.path} is damaged ({error}). {WAY_OUT}")
+        return StoreFailed(
+            f"{self.path} cannot be written ({error}): put the disk right, then restart the node"
+        )
+
+
+def _options() -> rocksdict.Options:
+    blocks = rocksdict.BlockBasedOptions()
+    blocks.set_block_cache(rocksdict.Cache(config.TABLE_CACHE_KB * 1024))
+    blocks.set_bloom_filter(BLOOM_BITS, False)
+    # Index and filters are read in pieces through the cache, so memory does not grow with the keys.
+    blocks.set_index_type(rocksdict.BlockBasedIndexType.two_level_index_search())
+    blocks.set_partition_filters(True)
+    blocks.set_cache_index_and_filter_blocks(True)
+    options = rocksdict.Options(raw_mode=True)
+    options.set_block_based_table_factory(blocks)
+    options.set_compression_type(rocksdict.DBCompressionType.zstd())
+    options.set_write_buffer_size(config.ROCKS_BUFFER_BYTES)
+    options.set_arena_block_size(config.ROCKS_ARENA_BYTES)
+    options.set_avoid_unnecessary_blocking_io(True)  # or the end of a scan may delete files
+    options.set_max_log_file_size(config.ROCKS_TEXT_LOG_BYTES)
+    options.set_keep_log_file_num(config.ROCKS_TEXT_LOGS)
+    return options

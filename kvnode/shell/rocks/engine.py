@@ -1,0 +1,63 @@
+"""The rocksdb engine: the sqlite engine with another table, for data beyond memory.
+
+Promises: commits, durabilities, lock and identity are those of the sqlite engine, because the log is
+the same. A start does not read the records. Never: takes a table that lacks a flush for whole: the
+log does not join on to it.
+
+    submit ─► log.db ─► durable
+         └──► memtable ─► frozen ─► flusher ─► table.rocks/ ─► the log is trimmed
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from pathlib import Path
+
+from kvnode.shell.rocks.database import Database
+from kvnode.shell.rocks.flusher import RocksFlusher
+from kvnode.shell.rocks.table import RocksTable, meta_of, meta_rows
+from kvnode.shell.sqlite.directory import LOG, Directory, refusing_damage
+from kvnode.shell.sqlite.engine import SqliteEngine
+from kvnode.shell.store import StoreFailed
+
+
+class RocksDirectory(Directory):
+    """A data directory that keeps its RocksDB open for as long as it is locked."""
+
+    engine = "rocksdb"
+    database: Database
+    _opened = False
+
+    def _open_files(self) -> None:
+        with closing(self._open(LOG)) as log, refusing_damage(self.path):
+            self.database, self._opened = Database(self.table), True
+            its_disk_id = meta_of(self.database, "disk_id")
+            self._identify(log, b"%d" % its_disk_id if its_disk_id else None)
+        if not its_disk_id:
+            taken = self.database.write(meta_rows({"disk_id": self.disk_id}))
+            assert taken, "an empty RocksDB does not stall"
+            self.database.sync()
+
+    def release(self) -> None:
+        """Close the database and unlock the directory. Safe to call twice."""
+        if self._opened:
+            self._opened = False
+            with suppress(StoreFailed):  # the log still has all that was not synced
+                self.database.close()
+        super().release()
+
+
+class RocksEngine(SqliteEngine):
+    """An open data directory whose table is in RocksDB. Only the loop's thread calls it."""
+
+    name = "rocksdb"
+    _directory: RocksDirectory
+
+    def _open_directory(self, path: Path, node: str) -> RocksDirectory:
+        return RocksDirectory(path, node, self.durability)
+
+    def _open_flusher(self) -> RocksFlusher:
+        return RocksFlusher(self._directory.database, self.identity.boot, self._wake)
+
+    def _open_table(self) -> RocksTable:
+        return RocksTable(self._directory.database, self.identity.boot)

@@ -1,0 +1,130 @@
+"""The flusher of the rocksdb engine: it turns a frozen memtable into rows.
+
+Promises: after each batch the rows, their places and the counters agree. A flush is finished only
+when it is synced. Never: tries a failed sync again.
+
+    frozen ─► hints, facts, records, registers, saved leaves ─► mark ─► sync ─► `finished`
+              └─ in batches, each with the counters ───────┘
+
+A node that is told to stop leaves a flush half done. The marks that tell the next start of it are
+those of `kvnode/shell/sqlite/steps.py`.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator
+
+from kvnode import config
+from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
+from kvnode.core.values.marks import counted
+from kvnode.core.values.store import GONE
+from kvnode.protocol.ring import SLOTS
+from kvnode.shell.rocks.database import Change, Database
+from kvnode.shell.rocks.table import (
+    FACT,
+    HINT,
+    PAGE,
+    PLACE,
+    RECORD,
+    REGISTER,
+    meta_of,
+    meta_rows,
+    numbered,
+)
+from kvnode.shell.sqlite.flusher import Flush, FlushThread, may_rest
+from kvnode.shell.sqlite.format import (
+    encode_fact,
+    encode_hint,
+    encode_page,
+    encode_register_row,
+    encode_row,
+)
+from kvnode.shell.wake import Wake
+
+UNCOMPRESSED = sys.maxsize
+"""No row is compressed by itself, because RocksDB compresses whole blocks."""
+
+
+class RocksFlusher(FlushThread):
+    """The thread for a table in RocksDB."""
+
+    def __init__(self, database: Database, boot: int, wake: Wake) -> None:
+        """Raises `StoreFailed`. The caller calls `start` afterwards."""
+        super().__init__(wake)
+        self._database = database
+        self._boot = boot
+        self._counts = {name: meta_of(database, name) for name in ("keys", "value_bytes")}
+
+    def _write(self, job: Flush) -> None:
+        whole = self._copy(job)
+        self._database.sync()
+        if whole:
+            self.finished.put(job)
+            self._wake.ring()
+
+    def _copy(self, job: Flush) -> bool:
+        """Hand all rows to RocksDB. False if the thread was told to stop before."""
+        memtable = job.memtable
+        keys = len(memtable.records) + len(memtable.registers)
+        rows = 1 + len(memtable.hints) + 2 * keys + min(keys, SLOTS)
+        done, began, fill = 0, time.monotonic(), self.fill
+        for batch in self._batches(job):
+            if not self._apply(batch, {"logged": job.logged, "flushing": 1}):
+                return False
+            done += len(batch)
+            while may_rest(done / rows, self.fill, fill, time.monotonic() - began):
+                fill = self.fill
+                self._stopping.wait(config.FLUSH_REST_S)
+        return self._apply([], {"mark": job.mark, "flush": job.number, "flushing": 0})
+
+    def _apply(self, batch: list[Change], marks: dict[str, int]) -> bool:
+        """Write a batch as soon as RocksDB takes it. False if the thread was told to stop before."""
+        pause = config.ROCKS_PAUSE_S
+        while not self._stopping.wait(pause):
+            if self._database.write(batch + meta_rows(self._counts | marks)):
+                return True
+            pause = config.FLUSH_REST_S
+        return False
+
+    def _batches(self, job: Flush) -> Iterator[list[Change]]:
+        """At least one batch. When one is handed out, the counters include it and nothing later."""
+        batch: list[Change] = []
+        size = 0
+        for changes in self._changes(job):
+            batch += changes
+            size += len(changes[0][1] or b"")
+            if len(batch) >= config.FLUSH_ROWS or size >= config.FLUSH_BYTES:
+                yield batch
+                batch, size = [], 0
+        yield batch
+
+    def _changes(self, job: Flush) -> Iterator[list[Change]]:
+        """Each row, together with its place if it has one."""
+        memtable = job.memtable
+        for (owner, key), hint in memtable.hints.items():
+            row = None if hint is None else encode_hint((owner, key), hint, UNCOMPRESSED)
+            yield [(HINT + owner.encode() + b"\0" + key, row)]
+        for name, fact in memtable.facts.items():
+            yield [(FACT + name.encode(), encode_fact(name, fact) if fact else None)]
+        for key, held in memtable.records.items():
+            self._count(memtable.replaced.get(key, 0), counted(key, held))
+            row = None if held is GONE else encode_row(key, held, self._boot, UNCOMPRESSED)
+            yield _placed(RECORD + key, leaf_of(key), row)
+        for key, register in memtable.registers.items():
+            old = memtable.replaced_registers.get(key, 0)
+            self._count(old, counted(key, memtable.weights[key]))
+            row = encode_register_row(key, register) if register else None
+            yield _placed(REGISTER + key, leaf_of(key), row)
+        for slot in memtable.mended | {leaf // SLOT_LEAVES for leaf in memtable.leaves}:
+            now = job.tree.page(slot)  # first: if there is no copy after this, it had not changed
+            yield [(numbered(PAGE, slot), encode_page(slot, memtable.pages.get(slot, now)))]
+
+    def _count(self, old: int, new: int) -> None:
+        self._counts["keys"] += bool(new) - bool(old)
+        self._counts["value_bytes"] += new - old
+
+
+def _placed(name: bytes, leaf: int, row: bytes | None) -> list[Change]:
+    return [(name, row), (numbered(PLACE, leaf) + name, None if row is None else b"")]

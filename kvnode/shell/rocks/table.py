@@ -1,0 +1,156 @@
+"""The table in RocksDB: how its rows are named, and read.
+
+Promises: every key of a damaged block is `Unreadable`, and so is a range that meets the block.
+Never: writes, or takes damage for absence.
+
+    f name             a fact              m name             a number of the table's own
+    h owner 0 key      a hint              p leaf kind key    the place of a record or a register
+    k key              a record            r key              a register
+    l slot             saved leaves
+
+The rows are those of `kvnode/shell/sqlite/format.py`. RocksDB compresses them in blocks, and the
+checksum of a block covers the names in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+
+from kvnode.core.values.marks import weigh
+from kvnode.core.values.store import Hint, HintKey, Unreadable
+from kvnode.core.values.versions import Held
+from kvnode.protocol.ring import SLOTS
+from kvnode.protocol.types import NodeId
+from kvnode.shell.rocks.database import Change, Database
+from kvnode.shell.sqlite.directory import refusing_damage
+from kvnode.shell.sqlite.format import (
+    Damaged,
+    decode_fact,
+    decode_hint,
+    decode_meta,
+    decode_page,
+    decode_register_row,
+    encode_meta,
+)
+from kvnode.shell.sqlite.table import Table
+
+FACT, HINT, RECORD, PAGE, META, PLACE, REGISTER = b"f", b"h", b"k", b"l", b"m", b"p", b"r"
+NUMBER_BYTES = 3
+"""The length of a leaf or a slot in a name."""
+
+
+def numbered(kind: bytes, number: int) -> bytes:
+    """The name of a slot's page, or how the names of a leaf's places begin."""
+    return kind + number.to_bytes(NUMBER_BYTES)
+
+
+def meta_rows(numbers: dict[str, int]) -> list[Change]:
+    """The rows that keep these numbers."""
+    return [(META + name.encode(), encode_meta(name, b"%d" % n)) for name, n in numbers.items()]
+
+
+def meta_of(database: Database, name: str) -> int:
+    """A number that was kept so; 0 where there is none. Raises `StoreFailed`."""
+    with refusing_damage(database.path):
+        row = database.get(META + name.encode())
+        return 0 if row is None else int(decode_meta(name, row))
+
+
+class RocksTable(Table):
+    """Reads single rows and ranges, beside the thread that writes."""
+
+    def __init__(self, database: Database, boot: int) -> None:
+        super().__init__(boot)
+        self._database = database
+
+    def get(self, key: bytes) -> Held | None:
+        try:
+            row = self._database.get(RECORD + key)
+        except Damaged as error:
+            raise self._unreadable(key) from error
+        return None if row is None else self.decode(key, row)
+
+    def register(self, key: bytes) -> bytes:
+        try:
+            row = self._database.get(REGISTER + key)
+            return b"" if row is None else decode_register_row(key, row)
+        except Damaged as error:
+            raise self._unreadable(key) from error
+
+    def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        return self._range(RECORD + prefix, RECORD + after + b"\0", limit)
+
+    def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        return self._range(REGISTER + prefix, REGISTER + after + b"\0", limit)
+
+    def keys_in(self, leaf: int) -> list[bytes]:
+        return list({name[NUMBER_BYTES + 1 :] for name, _ in self._range(numbered(PLACE, leaf))})
+
+    def _range(
+        self, prefix: bytes, first: bytes = b"", limit: int | None = None
+    ) -> list[tuple[bytes, bytes]]:
+        """Names without their first byte, and rows. Raises `Unreadable`."""
+        found = islice(self._database.under(prefix, first), limit)
+        try:
+            return [(name[1:], row) for name, row in found]
+        except Damaged as error:
+            raise self._unreadable() from error
+
+    def is_orphan(self, leaf: int, key: bytes) -> bool:
+        """No key is: a damaged name fails the checksum of its block."""
+        return False
+
+    def close(self) -> None:
+        """The directory closes the database, once the flusher has ended."""
+
+    # ---- at boot: damage to anything but records refuses the start -----------------------------
+
+    def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
+        return {leaf: list(self._digests_in(leaf)) for leaf in leaves}
+
+    def _digests_in(self, leaf: int) -> Iterator[tuple[bytes, bytes]]:
+        for key in self.keys_in(leaf):
+            with suppress(Unreadable):
+                if held := self.get(key):
+                    yield key, held.digest
+            if register := self.register(key):
+                yield key, weigh(register).mark
+
+    def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
+        found = {}
+        for key in keys:
+            with suppress(Unreadable):
+                found[key] = self.get(key)
+        return found
+
+    def register_keys(self) -> Iterator[bytes]:
+        return (name[1:] for name, _ in self._database.under(REGISTER))
+
+    def pages(self) -> Iterator[tuple[int, bytes | None]]:
+        """All slots. One without a row is empty, or the replay of a cut flush adds it up."""
+        empty = set(range(SLOTS))
+        for name, row in self._database.under(PAGE):
+            slot = int.from_bytes(name[1:])
+            empty.discard(slot)
+            yield slot, decode_page(slot, row)
+        yield from ((slot, b"") for slot in empty)
+
+    def leaves(self) -> Iterator[int]:
+        raise AssertionError("only slots without a page are added up, and `pages` names all")
+
+    def hints(self) -> dict[HintKey, Hint | None]:
+        found: dict[HintKey, Hint | None] = {}
+        for name, row in self._database.under(HINT):
+            owner, _, key = name[1:].partition(b"\0")
+            of = NodeId(owner.decode()), key
+            found[of] = decode_hint(of, row)
+        return found
+
+    def facts(self) -> tuple[dict[str, bytes], set[str]]:
+        rows = {name[1:].decode(): row for name, row in self._database.under(FACT)}
+        return {name: decode_fact(name, row) for name, row in rows.items()}, set()
+
+    def meta(self, name: str) -> int:
+        return meta_of(self._database, name)
