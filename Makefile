@@ -45,6 +45,11 @@ bench-peers: setup
 bench-doors bench-costs bench-steady: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
+# The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).
+.PHONY: bench-engines
+bench-engines: setup
+	$(BIN)/python -m bench.engines $(FOR)
+
 numbers: setup
 	$(BIN)/python -m tests.tools.numbers gossip kill drain repair
 
