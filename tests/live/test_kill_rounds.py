@@ -18,6 +18,7 @@ from kvctl.client.session import Call
 from tests.harness.procs import Cluster
 
 ROUNDS = int(os.environ.get("KILL_ROUNDS", "6"))
+ENGINE = os.environ.get("KILL_ENGINE", "sqlite")
 SEED = int(os.environ.get("KILL_SEED", str(random.SystemRandom().getrandbits(32))))
 IN_FLIGHT = 100
 SETTINGS = "memtable_bytes = 500000\n"
@@ -77,7 +78,10 @@ def test_sigkill_of_any_node_or_of_all_loses_nothing_acknowledged(tmp_path: Path
     print(f"KILL_SEED={SEED} KILL_ROUNDS={ROUNDS}")
     settings = tmp_path / "settings.toml"
     settings.write_text(SETTINGS)
-    with Cluster(tmp_path, 3, "--config", str(settings)) as cluster, cluster.client() as client:
+    with (
+        Cluster(tmp_path, 3, "--engine", ENGINE, "--config", str(settings)) as cluster,
+        cluster.client() as client,
+    ):
         load = Load(client)
         for _ in range(ROUNDS):
             load.warm_up()
