@@ -92,29 +92,29 @@ class Cluster:
     def wait_up(self, names: list[str] | None = None, *, sure: bool = False) -> None:
         """Until these nodes (all) answer a status, can reach each other, and count for quorum reads
         if `sure`.
+
+        They must say so twice in a row. A report may have waited for the connection to a node that has
+        just started, and its sender has begun to avoid that node meanwhile.
         """
         wanted = set(names or self.names)
         deadline = time.monotonic() + START_S
-        while True:
-            try:
-                with self.client() as client:
-                    reports = [r for r in client.admin.status().reports if r is not None]
-                    up = {r.id for r in reports}
-                    ours = [r for r in reports if r.id in wanted]
-                    unsure = sure and any(r.recovering for r in ours)
-                    if (
-                        wanted <= up
-                        and not unsure
-                        and not any(set(r.avoided) & wanted for r in ours)
-                    ):
-                        return
-            except KvError:
-                pass
+        while not all(self._are_up(wanted, sure=sure) for _ in range(2)):
             for name in wanted:
                 code = self.processes[name].poll()
                 assert code is None, f"{name} ended with {code}: {self.log(name)[-2000:]}"
             assert time.monotonic() < deadline, f"not up: {wanted}; logs under {self.home}"
             time.sleep(0.02)  # the nodes need the processor more
+
+    def _are_up(self, wanted: set[str], *, sure: bool) -> bool:
+        try:
+            with self.client() as client:
+                reports = client.admin.status().reports
+        except KvError:
+            return False
+        ours = [r for r in reports if r is not None and r.id in wanted]
+        unsure = sure and any(r.recovering for r in ours)
+        avoided = any(wanted.intersection(r.avoided) for r in ours)
+        return len(ours) == len(wanted) and not (unsure or avoided)
 
     def close(self) -> None:
         """End every process that was started."""
