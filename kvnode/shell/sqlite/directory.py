@@ -2,11 +2,10 @@
 trusted.
 
 Promises: it refuses, each with one clear sentence: a second process, the directory of another node
-or engine, a newer format, a corrupt file, and files that do not belong together.
-The boot number is durable, and
-outside any WAL, before anything else is written. Below durability `fsync` it is known whether the
-last end may have lost acknowledged writes. If it may, a log whose tail is missing or torn counts as
-whole.
+or engine, a newer format, a corrupt file, and files that do not belong together. The boot number is
+durable, and outside any WAL, before anything else is written. Below durability `fsync` it is known
+whether the last end may have lost acknowledged writes. If it may, a log whose tail is missing or torn
+counts as whole.
 Never: repairs or deletes anything by itself.
 """
 
