@@ -50,6 +50,12 @@ bench-doors bench-costs bench-steady: bench-%: setup
 bench-engines: setup
 	$(BIN)/python -m bench.engines $(FOR)
 
+# Twenty minutes, or some parts: FOR="nodes simulated keys repair background".
+.PHONY: bench-scale
+bench-scale: setup
+	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
+	$(BIN)/python -m bench.scale $(FOR)
+
 numbers: setup
 	$(BIN)/python -m tests.tools.numbers gossip kill drain repair
 

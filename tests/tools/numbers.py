@@ -60,20 +60,25 @@ def bytes_of(world: World, seconds: int) -> int:
     members = [node.node.membership for node in world.nodes.values()]
     while not all(m.heard_of == len(members) - 1 for m in members):
         world.run(500)
-    sent = 0
+    sizes = frames_of(world)
+    world.run(seconds * 1_000)
+    return sum(sizes)
+
+
+def frames_of(world: World, containing: bytes = b"") -> list[int]:
+    """A list that gets the size of each such frame that is sent from now on."""
+    sizes: list[int] = []
     send = world.network.send
 
     def count(
         sender: Address, to: Address, frames: Iterable[bytes | bytearray], *, once: bool
     ) -> bool:
-        nonlocal sent
         frames = list(frames)
-        sent += sum(map(len, frames))
+        sizes.extend(len(frame) for frame in frames if containing in frame)
         return send(sender, to, frames, once=once)
 
     world.network.send = count  # type: ignore[method-assign]
-    world.run(seconds * 1_000)
-    return sent
+    return sizes
 
 
 def spread(world: World) -> float:
@@ -166,18 +171,8 @@ def repair() -> None:
         with five() as cluster, cluster.client() as client:
             pairs = {b"key:%07d" % i: b"v" * size for i in range(KEYS)}
             put_all(client, pairs)
-            until(lambda: hints(client) == 0, "no hints")
-            client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused=True))
-            cluster.kill(VICTIM)
-            until(lambda: set(states(client, VICTIM).values()) == {"down"}, "down")
             theirs = dict(list(owned_by(client, VICTIM, pairs).items())[::37][:100])
-            put_all(client, dict.fromkeys(theirs, b"w" * size))
-            client.admin.ask_each(lambda rid, _: DropHints(rid, VICTIM))
-            cluster.start(VICTIM)
-            cluster.wait_up()
-            client.admin.ask_each(
-                lambda rid, _: PauseRepair(rid, paused=True)
-            )  # it would begin by itself in a moment
+            withhold(cluster, client, dict.fromkeys(theirs, b"w" * size))
             data = sum(len(key) + size for key in theirs)
             for what in (f"{len(theirs)} of {KEYS} keys differ", "none differ"):
                 cost, took = run_repair(client)
@@ -189,6 +184,20 @@ def repair() -> None:
                 print(f"repair  {size} B values, {what}: {cost} in {took:.1f} s{share}", flush=True)
             if size == 100:
                 wipe(cluster, client)
+
+
+def withhold(cluster: Cluster, client: Client, pairs: dict[bytes, bytes]) -> None:
+    """Write pairs that one node misses, leave no hint of them, and pause repair."""
+    until(lambda: hints(client) == 0, "no hints")
+    client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused=True))
+    cluster.kill(VICTIM)
+    until(lambda: set(states(client, VICTIM).values()) == {"down"}, "down")
+    put_all(client, pairs)
+    client.admin.ask_each(lambda rid, _: DropHints(rid, VICTIM))
+    cluster.start(VICTIM)
+    cluster.wait_up()
+    # It would begin by itself in a moment.
+    client.admin.ask_each(lambda rid, _: PauseRepair(rid, paused=True))
 
 
 def run_repair(client: Client) -> tuple[dict[str, int], float]:

@@ -73,7 +73,7 @@ def filled(cluster: Processes, count: int) -> dict[bytes, bytes]:
     return pairs
 
 
-def under_load(cluster: Processes, what: str, reshape: Reshape | None = None) -> None:
+def under_load(cluster: Processes, what: str, reshape: Reshape | None = None) -> Result:
     """Half gets, half puts at a steady rate, before or while the shape changes."""
     took: list[float] = []
     over = threading.Event()
@@ -105,8 +105,10 @@ def under_load(cluster: Processes, what: str, reshape: Reshape | None = None) ->
             after - b for after, b in zip(client.admin.pump().session.retried, before, strict=True)
         ]
     tell(what, result, retried)
-    if took:
+    if reshape is not None:
+        assert took, f"{what} failed"
         print(f"{what:<20} done in {took[0]:.1f} s", flush=True)
+    return result
 
 
 def tell(what: str, result: Result, retried: list[int]) -> None:
@@ -158,8 +160,8 @@ def steps() -> None:
         print(f"steps    {kept(cluster, pairs)}")
 
 
-def step(client: Client, kind: ChangeKind, name: str) -> None:
-    """One change, from its plan to its end."""
+def step(client: Client, kind: ChangeKind, name: str) -> float:
+    """One change, from its plan to its end. How many seconds that took."""
     if kind == ChangeKind.JOIN:
         assert eventually(
             lambda: any(o.member.id == name for o in client.admin.status().outside), 10
@@ -179,6 +181,7 @@ def step(client: Client, kind: ChangeKind, name: str) -> None:
     )
     assert moves <= 1.05 * plan.optimum
     assert max(held) - min(held) <= 1
+    return took
 
 
 def join() -> None:

@@ -1,0 +1,235 @@
+"""`make bench-scale`: what grows with the nodes, with the keys, and with what has to be repaired.
+
+Promises: each part writes its own section, and ends with an error if a request fails.
+Never: shows a figure of the simulator as a time: it counts frames and bytes there.
+
+    python -m bench.scale [nodes] [simulated] [keys] [repair] [background]
+"""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import median
+
+from bench.page import publish, table
+from bench.peers import cpu_s
+from bench.plotting import plotted, shown
+from bench.systems import VALUE
+from kvctl import Client
+from kvctl.operate.bench import Bench, Plan
+from kvctl.render.cluster import turns_json
+from kvnode.protocol.messages import ChangeKind
+from kvnode.sim.world.world import World
+from tests.harness.procs import Cluster
+from tests.harness.watching import reports, until, whole
+from tests.tools import numbers, reshaping
+
+ROUNDS, SECONDS, IN_FLIGHT = 3, 2.0, 256
+REAL_NODES = (3, 4, 6, 9)
+SIMULATED_NODES = (10, 30, 100, 300, 1_000)
+SIMULATED_REQUESTS = 20
+KEYS = (10_000, 100_000, 1_000_000, 5_000_000)
+REPAIR_KEYS, DIFFERING = (10_000, 30_000, 100_000), (100, 1_000, 10_000)
+BATCH = 10_000
+
+Figures = dict[str, float]
+
+
+@contextmanager
+def fresh(count: int) -> Iterator[tuple[Cluster, Client]]:
+    """So many nodes in a directory of their own, and a client."""
+    with (
+        tempfile.TemporaryDirectory() as home,
+        Cluster(Path(home), count) as cluster,
+        cluster.client(30) as client,
+    ):
+        yield cluster, client
+
+
+def pairs(start: int, end: int) -> dict[bytes, bytes]:
+    """Keys of 14 bytes, which do not come in their order, with their values."""
+    return {b"key:%010d" % (i * 2654435761 % 2**32): VALUE.encode() for i in range(start, end)}
+
+
+def grow(client: Client, start: int, end: int) -> None:
+    """Write the keys with these numbers."""
+    for at in range(start, end, BATCH):
+        numbers.put_all(client, pairs(at, min(at + BATCH, end)))
+
+
+# ---- by nodes ----------------------------------------------------------------------------------
+
+
+def cost(cluster: Cluster, client: Client, op: str) -> Figures:
+    """Requests a second, and the CPU time of one: on all nodes, and on the busiest."""
+    looks: list[tuple[int, list[float]]] = []
+
+    def look(share: float, ops: int) -> None:
+        if share:
+            looks.append((ops, [cpu_s([node.pid]) for node in cluster.processes.values()]))
+
+    bench = Bench(client, Plan(op=op, in_flight=IN_FLIGHT, duration_s=SECONDS))
+    bench.load()
+    result = bench.run(look)
+    assert not result.errors, result.errors
+    (first, before), *_, (last, after) = looks
+    each = [(b - a) * 1e6 / (last - first) for a, b in zip(before, after, strict=True)]
+    return {
+        f"{op}s a second": result.ops_per_s,
+        f"µs a {op}, all nodes": sum(each),
+        f"µs a {op}, busiest node": max(each),
+    }
+
+
+def nodes() -> None:
+    """Three to nine processes."""
+    rounds: dict[int, list[Figures]] = {count: [] for count in REAL_NODES}
+    for count in ROUNDS * REAL_NODES:
+        with fresh(count) as (cluster, client):
+            rounds[count].append(cost(cluster, client, "put") | cost(cluster, client, "get"))
+    medians = {
+        count: {name: median(one[name] for one in each) for name in each[0]}
+        for count, each in rounds.items()
+    }
+    publish(
+        "More nodes",
+        "bench-scale FOR=nodes",
+        f"One client has {IN_FLIGHT} requests in flight, and each key has three copies.\n"
+        f"Each figure is the median of {ROUNDS} rounds.\n"
+        "All nodes share the same cores here. With a core for each, the busiest node would be the limit.",
+        plotted("nodes", "nodes", medians),
+    )
+
+
+def simulated() -> None:
+    """Ten to a thousand nodes in the simulator."""
+    series: dict[int, Figures] = {}
+    for count in SIMULATED_NODES:
+        world, seconds = World(seed=1, nodes=count, q=1024), max(1, 200 // count)
+        gossip = numbers.bytes_of(world, seconds) / count / seconds
+        sizes = numbers.frames_of(world, containing=b"measured")
+        for number in range(SIMULATED_REQUESTS):
+            key = f"measured:{number}"
+            assert world.wait(world.put(key, VALUE, world.owners(key)[0])).written
+        series[count] = {
+            "idle bytes a node and second": gossip,
+            "frames with a put's key": len(sizes) / SIMULATED_REQUESTS,
+            "their bytes": sum(sizes) / SIMULATED_REQUESTS,
+        }
+    publish(
+        "Many nodes, simulated",
+        "bench-scale FOR=simulated",
+        "The ring has 1,024 partitions. Idle nodes send heartbeats, gossip, and the roots of their trees.",
+        plotted("simulated", "nodes", series),
+    )
+
+
+# ---- by keys -----------------------------------------------------------------------------------
+
+
+def keys() -> None:
+    """One node grows to five million keys, and is killed at each step."""
+    series: dict[int, Figures] = {}
+    with fresh(1) as (cluster, client):
+        for held, count in zip((0, *KEYS), KEYS, strict=False):
+            begun = time.monotonic()
+            grow(client, held, count)
+            per_s = (count - held) / (time.monotonic() - begun)
+            report = reports(client)["n1"]
+            assert report.keys == count
+            cluster.kill("n1")
+            begun = time.monotonic()
+            cluster.start("n1")
+            cluster.wait_up()
+            series[count] = {
+                "start after SIGKILL, s": time.monotonic() - begun,
+                "memory, MB": report.rss_bytes / 1e6,
+                "memory a key, bytes": report.rss_bytes / count,
+                "new keys a second": per_s,
+                "disk, MB": report.disk_bytes / 1e6,
+                "disk a key, bytes": report.disk_bytes / count,
+            }
+    publish(
+        "More keys",
+        "bench-scale FOR=keys",
+        "One node, pairs of 114 bytes, one run. A start replays the log, however full that happens to be.",
+        plotted("keys", "keys", series),
+    )
+
+
+def repaired(cluster: Cluster, client: Client, differing: int) -> Figures:
+    """What anti-entropy takes to bring so many keys to a node that has missed them."""
+    numbers.withhold(cluster, client, pairs(0, differing))
+    totals, took = numbers.run_repair(client)
+    took += until(lambda: whole(client, len(cluster.names)), "all copies are equal")
+    sent = totals["bytes_sent"] / 1e3
+    return {"seconds": took, "kB sent": sent, "keys compared": totals["keys_compared"]}
+
+
+def repair() -> None:
+    """The same difference among more keys, then greater differences among the same keys."""
+    by_keys = {}
+    with fresh(3) as (cluster, client):
+        for held, count in zip((0, *REPAIR_KEYS), REPAIR_KEYS, strict=False):
+            grow(client, held, count)
+            by_keys[count] = repaired(cluster, client, DIFFERING[0])
+        by_difference = {count: repaired(cluster, client, count) for count in DIFFERING}
+    publish(
+        "Repair",
+        "bench-scale FOR=repair",
+        f"One of three nodes has missed {DIFFERING[0]} writes, and their hints were dropped. One run each.",
+        plotted("repair-keys", "keys", by_keys),
+        f"Among {REPAIR_KEYS[-1]:,} keys, it has missed more:",
+        plotted("repair-difference", "keys that differ", by_difference),
+    )
+
+
+# ---- beside other work -------------------------------------------------------------------------
+
+
+def scan(client: Client) -> float:
+    """Read all keys. How many seconds that took."""
+    begun = time.monotonic()
+    assert sum(1 for _ in client.scan()) >= reshaping.JOIN_KEYS
+    return time.monotonic() - begun
+
+
+def join(client: Client) -> float:
+    """Let the sixth node in. How many seconds that took."""
+    return float(reshaping.step(client, ChangeKind.JOIN, "n6"))
+
+
+def background() -> None:
+    """What requests feel of a join, and of a scan right after it."""
+    rows = []
+    with reshaping.fresh(5) as cluster:
+        reshaping.filled(cluster, reshaping.JOIN_KEYS)
+        cluster.join("n6")
+        for what, work in (("nothing", None), ("a join", join), ("a scan", scan)):
+            result = reshaping.under_load(cluster, what, work)
+            assert not result.errors, result.errors
+            took = result.latency.percentiles_ms((50, 99, 99.9))
+            rows.append([what, shown(result.took_s), *(f"{ms:.1f}" for ms in took)])
+        with Client(reshaping.endpoints(cluster)) as client:
+            turns = turns_json(reports(client)["n6"])
+    publish(
+        "Beside a join and a scan",
+        "bench-scale FOR=background",
+        f"Five nodes hold {reshaping.JOIN_KEYS:,} keys and serve {reshaping.RATE:.0f} requests a second. One run.",
+        table(("beside", "seconds", "p50 ms", "p99 ms", "p99.9 ms"), rows),
+        f"Turns of the new node: {', '.join(f'{n} `{ms}`' for ms, n in turns.items())}.",
+    )
+
+
+PARTS = {part.__name__: part for part in (nodes, simulated, keys, repair, background)}
+
+if __name__ == "__main__":
+    if unknown := set(sys.argv[1:]) - PARTS.keys():
+        sys.exit(f"There is no part {min(unknown)!r}. The parts are: {', '.join(PARTS)}")
+    for name in sys.argv[1:] or PARTS:
+        PARTS[name]()
