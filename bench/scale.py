@@ -25,8 +25,8 @@ from kvctl.operate.bench import Bench, Plan
 from kvctl.render.cluster import turns_json
 from kvnode.protocol.messages import ChangeKind
 from kvnode.sim.world.world import World
-from tests.harness.procs import Cluster
-from tests.harness.watching import reports, until, whole
+from tests.harness.live.procs import Cluster
+from tests.harness.live.watching import reports, until, whole
 from tests.tools import numbers, reshaping
 
 ROUNDS, SECONDS, IN_FLIGHT = 3, 2.0, 256

@@ -21,9 +21,9 @@ from hypothesis import HealthCheck, settings
 
 from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
-from tests.harness.procs import free_ports
-from tests.harness.warm import warm
-from tests.harness.watching import WITHIN_S
+from tests.harness.live.procs import free_ports
+from tests.harness.live.warm import warm
+from tests.harness.live.watching import WITHIN_S
 
 COMMAND_S = 60
 SPARE = 4
@@ -153,6 +153,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update", action="store_true", help="rewrite the transcripts")
 
 
+def folder_of(path: Path) -> str:
+    """The folder right below `tests` in which a file is, or `tests` itself."""
+    *folders, _ = path.relative_to(Path(__file__).parent).parts
+    return folders[0] if folders else "tests"
+
+
 def mix(items: list[pytest.Item]) -> None:
     """Order the files for several workers. The long folders give a file each in turn, so that tests
     which wait run beside tests which compute. Short files come last, and all workers end together.
@@ -161,7 +167,7 @@ def mix(items: list[pytest.Item]) -> None:
     turns = {
         path: turn
         for folder in LONG_FOLDERS
-        for turn, path in enumerate(path for path in files if path.parent.name == folder)
+        for turn, path in enumerate(path for path in files if folder_of(path) == folder)
     }
     items.sort(key=lambda item: turns.get(item.path, len(files)))
 

@@ -228,7 +228,8 @@ FILES_MAX = 20
 
 def test_a_folder_can_be_taken_in_at_a_glance() -> None:
     """At most 20 files: what is more is a floor without rooms."""
-    count = Counter(str(Path(path).parent) for path in SOURCES if Path(path).stem != "__init__")
+    modules = [*map(Path, SOURCES), *(ROOT / "tests").rglob("*.py")]
+    count = Counter(str(path.parent) for path in modules if path.stem != "__init__")
     crowded = {folder: files for folder, files in count.items() if files > FILES_MAX}
     assert not crowded, f"divide these by subject: {crowded}"
 

@@ -10,5 +10,5 @@ nothing depends on the order of a set.
     judge    whether what clients saw and disks hold keeps every promise; it also judges real clusters
 
 `world` and `cases` may use `judge`, and `cases` may use `world`. The stories to read first are in
-`tests/sim/test_stories.py`.
+`tests/sim/requests/test_stories.py`.
 """

@@ -10,7 +10,7 @@ from textual.css.model import RuleSet
 from textual.css.stylesheet import Stylesheet
 from textual.pilot import Pilot
 
-from tests.harness.pilot import rest
+from tests.harness.kvctl.pilot import rest
 
 PARSED: dict[tuple[object, ...], list[RuleSet]] = {}
 """A style sheet and the colours of a theme -> its rules."""

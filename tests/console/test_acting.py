@@ -15,7 +15,7 @@ from kvctl.console.orders import fault_command, fault_kinds
 from kvctl.console.screens.node import NodePage
 from kvctl.console.widgets.dialogs import Confirm, Dialog, TextDialog
 from kvctl.console.widgets.orderform import Draft
-from tests.harness.pilot import (
+from tests.harness.kvctl.pilot import (
     CALM,
     KILLED,
     Noted,

@@ -22,7 +22,7 @@ from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.grid import Cells
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.table import KeyTable
-from tests.harness.pilot import (
+from tests.harness.kvctl.pilot import (
     CALM,
     DRAINING,
     KILLED,

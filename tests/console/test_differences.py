@@ -15,8 +15,8 @@ from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.screens.partition import fetch_details, partition_lines
 from kvctl.console.widgets.tones import text_of
 from kvnode.protocol.reports import Difference
-from tests.harness.pilot import Noted, Still, awaited, screen_text
-from tests.harness.reports import N1, N2, N3, WALL, cluster, exchange, repair, report, roots
+from tests.harness.kvctl.pilot import Noted, Still, awaited, screen_text
+from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, exchange, repair, report, roots
 
 WHY = "n3 differs from n1 in partition 0, for 4s: it did not answer when a key was written"
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.console.ending import GRACE_S, SIGNALS
-from tests.harness.pilot import STORY
+from tests.harness.kvctl.pilot import STORY
 
 START_S = 60.0
 END_S = GRACE_S + 20.0

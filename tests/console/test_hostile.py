@@ -27,7 +27,7 @@ from kvnode.protocol.messages import Event, Explained, RegisterState, ReplicaSta
 from kvnode.protocol.ring import Member
 from kvnode.protocol.types import Actor, Ballot, NodeId, Time, Version, encode_record
 from tests.harness.cases import later
-from tests.harness.pilot import (
+from tests.harness.kvctl.pilot import (
     CALM,
     SPLIT,
     Noted,
@@ -39,7 +39,7 @@ from tests.harness.pilot import (
     typed,
     view_of,
 )
-from tests.harness.reports import N1, N2, N3, WALL, hints, report, ring3
+from tests.harness.kvctl.reports import N1, N2, N3, WALL, hints, report, ring3
 
 ESCAPES = "\x1b[31mred\x1b]0;title\x07\x9b2J\r\n\t\x00"
 BIDI = "\u202eright\u2066to\u200fleft"

@@ -10,7 +10,7 @@ from kvctl.cli.line.offers import offers
 from kvctl.console.app import Console
 from kvctl.console.completion import Completer, Offer, completed
 from kvctl.console.widgets.prompt import Prompt
-from tests.harness.pilot import CALM, Noted, Still, awaited, settled, until, view_of
+from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, settled, until, view_of
 
 
 @awaited

@@ -15,7 +15,7 @@ from kvctl.console.model.replay import Replay
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.render.faults import ACTIVE, Listed
-from tests.harness.reports import N1, N2, N3, WALL, report, ring3
+from tests.harness.kvctl.reports import N1, N2, N3, WALL, report, ring3
 
 RING = ring3()
 SAMPLES = 3 * BLOCK_SAMPLES + 7

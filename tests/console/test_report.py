@@ -20,9 +20,9 @@ from kvctl.console.text.report import html_of
 from kvctl.console.text.summary import summarise
 from kvnode.protocol.messages import Event
 from tests.conftest import Kvctl, eventually
-from tests.harness.pilot import STORY
-from tests.harness.procs import free_ports
-from tests.harness.reports import N1, N2, N3, WALL, report, ring3
+from tests.harness.kvctl.pilot import STORY
+from tests.harness.kvctl.reports import N1, N2, N3, WALL, report, ring3
+from tests.harness.live.procs import free_ports
 
 
 class Page(HTMLParser):

@@ -19,7 +19,16 @@ from kvctl.console.app import Console
 from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.model.asker import Answer, Asker
 from kvnode.protocol.types import Version, encode_record
-from tests.harness.pilot import DRAINING, KILLED, SPLIT, Noted, Still, awaited, settled, view_of
+from tests.harness.kvctl.pilot import (
+    DRAINING,
+    KILLED,
+    SPLIT,
+    Noted,
+    Still,
+    awaited,
+    settled,
+    view_of,
+)
 
 MOMENTS = {"hints": KILLED, "repair": DRAINING, "plots": DRAINING, "events": DRAINING}
 """The sample at which each screen has most to show. The others show the network partition."""

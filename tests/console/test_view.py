@@ -16,7 +16,18 @@ from kvctl.render.faults import ACTIVE, Listed
 from kvnode.protocol.messages import DoorView, Event, NodeReport
 from kvnode.protocol.ring import Member
 from kvnode.protocol.types import NodeId
-from tests.harness.reports import N1, N2, N3, WALL, cluster, hints, repair, report, ring3, sees
+from tests.harness.kvctl.reports import (
+    N1,
+    N2,
+    N3,
+    WALL,
+    cluster,
+    hints,
+    repair,
+    report,
+    ring3,
+    sees,
+)
 
 RING = ring3()
 

@@ -12,7 +12,16 @@ from kvctl.console.widgets.screennames import places
 from kvctl.console.widgets.tones import Line, fit, text_of
 from kvnode.protocol.messages import Event
 from kvnode.protocol.types import NodeId
-from tests.harness.pilot import SPLIT, Noted, Still, awaited, screen_text, settled, until, view_of
+from tests.harness.kvctl.pilot import (
+    SPLIT,
+    Noted,
+    Still,
+    awaited,
+    screen_text,
+    settled,
+    until,
+    view_of,
+)
 
 
 def text(line: Line) -> str:

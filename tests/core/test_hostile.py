@@ -14,7 +14,7 @@ from kvnode.core.liveness.membership import DOWN, UP
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId, Record
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,
@@ -31,7 +31,7 @@ from tests.harness.hand import (
     values,
     version,
 )
-from tests.harness.stories import FIVE, keys_of
+from tests.harness.sim.stories import FIVE, keys_of
 
 LAST_LIFE = 1 << 62
 """The latest incarnation a decoder accepts."""

@@ -17,7 +17,7 @@ import pytest
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import STRONG
-from tests.harness.hand import CLIENT, N2, N3, Hand, one, put, record_of, to, version
+from tests.harness.core.hand import CLIENT, N2, N3, Hand, one, put, record_of, to, version
 
 CORE = Path(__file__).parents[2] / "kvnode" / "core"
 COLLECTIONS = {"dict", "list", "set", "deque", "Counter"}

@@ -1,7 +1,7 @@
 """What a node does with a message that cannot be true, and with a bug of its own: drops it, tells
 of it, goes on.
 
-Each rule of `judge.py` has its lie here. What nobody thought of is for `sim/test_babble.py`.
+Each rule of `judge.py` has its lie here. What nobody thought of is for `sim/seeds/test_babble.py`.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from kvnode.protocol.consensus import Floor, RegisterRow
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version, encode_record
 from kvnode.sim.world.world import World
-from tests.harness.babble import broken_rings
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,
@@ -37,7 +36,8 @@ from tests.harness.hand import (
     values,
     version,
 )
-from tests.harness.stories import FIVE, keys_of
+from tests.harness.sim.babble import broken_rings
+from tests.harness.sim.stories import FIVE, keys_of
 
 LOW, END = Ballot(5, 1), Ballot(TIME_MAX, 1)
 VALUE = encode_record((Version(1, 5, {}, b"x"),))

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from kvnode import __version__, config
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import QUORUM, STRONG, NodeId, Version
-from tests.harness.coordinating import FIVE, KEY, NEW, OLD, foreign, stranger
-from tests.harness.hand import (
+from tests.harness.core.coordinating import FIVE, KEY, NEW, OLD, foreign, stranger
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,

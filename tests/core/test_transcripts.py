@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.transcript import replay
+from tests.harness.core.transcript import replay
 
 TRANSCRIPTS = sorted((Path(__file__).parent / "transcripts").glob("*.txt"))
 

@@ -14,7 +14,7 @@ from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.liveness import DiskRemembered, Tenure
 from kvnode.protocol.types import Ballot, NodeId
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     N2,
     N3,
     N4,

@@ -12,9 +12,9 @@ import pytest
 
 from kvnode.fronts.commands import TOP
 from kvnode.fronts.redis import RedisConnection
-from tests.harness.dialogue import read_dialogue
-from tests.harness.one_dict import OneDict
-from tests.harness.redis_server import (
+from tests.harness.fronts.dialogue import read_dialogue
+from tests.harness.fronts.one_dict import OneDict
+from tests.harness.fronts.redis_server import (
     MARK,
     RealRedis,
     needs_redis,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvnode import config
 from kvnode.fronts.redis import RedisConnection
-from tests.harness.guests import Visit
+from tests.harness.fronts.guests import Visit
 
 
 def test_a_field_may_be_named_twice_and_not_a_thousand_times() -> None:

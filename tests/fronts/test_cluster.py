@@ -14,8 +14,8 @@ from kvnode.fronts.cluster import NO_CLUSTER, Guide
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.ring import SLOTS, Ring, hash_slot
 from kvnode.protocol.types import NodeId
-from tests.harness.hand import N1, N2, N3, N4, ring_of
-from tests.harness.one_dict import OneDict
+from tests.harness.core.hand import N1, N2, N3, N4, ring_of
+from tests.harness.fronts.one_dict import OneDict
 
 
 class Known(Struct):

@@ -14,7 +14,7 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Get, Got
 from kvnode.protocol.types import decode_record
 from kvnode.sim.world.world import World
-from tests.harness.hand import WALL, blob, version
+from tests.harness.core.hand import WALL, blob, version
 
 
 def test_a_value_that_the_owners_show_has_not_expired_by_the_clock_of_the_door() -> None:

@@ -20,9 +20,9 @@ from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
 from kvnode.protocol.types import Version
-from tests.harness.dialogue import read_dialogue
-from tests.harness.memcached_server import memcached_server, needs_memcached
-from tests.harness.one_dict import OneDict
+from tests.harness.fronts.dialogue import read_dialogue
+from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
+from tests.harness.fronts.one_dict import OneDict
 
 DIALOGUE = read_dialogue(Path(__file__).with_name("memcached.dialogue"))
 

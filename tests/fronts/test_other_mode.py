@@ -11,8 +11,8 @@ from kvnode.fronts.desk import Cursors, Desk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Got
 from kvnode.sim.world.world import World
-from tests.harness.guests import Visit
-from tests.harness.hand import WALL, blob, version
+from tests.harness.core.hand import WALL, blob, version
+from tests.harness.fronts.guests import Visit
 
 
 @pytest.fixture

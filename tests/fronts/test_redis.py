@@ -14,7 +14,7 @@ from kvnode.core.functions.content import OK
 from kvnode.fronts.asking import Ask, Question, Run, Walk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.types import EVENTUAL
-from tests.harness.one_dict import OneDict
+from tests.harness.fronts.one_dict import OneDict
 
 
 def talk(connection: RedisConnection, *lines: str, node: OneDict | None = None) -> list[str]:

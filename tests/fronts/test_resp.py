@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.fronts.resp import Command, Requests, pack
-from tests.harness.redis_server import pack_command
+from tests.harness.fronts.redis_server import pack_command
 
 
 def test_a_command_is_an_array_of_its_words() -> None:

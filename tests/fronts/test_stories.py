@@ -5,8 +5,8 @@ from __future__ import annotations
 from kvnode.fronts.stories import explained
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Version, encode_record
-from tests.harness.guests import Visit
-from tests.harness.hand import N1, N2, N3, WALL
+from tests.harness.core.hand import N1, N2, N3, WALL
+from tests.harness.fronts.guests import Visit
 
 
 def test_a_client_sees_where_a_key_lives_and_how_its_command_went() -> None:

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl import Client, Item
-from tests.harness.aging import Aging, aging_cluster, live
-from tests.harness.watching import reports, until, whole
+from tests.harness.live.aging import Aging, aging_cluster, live
+from tests.harness.live.watching import reports, until, whole
 
 pytestmark = pytest.mark.slow
 GRACE_AND_MORE_S = 240.0

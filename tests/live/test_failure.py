@@ -16,8 +16,17 @@ from kvctl_demo.readback import read_back
 
 from kvctl import Client, Item
 from kvnode.protocol.messages import DropHints, PauseRepair
-from tests.harness.procs import Cluster
-from tests.harness.watching import drained, fill, hints, owned_by, reports, states, until, whole
+from tests.harness.live.procs import Cluster
+from tests.harness.live.watching import (
+    drained,
+    fill,
+    hints,
+    owned_by,
+    reports,
+    states,
+    until,
+    whole,
+)
 
 KILLS = int(os.environ.get("KILLS", "1"))
 

@@ -11,8 +11,8 @@ import pytest
 import redis
 
 from tests.conftest import Kvctl, eventually
-from tests.harness.procs import free_ports
-from tests.harness.redis_server import pack_command
+from tests.harness.fronts.redis_server import pack_command
+from tests.harness.live.procs import free_ports
 from tests.tools.suites import pymemcache_py
 from tests.tools.suites.servers import HOST, Nodes, three_nodes
 

@@ -15,7 +15,7 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, KvError
 from kvctl.client.requests import put
 from kvctl.client.session import Call
-from tests.harness.procs import Cluster
+from tests.harness.live.procs import Cluster
 
 ROUNDS = int(os.environ.get("KILL_ROUNDS", "6"))
 ENGINE = os.environ.get("KILL_ENGINE", "sqlite")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from kvctl import Item
 from tests.conftest import eventually
-from tests.harness.procs import Cluster
-from tests.harness.watching import WITHIN_S
+from tests.harness.live.procs import Cluster
+from tests.harness.live.watching import WITHIN_S
 from tests.tools.overload import VALUE, Crowd, Memory, Silent
 
 NODE_MB_MAX, SILENT_MB_MAX = 400, 200

@@ -20,7 +20,7 @@ import pytest
 
 from kvctl.console.actions import Action
 from tests.conftest import Kvctl, eventually
-from tests.harness.warm import LIMITS
+from tests.harness.live.warm import LIMITS
 
 README = Path(__file__).parents[2] / "README.md"
 SECTIONS = ("A cluster of your own", "Break it, and watch it heal", "Add and remove nodes")
@@ -28,7 +28,7 @@ NOT_RUN = "make setup && . .venv/bin/activate"
 """It has made the environment in which this test runs."""
 LAST = "kvctl down"
 """It stands before the other sections, which use the cluster, too. That a cluster starts again with its
-data is tested in tests/kvctl/test_local.py.
+data is tested in tests/kvctl/operate/test_local.py.
 """
 SHORTER = {"bench": ("--duration", "500ms", "--keys", "50")}
 """What is added here, so that the test is quick."""

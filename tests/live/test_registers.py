@@ -21,8 +21,8 @@ import pytest
 from kvctl import AsyncClient, Client, Conflict, KvError, NotFound, Unavailable
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable
 from tests.conftest import Kvctl
-from tests.harness.procs import Cluster
-from tests.harness.watching import until
+from tests.harness.live.procs import Cluster
+from tests.harness.live.watching import until
 
 SEED = int(os.environ.get("KILL_SEED", str(random.SystemRandom().getrandbits(32))))
 CLIENTS, KEYS = 3, 2
@@ -176,7 +176,8 @@ def test_strong_from_python(tmp_path: Path) -> None:
 
 WITHIN_S = 30.0
 """The timeout of requests in a minority: all refusals of a test together come sooner. That each takes
-under a second is shown by the clocks of tests/sim/test_registers.py and tests/kvctl/test_session.py."""
+under a second is shown by the clocks of tests/sim/registers/test_registers.py and
+tests/kvctl/client/test_session.py."""
 
 
 @pytest.fixture(scope="module")

@@ -33,8 +33,8 @@ from kvnode.sim.judge.history import Fate
 from kvnode.sim.world.clients import Call, Context
 from tests.conftest import Kvctl, eventually
 from tests.harness.cases import ALL, some
-from tests.harness.sessions import RING, owners, session
-from tests.harness.sessions import sent as said
+from tests.harness.kvctl.sessions import RING, owners, session
+from tests.harness.kvctl.sessions import sent as said
 
 CHAOS = """
 about = "Some of everything, on three nodes"

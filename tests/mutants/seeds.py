@@ -12,8 +12,8 @@ from collections.abc import Callable
 from kvnode.sim.cases import campaign
 from kvnode.sim.cases.profiles import PROFILES, draw
 from kvnode.sim.judge.check import Violation
-from tests.harness import short_registers as registers
-from tests.harness import short_seeds as workload
+from tests.harness.sim import short_registers as registers
+from tests.harness.sim import short_seeds as workload
 
 SHORT = {"short": None, "short-loud": workload.LOUD}
 STRONG = {

@@ -22,7 +22,7 @@ from kvnode.config import Settings
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import later
-from tests.harness.store import everything, held, wait
+from tests.harness.shell.store import everything, held, wait
 
 STRACE = shutil.which("strace")
 needs_strace = pytest.mark.skipif(STRACE is None, reason="strace is not installed")
@@ -63,7 +63,7 @@ def run(
     assert STRACE is not None
     trace = path.parent / f"{path.name}.trace"
     call = (
-        f"from tests.harness.traced import {who}; {who}({str(path)!r}, {durability!r}, "
+        f"from tests.harness.shell.traced import {who}; {who}({str(path)!r}, {durability!r}, "
         f"'{turns}', '{memtable}')"
     )
     command = [STRACE, "-f", "-qq", "-o", str(trace), "-e", "trace=fdatasync,fsync,pwrite64"]

@@ -30,8 +30,8 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import many
-from tests.harness.sqlite import NO_FLUSH, SEED, as_stored, edit, opened, settle
-from tests.harness.store import held, register, wait
+from tests.harness.shell.sqlite import NO_FLUSH, SEED, as_stored, edit, opened, settle
+from tests.harness.shell.store import held, register, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0, compress_min_bytes=64)
 RECORDS = {b"k%02d" % i: held(b"value %d" % i * (1 + i), i + 1) for i in range(20)}

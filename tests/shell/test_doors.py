@@ -17,7 +17,7 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
-from tests.harness.procs import free_ports
+from tests.harness.live.procs import free_ports
 
 FILES = 160
 

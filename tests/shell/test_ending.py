@@ -19,8 +19,8 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.ending import BugReports, shape_of
 from kvnode.shell.transport import Transport
 from tests.harness.clocks import Stopwatch
-from tests.harness.hand import N1, ring_of
-from tests.harness.procs import free_ports
+from tests.harness.core.hand import N1, ring_of
+from tests.harness.live.procs import free_ports
 
 UNDIALLED = (
     "*:7000",

@@ -28,7 +28,7 @@ from kvnode.protocol.faults import KINDS, Fault, problem_of
 from kvnode.protocol.types import NodeId
 from kvnode.shell.faults import Copy, Faults, SlowCommits
 from kvnode.shell.faulty import FaultyEngine
-from tests.harness.hand import CLIENT, N1, N2, N3, N4, N5, Hand, ring_of
+from tests.harness.core.hand import CLIENT, N1, N2, N3, N4, N5, Hand, ring_of
 
 LAWS = settings(max_examples=60, deadline=None, print_blob=True)
 WALL = 1_790_000_000_000

@@ -20,7 +20,7 @@ from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.faults import Faults
 from kvnode.shell.faulty import FaultyTransport, Injector
 from kvnode.shell.transport import Received, Transport
-from tests.harness.hand import CLIENT, N1, N2, N3, Hand
+from tests.harness.core.hand import CLIENT, N1, N2, N3, Hand
 
 WALL = 1_790_000_000_000
 LAWS = settings(max_examples=40, deadline=None, print_blob=True)

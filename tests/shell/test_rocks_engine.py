@@ -24,7 +24,7 @@ from kvnode.shell.engines import open_engine
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.rocks.engine import RocksEngine
 from kvnode.shell.store import StoreFailed, StoreLocked
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     NO_FLUSH,
     Child,
     as_stored,
@@ -34,7 +34,7 @@ from tests.harness.sqlite import (
     turn_found,
     turn_writes,
 )
-from tests.harness.store import assert_tree_is_exact, everything, held, register, wait
+from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
 
 EACH_TURN = Settings(memtable_bytes=0, cache_bytes=0)
 RECORDS = {b"k%03d" % n: as_stored(held(random.Random(n).randbytes(1000))) for n in range(100)}
@@ -235,7 +235,7 @@ def test_a_failed_sync_of_the_table_is_final(tmp_path: Path) -> None:
     """One sync fails. The engine takes no more, and the next start finds all that was durable."""
     path = tmp_path / "n1"
     opening(path).thing.close()
-    call = f"from tests.harness.traced import child; child({str(path)!r}, 'fsync', 10**6, 0, 'rocksdb')"
+    call = f"from tests.harness.shell.traced import child; child({str(path)!r}, 'fsync', 10**6, 0, 'rocksdb')"
     command = ["strace", "-f", "-o", "/dev/null", "-e", "inject=fdatasync,fsync:error=EIO:when=1"]
     command += [f"-P{path}/table.rocks/{number:06}.sst" for number in range(40)]
     done = subprocess.run(

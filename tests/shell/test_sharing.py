@@ -22,8 +22,8 @@ from kvnode.shell.loop import Loop
 from kvnode.shell.memory import MemoryEngine
 from kvnode.shell.vitals import ProcessVitals
 from tests.conftest import eventually
-from tests.harness.hand import ring_of
-from tests.harness.wire import Wire
+from tests.harness.core.hand import ring_of
+from tests.harness.shell.wire import Wire
 
 MANY = 4_000
 

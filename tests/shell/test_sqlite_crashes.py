@@ -14,7 +14,7 @@ from pathlib import Path
 from kvnode.config import Settings
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import many
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     SEED,
     Child,
     edit,
@@ -22,7 +22,7 @@ from tests.harness.sqlite import (
     settle,
     turn_found,
 )
-from tests.harness.store import held
+from tests.harness.shell.store import held
 
 COPIES = many(8, 25)
 

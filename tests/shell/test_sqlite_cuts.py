@@ -17,8 +17,8 @@ from kvnode.shell.sqlite import directory
 from kvnode.shell.sqlite.directory import LOG_PAGE_BYTES
 from kvnode.shell.sqlite.wal import FRAME_HEADER_BYTES, wal_frames
 from kvnode.shell.store import StoreFailed
-from tests.harness.sqlite import NO_FLUSH, TURNS, keys, opened, written
-from tests.harness.store import held, wait
+from tests.harness.shell.sqlite import NO_FLUSH, TURNS, keys, opened, written
+from tests.harness.shell.store import held, wait
 
 
 @pytest.fixture

@@ -31,7 +31,7 @@ from kvnode.shell.sqlite.format import (
 from kvnode.shell.sqlite.wal import FRAME_HEADER_BYTES, wal_frames
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.cases import many
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     NAMES,
     NO_FLUSH,
     SEED,
@@ -46,7 +46,7 @@ from tests.harness.sqlite import (
     turn_found,
     turn_writes,
 )
-from tests.harness.store import everything, held, wait
+from tests.harness.shell.store import everything, held, wait
 
 
 @pytest.mark.parametrize("value", [b"short", b"long enough to be compressed " * 20])

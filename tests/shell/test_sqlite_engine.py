@@ -19,7 +19,7 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.sqlite.directory import open_to_read
 from kvnode.shell.sqlite.flusher import may_rest
 from kvnode.shell.store import StoreFailed, StoreLocked
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     NO_FLUSH,
     as_stored,
     edit,
@@ -30,7 +30,7 @@ from tests.harness.sqlite import (
     settle,
     turn_found,
 )
-from tests.harness.store import everything, held, wait
+from tests.harness.shell.store import everything, held, wait
 
 
 def test_what_was_written_is_there_after_a_restart(tmp_path: Path) -> None:

@@ -28,8 +28,8 @@ from kvnode.shell.sqlite.format import (
     encode_hint,
 )
 from kvnode.shell.store import StoreFailed
-from tests.harness.sqlite import NO_FLUSH, as_stored, edit, opened, opening, settle
-from tests.harness.store import everything, held, wait
+from tests.harness.shell.sqlite import NO_FLUSH, as_stored, edit, opened, opening, settle
+from tests.harness.shell.store import everything, held, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0, compress_min_bytes=64)
 CITY: HintKey = (NodeId("n2"), b"city")

@@ -23,7 +23,7 @@ from kvnode.shell.sqlite.flusher import Flusher
 from kvnode.shell.sqlite.format import Damaged, decode_page, encode_page
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import later
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     NAMES,
     NO_FLUSH,
     as_stored,
@@ -36,7 +36,7 @@ from tests.harness.sqlite import (
     settle,
     turn_writes,
 )
-from tests.harness.store import assert_tree_is_exact, everything, held, wait
+from tests.harness.shell.store import assert_tree_is_exact, everything, held, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0)
 """Each turn is a flush."""

@@ -21,7 +21,7 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import Ballot, NodeId
 from tests.harness.cases import many
-from tests.harness.sqlite import (
+from tests.harness.shell.sqlite import (
     as_stored,
     assert_saved_leaves_are_exact,
     meta,
@@ -29,7 +29,7 @@ from tests.harness.sqlite import (
     opened,
     settle,
 )
-from tests.harness.store import held, register, wait
+from tests.harness.shell.store import held, register, wait
 
 ALPHABET = [
     b"a",

@@ -15,8 +15,8 @@ from kvnode.core.values.store import Aside, Unreadable
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.sqlite.directory import TABLE
 from kvnode.shell.sqlite.format import encode_meta
-from tests.harness.sqlite import NO_FLUSH, edit, meta, opening, settle
-from tests.harness.store import assert_tree_is_exact, everything, held, register, wait
+from tests.harness.shell.sqlite import NO_FLUSH, edit, meta, opening, settle
+from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0)
 

@@ -18,7 +18,7 @@ from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.store import DURABILITIES, Engine
 from tests.harness.cases import later
-from tests.harness.store import SMALL, assert_tree_is_exact, everything, held, wait
+from tests.harness.shell.store import SMALL, assert_tree_is_exact, everything, held, wait
 
 Open = Callable[[], Engine]
 

@@ -15,9 +15,9 @@ from kvnode import config
 from kvnode.protocol.messages import ReplicaRead
 from kvnode.protocol.types import NodeId
 from tests.conftest import eventually
-from tests.harness.hand import ring_of
-from tests.harness.procs import free_ports
-from tests.harness.wire import ANSWER, SHARE, Wire
+from tests.harness.core.hand import ring_of
+from tests.harness.live.procs import free_ports
+from tests.harness.shell.wire import ANSWER, SHARE, Wire
 
 
 @pytest.fixture

@@ -44,8 +44,8 @@ from kvnode.protocol.messages import ClusterReport, PeerView
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 from tests.conftest import Kvctl, eventually
-from tests.harness.pilot import STORY
-from tests.harness.reports import report
+from tests.harness.kvctl.pilot import STORY
+from tests.harness.kvctl.reports import report
 
 NODES, PARTITIONS, SECONDS, PRESSES, TOGETHER, KILLS = 100, 1024, 15, 200, 10, 5
 

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from kvctl.console.app import Console
-from tests.harness.pilot import DRAINING, SPLIT, Noted, Still, view_of
+from tests.harness.kvctl.pilot import DRAINING, SPLIT, Noted, Still, view_of
 
 PICTURES = {
     "overview": (SPLIT, ("1",)),

@@ -31,8 +31,8 @@ from kvnode.protocol.codec import (
 )
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
-from tests.harness.babble import KEYS, SAFE, Babbler
-from tests.harness.procs import Cluster
+from tests.harness.live.procs import Cluster
+from tests.harness.sim.babble import KEYS, SAFE, Babbler
 
 LIAR = NodeId("n5")
 EACH_MS = 5

@@ -30,8 +30,8 @@ from kvnode.protocol.messages import DropHints, NodeReport, PauseRepair, RunRepa
 from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.judge.linear import linearizable
 from kvnode.sim.world.world import World
-from tests.harness.procs import Cluster
-from tests.harness.watching import hints, owned_by, reports, states, until
+from tests.harness.live.procs import Cluster
+from tests.harness.live.watching import hints, owned_by, reports, states, until
 from tests.tools.storm import storm
 from tests.tools.strong_load import Load, Nemesis
 

@@ -33,7 +33,7 @@ from kvnode.protocol.codec import (
 )
 from kvnode.protocol.messages import Get, Message, Put
 from kvnode.protocol.types import EVENTUAL
-from tests.harness.procs import Cluster
+from tests.harness.live.procs import Cluster
 
 CLIENTS = 20
 VALUE = bytes(9_900)

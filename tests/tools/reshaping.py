@@ -26,7 +26,7 @@ from kvnode.protocol.messages import ChangeKind, ClusterReport
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import encode_record
 from tests.conftest import eventually
-from tests.harness.operators import Processes, processes
+from tests.harness.live.operators import Processes, processes
 
 STEP_KEYS, JOIN_KEYS, REPLACE_KEYS, VALUE = 10_000, 100_000, 60_000, b"v" * 100
 RATE, IN_FLIGHT, CALM_S = 500.0, 16, 10.0

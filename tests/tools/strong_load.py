@@ -24,7 +24,7 @@ from kvctl.operate.nodefaults import heal, inflict, new_id
 from kvnode.protocol.faults import PARTITION, Fault
 from kvnode.protocol.types import NodeId
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp
-from tests.harness.procs import Cluster
+from tests.harness.live.procs import Cluster
 
 CLIENTS = 4
 """That work on one key at a time, each with a connection of its own."""

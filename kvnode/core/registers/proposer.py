@@ -25,7 +25,7 @@ version. So the context that a reader got stays good.
 A write must be made once, however often it is sent and by however many proposers. `choice.py` tells
 from what the owners promised whether it was made already.
 
-Warning. Every line here was once a lost or a doubled write. `tests/sim/test_registers.py` tells
+Warning. Every line here was once a lost or a doubled write. `tests/sim/registers/test_registers.py` tells
 their stories; run `kvctl simulate --mode strong` with a thousand seeds after any change.
 
 A register is reaped only after all ballots from before its deletion are dead, so that no past is

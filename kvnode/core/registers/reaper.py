@@ -16,7 +16,7 @@ Why must all owners agree? One that was away may still hold the old value, which
 tombstone that only a majority has. Why twice? A proposer that was outbid takes "nothing is there" as
 proof that its write was never chosen, and makes it again: it must have given up before. Why a floor?
 After two of three owners have dropped the tombstone, a new value must be above the one that the
-third still has. `tests/sim/test_register_reaping.py` breaks each of the three.
+third still has. `tests/sim/registers/test_register_reaping.py` breaks each of the three.
 
 Versions that slipped in beside the register (`worlds.py`) may be covered by the tombstone. So an
 owner that has any, or may get any from a hint, makes the tombstone one of them before it drops the

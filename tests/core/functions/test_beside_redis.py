@@ -12,7 +12,7 @@ import pytest
 
 from kvnode.core.functions import Content, apply
 from kvnode.fronts.resp import pack
-from tests.harness.redis_server import (
+from tests.harness.fronts.redis_server import (
     RealRedis,
     needs_redis,
     random_command,

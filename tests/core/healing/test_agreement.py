@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvnode.core.healing.agreement import Agreement
-from tests.harness.hand import N2, N3, Hand
+from tests.harness.core.hand import N2, N3, Hand
 
 
 def test_owners_agree_after_a_second_exchange_with_each_and_no_sooner() -> None:

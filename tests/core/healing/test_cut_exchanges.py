@@ -14,8 +14,8 @@ from kvnode.core.values.versions import Held
 from kvnode.protocol import messages as m
 from kvnode.protocol.replication import BUSY
 from kvnode.protocol.types import NodeId
-from tests.harness.exchanges import KEY, PARTITION, ROOT, begun, down_to_keys, finished
-from tests.harness.hand import (
+from tests.harness.core.exchanges import KEY, PARTITION, ROOT, begun, down_to_keys, finished
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,
@@ -26,7 +26,7 @@ from tests.harness.hand import (
     record_of,
     version,
 )
-from tests.harness.stories import FIVE, keys_of
+from tests.harness.sim.stories import FIVE, keys_of
 
 
 class Pair:

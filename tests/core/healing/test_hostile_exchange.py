@@ -14,7 +14,7 @@ from kvnode.core.values.hashtree import FAN_OUT, LEAVES, Span, leaf_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.replication import BUSY
 from kvnode.protocol.ring import Partition
-from tests.harness.exchanges import (
+from tests.harness.core.exchanges import (
     KEY,
     PARTITION,
     ROOT,
@@ -24,7 +24,7 @@ from tests.harness.exchanges import (
     down_to_keys,
     finished,
 )
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,
@@ -38,7 +38,7 @@ from tests.harness.hand import (
     to,
     version,
 )
-from tests.harness.stories import FIVE, keys_of
+from tests.harness.sim.stories import FIVE, keys_of
 
 # ---- exchanges: what the other side asks -------------------------------------------------------
 

@@ -15,7 +15,7 @@ from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId, Version, decode_record, encode_record
 from tests.harness.cases import later
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,
@@ -32,7 +32,7 @@ from tests.harness.hand import (
     values,
     version,
 )
-from tests.harness.stories import FIVE, keys_of
+from tests.harness.sim.stories import FIVE, keys_of
 
 LATER = WALL + 3_600_000
 MALFORMED = (

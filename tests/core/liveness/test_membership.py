@@ -14,7 +14,7 @@ from kvnode.core.placement.transitions import departed
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
-from tests.harness.hand import N1, N2, N3, N4, N5, WALL, Hand, ring_of
+from tests.harness.core.hand import N1, N2, N3, N4, N5, WALL, Hand, ring_of
 
 FIVE = ring_of("n1 n2 n3 n4 n5")
 

@@ -20,8 +20,8 @@ from kvnode.protocol.ring import Member
 from kvnode.protocol.shares import exact_shares
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
-from tests.harness.least_moves import least_moves
-from tests.harness.members import anyone, node
+from tests.harness.core.least_moves import least_moves
+from tests.harness.core.members import anyone, node
 
 LAWS = settings(max_examples=many(40, 120), deadline=None, print_blob=True)
 SLOW = settings(max_examples=many(15, 40), deadline=None, print_blob=True)

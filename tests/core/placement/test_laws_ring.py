@@ -26,7 +26,7 @@ from kvnode.protocol.ring import SLOTS, Member, Ring, hash_slot, majority, parti
 from kvnode.protocol.shares import exact_shares
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
-from tests.harness.hand import N1, N2, ring_of
+from tests.harness.core.hand import N1, N2, ring_of
 
 LAWS = settings(max_examples=many(40, 120), deadline=None, print_blob=True)
 

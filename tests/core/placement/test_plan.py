@@ -18,7 +18,7 @@ from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import JOINING, LEAVING, NORMAL, Member, Move, Ring
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
-from tests.harness.hand import N1, N2, N3, N4, N5, ring_of
+from tests.harness.core.hand import N1, N2, N3, N4, N5, ring_of
 
 LAWS = settings(max_examples=many(30, 80), deadline=None, print_blob=True)
 N6, N7 = NodeId("n6"), NodeId("n7")

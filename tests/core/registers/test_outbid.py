@@ -19,7 +19,7 @@ from kvnode.protocol.types import (
     decode_record,
     encode_record,
 )
-from tests.harness.hand import CLIENT, N2, N3, Hand, blob, one, put, to, version
+from tests.harness.core.hand import CLIENT, N2, N3, Hand, blob, one, put, to, version
 
 
 def outbid(hand: Hand, condition: Condition = Condition.NONE) -> tuple[Accept, Prepare, Ballot]:

@@ -10,7 +10,20 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
-from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, Sent, blob, one, put, to, values, version
+from tests.harness.core.hand import (
+    CLIENT,
+    N2,
+    N3,
+    WALL,
+    Hand,
+    Sent,
+    blob,
+    one,
+    put,
+    to,
+    values,
+    version,
+)
 
 
 def command(function: bytes, *args: bytes) -> m.Put:

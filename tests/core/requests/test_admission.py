@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from kvnode import config
 from kvnode.protocol import messages as m
-from tests.harness.hand import CLIENT, N2, N3, Hand, get, put, to
+from tests.harness.core.hand import CLIENT, N2, N3, Hand, get, put, to
 
 
 def taken(hand: Hand, *asks: m.Message, by: bytes = CLIENT) -> int:

@@ -1,6 +1,6 @@
 """The coordinator: one client request, a quorum of owners, one answer.
 
-Every test drives one real node by hand (tests/harness/hand.py): n1 of three, n = 3, so it owns
+Every test drives one real node by hand (tests/harness/core/hand.py): n1 of three, n = 3, so it owns
 every key, and its peers are whoever the test says they are.
 """
 
@@ -16,8 +16,8 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.context import encode_context
 from kvnode.protocol.types import ALL, EVENTUAL, NO_BALLOT, NodeId, decode_record
 from kvnode.sim.world.world import World
-from tests.harness.coordinating import FIVE, KEY, OLD, OTHER, foreign
-from tests.harness.hand import (
+from tests.harness.core.coordinating import FIVE, KEY, OLD, OTHER, foreign
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,

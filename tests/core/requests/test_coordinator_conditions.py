@@ -8,8 +8,8 @@ from kvnode import config
 from kvnode.protocol import messages as m
 from kvnode.protocol.context import encode_context
 from kvnode.protocol.types import ALL, QUORUM, TIME_MAX, NodeId, Version, decode_record
-from tests.harness.coordinating import KEY, OLD, OTHER, ask, peers
-from tests.harness.hand import (
+from tests.harness.core.coordinating import KEY, OLD, OTHER, ask, peers
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,

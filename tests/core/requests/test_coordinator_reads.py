@@ -12,8 +12,8 @@ from kvnode.core.requests.quorum import PutQuorum, Quorum
 from kvnode.core.requests.rules import needed_r, needed_w
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import ALL, EVENTUAL, MAJORITY, QUORUM, NodeId
-from tests.harness.coordinating import FIVE, KEY, OLD, OTHER, ask, peers
-from tests.harness.hand import (
+from tests.harness.core.coordinating import FIVE, KEY, OLD, OTHER, ask, peers
+from tests.harness.core.hand import (
     CLIENT,
     N2,
     N3,

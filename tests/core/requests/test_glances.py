@@ -14,8 +14,8 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.replication import BALLOTS_BYTES
 from kvnode.protocol.ring import Move, Partition
 from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballot
-from tests.harness.coordinating import NEW, OLD
-from tests.harness.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
+from tests.harness.core.coordinating import NEW, OLD
+from tests.harness.core.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
 
 BALLOT = Ballot(OLD.time, OLD.actor)
 LATER = Ballot(OLD.time + 1, OLD.actor)

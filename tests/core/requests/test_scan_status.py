@@ -11,8 +11,8 @@ from kvnode import config
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import ALL, NodeId
-from tests.harness.coordinating import KEY, NEW, OLD, stranger
-from tests.harness.hand import (
+from tests.harness.core.coordinating import KEY, NEW, OLD, stranger
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,

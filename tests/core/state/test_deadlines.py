@@ -11,7 +11,7 @@ from kvnode.core.state.events import EventLog
 from kvnode.core.state.peers import Peers
 from kvnode.protocol.messages import EventList
 from tests.harness.cases import many
-from tests.harness.hand import N1, N2, N3, WALL, through_the_wire
+from tests.harness.core.hand import N1, N2, N3, WALL, through_the_wire
 
 LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 SLICE = config.DEADLINE_SLICE_MS

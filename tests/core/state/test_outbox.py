@@ -14,7 +14,7 @@ from kvnode.core.values.store import Stored
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.messages import ReplicaSame
 from tests.harness.cases import many
-from tests.harness.hand import CLIENT, N1, N2, DictStore, version
+from tests.harness.core.hand import CLIENT, N1, N2, DictStore, version
 
 LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 

@@ -14,7 +14,7 @@ from kvnode.config import Settings
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Move, Partition, Ring
 from kvnode.protocol.types import AUTHOR_BIT, STRONG, NodeId
-from tests.harness.hand import (
+from tests.harness.core.hand import (
     CLIENT,
     N1,
     N2,

@@ -17,7 +17,7 @@ from kvnode.protocol.authors import Name
 from kvnode.protocol.context import join
 from kvnode.protocol.types import Past, Record, Version, decode_record
 from tests.harness.cases import many
-from tests.harness.versions import minter
+from tests.harness.core.versions import minter
 
 ANN, BOB = Name(1, 10), Name(2, 20)
 WALL = 1_790_000_000_000

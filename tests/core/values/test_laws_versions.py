@@ -38,7 +38,7 @@ from kvnode.protocol.types import (
     encode_record,
 )
 from tests.harness.cases import many
-from tests.harness.versions import WALL, dot, dots, minter, plainly_merged
+from tests.harness.core.versions import WALL, dot, dots, minter, plainly_merged
 
 LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
 

@@ -24,7 +24,7 @@ from kvnode.core.values.versions import Held, covers, held_of, merge_held
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.types import Past, Version
 from tests.harness.cases import many
-from tests.harness.versions import KEY, WALL, Dot, dot, dots, minter, plainly_merged
+from tests.harness.core.versions import KEY, WALL, Dot, dot, dots, minter, plainly_merged
 
 # ---- the model ---------------------------------------------------------------------------------
 

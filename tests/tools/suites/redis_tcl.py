@@ -10,7 +10,7 @@ import re
 import time
 from pathlib import Path
 
-from tests.harness.procs import free_ports
+from tests.harness.live.procs import free_ports
 from tests.tools.suites.servers import HOST, arguments, conclude, run, server
 
 UNITS = (

@@ -1,0 +1,1 @@
+"""One node driven by hand, and values for it."""

@@ -1,0 +1,1 @@
+"""Clients of Redis and memcached, and the real servers to compare with."""

@@ -1,0 +1,1 @@
+"""What the command line, the clients and the console are tested with."""

@@ -1,0 +1,1 @@
+"""Real processes, and how a test waits for them."""

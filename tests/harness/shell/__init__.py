@@ -1,0 +1,1 @@
+"""Engines and sockets without a node."""

@@ -1,0 +1,1 @@
+"""Simulated worlds, their faults, and words for their stories."""

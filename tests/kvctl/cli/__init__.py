@@ -1,0 +1,1 @@
+"""Commands as they are typed: their contract, their help, and their end."""

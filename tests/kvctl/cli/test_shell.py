@@ -1,0 +1,171 @@
+"""`kvctl shell`: a prompt at which every command works; and the words that fingers type first."""
+
+from __future__ import annotations
+
+import signal
+import sys
+
+import pytest
+
+from kvctl.cli import run
+from kvctl.cli.commands import HOMES, place_of_command
+from kvctl.cli.line.aliases import INSTEAD, SAME, translated
+from kvctl.cli.line.tree import tree_of
+from kvctl.cli.line.words import Usage
+from kvctl.cli.programs.prompt import Colours
+from tests.conftest import Kvctl, eventually
+from tests.harness.kvctl.terminal import Terminal
+
+PROMPT = r"local [\w ]+>"
+
+
+def test_a_person_types_commands_and_ctrl_c_ends_only_the_command(three: Kvctl) -> None:
+    """After each one it says how long it took and who answered; a node may die meanwhile."""
+    with Terminal([sys.executable, "-m", "kvctl", "shell"], three.env) as terminal:
+        terminal.until("local 3 up>")
+        terminal.type("set cart:1 milk\r")
+        assert "ok  acked" in terminal.until(r"ms, n\d answered")
+
+        terminal.type("watch cart:1\r")
+        terminal.until(r"is\s+cart:1\s+milk")
+        terminal.type("\x03")
+        terminal.until(PROMPT)
+
+        terminal.type("fault kill n3\r")
+        terminal.until("2 of 3 up>")
+        terminal.type("get cart:\t")
+        terminal.until(r"cart:[\s\x08]*1")
+        terminal.type("\r")
+        terminal.until(r"milk\s+[\d.]+ ms, n[12] answered")
+        terminal.type("exit\r")
+
+        assert terminal.process.wait(20) == 0
+    assert three("fault", "heal", "--all").code == 0
+    assert (three.home / "history").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_the_terminal_is_as_before_whichever_signal_ends_it(
+    three: Kvctl, number: signal.Signals
+) -> None:
+    """Otherwise nothing that is typed afterwards can be seen."""
+    with Terminal([sys.executable, "-m", "kvctl", "shell"], three.env) as terminal:
+        before = terminal.modes
+        terminal.until("local 3 up>")
+        assert eventually(lambda: terminal.modes != before)
+
+        terminal.process.send_signal(number)
+
+        assert terminal.process.wait(20) == 128 + number
+        assert terminal.modes == before
+
+
+def test_a_file_of_commands_is_run_line_by_line(three: Kvctl) -> None:
+    """The exit code is that of the last one that failed; the others are carried out all the same."""
+    lines = (
+        b'SET f:1 "a b"\n\n# a remark\nkvctl get f:1\nget f:2\nkeys f:*\nget "open\nEXIT\nget f:1\n'
+    )
+
+    ran = three("shell", stdin=lines)
+
+    assert ran.code == 5
+    assert ran.out.splitlines()[1:] == [b"a b", b"f:1"]
+    assert "no value under 'f:2'" in ran.errors
+    assert "No closing quotation" in ran.errors
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("set k v", "put k v"),
+        ("-o json del k", "-o json delete k"),
+        ("mget a b", "get a b"),
+        ("keys cart:*", "scan --keys-only cart:"),
+        ("decr k", "incr --by -1 k"),
+        ("incrby k 5", "incr --by 5 k"),
+        ("persist k", "expire k never"),
+        ("ps", "node ls"),
+        ("GET k", "get k"),
+        ("INCRBY K 5", "incr --by 5 K"),
+    ],
+)
+def test_the_words_of_redis_cli_mean_what_they_mean_there(typed: str, meant: str) -> None:
+    """Whoever knows them need not learn others first."""
+    argv = typed.split()
+    at = place_of_command(argv)
+    assert at is not None
+    assert translated(argv, at) == meant.split()
+
+
+def test_a_word_without_an_equal_names_the_right_command() -> None:
+    """And no word stands for one thing here and for another in a help text."""
+    with pytest.raises(Usage) as raised:
+        translated(["stop"], 0)
+    assert "kvctl down" in raised.value.hint
+    assert not (SAME.keys() | INSTEAD.keys()) & HOMES.keys()
+
+
+@pytest.mark.parametrize(
+    ("typed", "helps"),
+    [
+        ("cordon n1", "kvctl node stop NODE"),
+        ("setex a 60 v", "--ttl"),
+        ("set a 1 EX 60", "--ttl"),
+        ("incr n 5", "--by"),
+        ("cluster nodes", "kvctl node ls"),
+        ("node rm n1", "kvctl cluster leave"),
+        ("config get-contexts", "kvctl config view"),
+        ("statsu", "kvctl status"),
+        ("fault lss", "kvctl fault ls"),
+        ("nonsense", "kvctl -h"),
+        ("fault kil n1", "kvctl fault kill"),
+        ("heal n1", "kvctl fault heal NODE"),
+        ("decommission n5", "kvctl cluster leave NODE"),
+        ("getendpoints k", "kvctl explain KEY"),
+        ("endpoint health", "kvctl check"),
+        ("ring status", "kvctl ring show"),
+        ("snapshot save a.db", "kvctl export"),
+        ("get --prefix cart", "kvctl scan PREFIX"),
+        ("get --watch k", "kvctl watch KEY"),
+        ("status -w", "kvctl status --watch"),
+        ("put k v --lease 5", "--ttl 60s"),
+        ("put a -53", "kvctl put KEY -- -53"),
+        ("incr visits -3", "kvctl incr KEY --by -3"),
+    ],
+)
+def test_what_others_call_so_is_refused_with_the_command_that_helps(
+    typed: str, helps: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Whoever comes from kubectl or redis-cli need not search."""
+    assert run(typed.split()) == 2
+    assert helps in capsys.readouterr().err.partition("next: ")[2]
+
+
+@pytest.mark.parametrize("typed", ["dwon", "delte", "fault wip n1", "cluster force-remov n1"])
+def test_no_guess_leads_to_a_command_that_destroys_something(
+    typed: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Whoever copies it without reading would lose the cluster."""
+    assert run(typed.split()) == 2
+    assert capsys.readouterr().err.endswith(" -h\n")
+
+
+def test_who_asks_for_nodes_as_kubectl_does_is_told_the_command(three: Kvctl) -> None:
+    """It may be a key, so it is read; if there is none, that is not what was meant."""
+    ran = three("get", "nodes")
+    assert (ran.code, "next: kvctl node ls" in ran.errors) == (5, True)
+    assert "next" not in three("get", "no:nodes").errors
+
+
+def test_what_is_no_command_is_red_before_enter_is_pressed() -> None:
+    """Commands, their commands, options and quoted words each have a colour."""
+    colours = Colours(tree_of())
+
+    def of(line: str) -> list[str]:
+        return [
+            style.removeprefix("class:") for style, part in colours.coloured(line) if part != " "
+        ]
+
+    assert of("fault kill n1 --for 3s") == ["command", "command", "", "option", ""]
+    assert of('set k "a b"') == of('SET k "a b"') == ["command", "", "quoted"]
+    assert of("fault bil n1") == ["command", "unknown", ""]

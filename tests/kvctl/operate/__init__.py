@@ -1,0 +1,1 @@
+"""Starting, scaling, repairing and reading back a cluster."""

@@ -1,0 +1,1 @@
+"""What is concluded from reports, and how it is shown."""

@@ -1,0 +1,35 @@
+"""The thresholds that `kvctl check` and the console share."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.console.model.sample import Sample
+from kvctl.console.model.troubles import troubles_of
+from kvctl.console.model.view import ClusterView, advance
+from kvctl.facts.rules import findings
+from kvctl.facts.thresholds import CLOCK_WARN_MS, DISK_WARN_BYTES
+from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, report, ring3
+
+
+@pytest.mark.parametrize(
+    ("changed", "rule", "trouble", "warns"),
+    [
+        ({"wall_ms": WALL + CLOCK_WARN_MS}, "clock skew", "clocks", False),
+        ({"wall_ms": WALL + CLOCK_WARN_MS + 1}, "clock skew", "clocks", True),
+        ({"disk_free_bytes": DISK_WARN_BYTES}, "disk", "disk n3", False),
+        ({"disk_free_bytes": DISK_WARN_BYTES - 1}, "disk", "disk n3", True),
+    ],
+)
+def test_the_console_and_check_warn_of_the_same_cluster(
+    changed: dict[str, int], rule: str, trouble: str, warns: bool
+) -> None:
+    """An operator who sees a warning in one of them finds it in the other one."""
+    reports = (report(N1), report(N2), report(N3, **changed))
+    view = advance(ClusterView(), Sample(at_ms=WALL, asked=N1, reports=reports), ring3())
+
+    by_rule = {finding.rule: finding.state for finding in findings(cluster(*reports))}
+    troubles = {found.key for found in troubles_of(view, WALL)}
+
+    assert (by_rule[rule] == "WARN") == warns
+    assert (trouble in troubles) == warns

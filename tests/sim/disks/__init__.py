@@ -1,0 +1,1 @@
+"""Disks that are lost, cut, damaged or restored."""

@@ -1,0 +1,1 @@
+"""Hints, repair, and the end of tombstones."""

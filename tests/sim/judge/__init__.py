@@ -1,0 +1,1 @@
+"""The checkers, against histories that are known to be right or wrong."""

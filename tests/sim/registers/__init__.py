@@ -1,0 +1,1 @@
+"""Mode `strong`: votes, functions and transactions."""

@@ -1,0 +1,56 @@
+"""A function that was proposed and then outbid: its first proposal may still be chosen."""
+
+from __future__ import annotations
+
+from kvnode.protocol.consensus import Accept, Accepted, Outbid, Prepare, Promised
+from kvnode.protocol.messages import Failed, Written
+from kvnode.protocol.types import NO_BALLOT, STRONG, Ballot, Version
+from tests.harness.core.hand import CLIENT, N2, N3, Hand, Sent, blob, one, put, to, values, version
+from tests.harness.sim.guarding import HOUR_MS
+
+
+def promised(hand: Hand, sent: Sent, there: Version | None) -> Sent:
+    """The other two owners answer a Prepare, before the disk of this one does."""
+    told = Promised(
+        rid=one(N2, sent, Prepare).rid,
+        accepted=Ballot(there.time, there.actor) if there else NO_BALLOT,
+        record=blob(there) if there else b"",
+    )
+    return hand.hear(N2, told) + hand.hear(N3, told)
+
+
+def outbid(hand: Hand, sent: Sent, by: Version) -> Sent:
+    """The other two owners refuse an Accept, and the proposer begins anew."""
+    told = Outbid(rid=one(N2, sent, Accept).rid, promised=Ballot(by.time, by.actor))
+    return hand.hear(N2, told) + hand.hear(N3, told) + hand.wait(100)
+
+
+def test_a_function_that_finds_nothing_at_its_second_try_buries_its_first_proposal() -> None:
+    """GETDEL finds a first SET that only n1 has accepted, and its deletion gets no further either.
+    Then it finds nothing. If it said so at once, the deletion could be chosen later: the SET would be
+    acknowledged, and its value gone without anybody having got it.
+    """
+    hand, first = Hand(), version(5, -10)
+    hand.wait(1)
+    ballot, until = Ballot(first.time, 5), hand.local.steady + 5_000
+    hand.say(
+        N3, Accept(rid=1, epoch=1, key=b"k", ballot=ballot, record=blob(first), deadline=until)
+    )
+    prepare = one(N2, hand.say(CLIENT, put(value=None, mode=STRONG, function=b"GETDEL")), Prepare)
+    sent = hand.say(N2, Promised(rid=prepare.rid, accepted=NO_BALLOT, record=b""))
+
+    sent = promised(hand, outbid(hand, sent, by=version(6, 50)), None)
+    assert not to(CLIENT, sent)
+    burial = one(N2, sent, Accept)
+    assert values(burial.record) == [None]
+    one(CLIENT, hand.say(N2, Accepted(burial.rid)), Written)
+
+
+def test_a_function_whose_name_another_clock_may_have_dropped_is_not_made_again() -> None:
+    """Another proposer has built on our INCR. By its clock our name was an hour old, so it kept none."""
+    hand, theirs = Hand(), version(6, HOUR_MS, value=b"2")
+    hand.wait(1)
+    sent = promised(hand, hand.hear(CLIENT, put(value=None, mode=STRONG, function=b"INCR")), None)
+    sent = promised(hand, outbid(hand, sent, by=theirs), theirs)
+    assert not to(N2, sent)
+    assert one(CLIENT, sent, Failed).maybe_applied

@@ -1,0 +1,1 @@
+"""Gets and puts while nodes fail, and who finds them down."""

@@ -1,0 +1,1 @@
+"""Random work under random faults, and the commands that run it."""

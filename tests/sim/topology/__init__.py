@@ -1,0 +1,1 @@
+"""Rings, and data on its way to new owners."""
