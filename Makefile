@@ -26,7 +26,7 @@ WORKERS ?= 3
 test: setup
 	$(PYTEST) -n $(WORKERS)
 
-# Everything, and more seeds: half an hour to an hour.
+# Everything, more seeds, and the invariants after every simulated turn: half an hour to an hour.
 test-all: setup
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n 2
 

@@ -1,0 +1,14 @@
+"""The tests, in the order of the code. Read `core/transcripts` first.
+
+protocol/    messages, rings and contexts as bytes
+core/        one node, driven by hand, wing by wing
+fronts/      the protocols of Redis and memcached
+shell/       engines, sockets and disks
+sim/         whole clusters in the simulator
+live/        whole clusters of real processes
+kvctl/       the command line and the Python clients
+console/     the full-screen console
+harness/     what these tests share
+mutants/     planted bugs, and the tests that must notice them: `make mutants`
+tools/       long runs and measurements, each with a make target
+"""

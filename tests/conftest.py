@@ -21,6 +21,7 @@ from hypothesis import HealthCheck, settings
 
 from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvnode.sim.world import machine
 from tests.harness.live.procs import free_ports
 from tests.harness.live.warm import warm
 from tests.harness.live.watching import WITHIN_S
@@ -41,6 +42,10 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 # Tests make many objects and few circles. By itself Python looks for circles after 700 new objects.
 # Older objects are looked at between tests only: that takes long enough to break a deadline.
 gc.set_threshold(50_000, 1_000_000)
+
+# It costs a quarter more to check the invariants after every simulated turn.
+if os.environ.get("TEST_ALL"):
+    machine.CHECKED_EACH = 1
 
 # A law holds on a busy machine, too.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
