@@ -191,13 +191,13 @@ def test_functions_are_short_and_take_few_things() -> None:
 
 
 def test_a_test_file_imports_no_other_one() -> None:
-    """What several tests need stands in `tests/harness`. The console's are still to follow."""
+    """What several tests need stands in `tests/harness`."""
     wrong = [
         f"{path} imports {name}"
         for path in sorted(str(p.relative_to(ROOT)) for p in (ROOT / "tests").rglob("*.py"))
         if re.search(r"(?<!def )\btest_", (ROOT / path).read_text())  # the others need no parsing
         for _, name in imports(path)
-        if re.match(r"tests\.(\w+\.)*test_", name) and "/console/" not in path
+        if re.match(r"tests\.(\w+\.)*test_", name)
     ]
     assert not wrong, wrong
 

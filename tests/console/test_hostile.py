@@ -40,6 +40,7 @@ from tests.harness.kvctl.pilot import (
     view_of,
 )
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, hints, report, ring3
+from tests.harness.kvctl.samples import Told
 
 ESCAPES = "\x1b[31mred\x1b]0;title\x07\x9b2J\r\n\t\x00"
 BIDI = "\u202eright\u2066to\u200fleft"
@@ -119,18 +120,6 @@ async def test_no_screen_sends_what_a_terminal_obeys(size: tuple[int, int]) -> N
             while len(app.screen_stack) > 1:
                 app.pop_screen()
                 await settled(pilot)
-
-
-class Told(Asker):
-    """An asker that always returns the same answer."""
-
-    def __init__(self, answer: object) -> None:
-        super().__init__(None)
-        self._answer = answer
-
-    async def ask(self, question: Callable[[Client], Answer]) -> Answer:
-        """Return the answer."""
-        return self._answer  # type: ignore[return-value]
 
 
 def versions(*values: bytes | None) -> bytes:

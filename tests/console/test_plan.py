@@ -15,10 +15,9 @@ from kvctl.facts.shape import Cost, Progress, Transfer
 from kvnode.protocol.messages import Change, ChangeKind, Outsider, Plan
 from kvnode.protocol.ring import Member
 from kvnode.protocol.types import NodeId
-from tests.console.test_hostile import Told
-from tests.console.test_view import look, seen
 from tests.harness.kvctl.pilot import Noted, Still, awaited, screen_text, settled, table, until
 from tests.harness.kvctl.reports import N1, N2, N3, cluster, report, ring3
+from tests.harness.kvctl.samples import Told, look, seen
 
 N4 = NodeId("n4")
 COST = Cost(

@@ -25,25 +25,9 @@ from tests.harness.kvctl.reports import (
     hints,
     repair,
     report,
-    ring3,
     sees,
 )
-
-RING = ring3()
-
-
-def look(*reports: NodeReport | None, at_ms: int = WALL, **fields: object) -> Sample:
-    """Make a sample of a cluster of three nodes."""
-    asked = next((r.id for r in reports if r is not None), NodeId(""))
-    return Sample(at_ms=at_ms, asked=asked, reports=reports, **fields)
-
-
-def seen(*samples: Sample) -> ClusterView:
-    """Make the view after these samples."""
-    view = ClusterView()
-    for sample in samples:
-        view = advance(view, sample, RING)
-    return view
+from tests.harness.kvctl.samples import RING, look, seen
 
 
 def split(*sides: tuple[NodeId, ...]) -> tuple[NodeReport, ...]:
