@@ -37,7 +37,11 @@ SPANS_MAX = 1_024
 """
 
 EXCHANGE_SPANS = 64
-"""Spans that an exchange compares in one step, by the hashes of their parts or by their keys."""
+"""Spans that an exchange compares in one step, by the hashes of their parts."""
+
+EXCHANGE_LEAVES = 256
+"""Leaves whose keys an exchange compares in one step, in at most `EXCHANGE_SPANS` spans. The other
+side may have to read each from its table, in one turn."""
 
 EXCHANGE_KEYS_MAX = 8_192
 """Keys in one message of an exchange."""

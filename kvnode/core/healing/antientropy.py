@@ -34,6 +34,7 @@ pruned because of it. So an exchange that could not take in a record must fail, 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from itertools import accumulate
 
 import msgspec
 
@@ -238,7 +239,8 @@ class AntiEntropy:
     def _compare_keys(self, exchange: Exchange) -> None:
         """Tell the other side what this node holds in the next leaves."""
         exchange.step = "keys"
-        leaves = exchange.leaves[: config.EXCHANGE_SPANS]
+        sizes = accumulate(span.size for span in exchange.leaves[: config.EXCHANGE_SPANS])
+        leaves = exchange.leaves[: sum(size <= config.EXCHANGE_LEAVES for size in sizes)]
         try:
             listed = leaf_list(self._local.store, leaves, exchange.after)
         except Unreadable:
