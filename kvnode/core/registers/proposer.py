@@ -249,16 +249,17 @@ class Proposer:
 
     # ---- answers ---------------------------------------------------------------------------
 
-    def _round(self, rid: int, phase: Phase, what: str) -> Round | None:
+    def _round(self, sender: NodeId, rid: int, phase: Phase, what: str) -> Round | None:
         one = self._rounds.get(rid)
         if one is not None and one.phase == phase and self._local.now < one.deadline:
+            self._local.peers.served[sender] = one.asked
             return one
         self._local.ignore(what)
         return None
 
     def _on_register_read(self, sender: NodeId, told: RegisterRead) -> None:
         """An owner says what it has promised and accepted."""
-        one = self._round(told.rid, READ, "register_read")
+        one = self._round(sender, told.rid, READ, "register_read")
         if one is None or not one.poll.agree(sender):
             return None
         one.tell(self._local.now, sender, "accepted" if told.record else "absent")
@@ -282,7 +283,7 @@ class Proposer:
 
     def _on_promised(self, sender: NodeId, told: Promised) -> None:
         """An owner promises to take no lower ballot."""
-        one = self._round(told.rid, PREPARE, "promised")
+        one = self._round(sender, told.rid, PREPARE, "promised")
         if one is None:
             return None
         record = value_of(self._local, told.accepted, told.record)
@@ -350,7 +351,7 @@ class Proposer:
         """An owner has accepted the value."""
         if self.stragglers.heard(told.rid, sender):
             return None
-        one = self._round(told.rid, ACCEPT, "accepted")
+        one = self._round(sender, told.rid, ACCEPT, "accepted")
         if one is None or not one.poll.agree(sender):
             return None
         one.tell(self._local.now, sender, "written")
@@ -573,7 +574,7 @@ class Proposer:
     def _expire(self, rid: int, one: Round) -> None:
         local = self._local
         for node in one.poll.waiting:
-            if node != local.me and local.peers.avoid(node, local.now):
+            if node != local.me and local.peers.timed_out(node, one.asked, local.now):
                 local.event("avoided", f"{node} did not answer in time")
         error = Error.INDETERMINATE if isinstance(one.ask, Get) else Error.UNAVAILABLE
         self._fail(rid, one, error, "the deadline passed before a majority of the owners answered")

@@ -32,6 +32,7 @@ class Forwarded(Struct, gc=False):
     owner: NodeId
     tried: tuple[NodeId, ...]
     """The owners that it was sent to, `owner` the last one. Invariant: none of them twice."""
+    sent: Millis
     deadline: Millis
     patient_until: Millis
     """Only then may another node be asked: who gets the first attempt later knows that it is late.
@@ -113,6 +114,7 @@ class Forwarder:
             ask=ask,
             owner=owner,
             tried=(*tried, owner),
+            sent=local.now,
             deadline=deadline,
             patient_until=local.now + patience_ms(remaining) + config.TICK_MS,
         )
@@ -134,6 +136,7 @@ class Forwarder:
         if forwarded is None or forwarded.owner != sender:
             return self._local.ignore("forwarded_reply")
         del self._pending[reply.rid]
+        self._local.peers.served[sender] = forwarded.sent
         passed = msgspec.structs.replace(reply, rid=forwarded.ask.rid)
         if (
             isinstance(passed, Failed)
@@ -218,7 +221,7 @@ class Forwarder:
         for rid in self._deadlines.due(now):
             forwarded = self._pending.pop(rid, None)
             if forwarded is not None:
-                if self._local.peers.avoid(forwarded.owner, now):
+                if self._local.peers.timed_out(forwarded.owner, forwarded.sent, now):
                     self._local.event(
                         "avoided", f"{forwarded.owner} did not answer a forwarded request"
                     )

@@ -202,6 +202,7 @@ class Glances:
         if one.routes is not local.routes or not self._counts(one.question.mode):
             return self._give_up(one)
         one.asked.remove(sender)
+        local.peers.served[sender] = one.started
         one.need -= 1
         for place in told.differing:
             if place in one.gets:

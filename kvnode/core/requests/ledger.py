@@ -77,7 +77,7 @@ class Ledger(Generic[Q]):
             if quorum is None:
                 continue
             for peer in (*quorum.waiting, *sorted((quorum.standing or set()) - {self._local.me})):
-                if self._local.peers.avoid(peer, now):
+                if self._local.peers.timed_out(peer, quorum.started, now):
                     self._local.event("avoided", f"{peer} did not answer in time")
             if not quorum.done:
                 self.fail(

@@ -249,6 +249,7 @@ class Reader:
         quorum = self._quorums.get(same.rid)
         if quorum is None or not quorum.count(sender):
             return self._local.ignore("replica_same")
+        self._local.peers.served[sender] = quorum.started
         if quorum.answers is not None:
             quorum.tell(sender, self._local.now, "digest")
         return self._step(same.rid, quorum)
@@ -264,6 +265,7 @@ class Reader:
             self._local.counters["malformed_records"] += 1
             return self._replace(read.rid, quorum, sender, "malformed record")
         told = "value" if read.record else "absent"
+        self._local.peers.served[sender] = quorum.started
         if quorum.count(sender):
             quorum.tell(sender, self._local.now, told)
             digest = merge_held(None, read.record).digest if read.record else ABSENT

@@ -381,6 +381,7 @@ class Writer:
         quorum = self._quorums.get(rid)
         if quorum is None or not quorum.count(sender):
             return self._local.ignore("replica_written")
+        self._local.peers.served[sender] = quorum.started
         if quorum.answers is not None:
             quorum.tell(sender, self._local.now, "written")
         return self._step(rid, quorum)

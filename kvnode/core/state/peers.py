@@ -19,7 +19,7 @@ UNTIL_HEARD = NO_TIMER
 class Peers:
     """What this node alone thinks of its peers."""
 
-    __slots__ = ("_avoid_ms", "_cut_off", "avoided", "silent", "suspected")
+    __slots__ = ("_avoid_ms", "_cut_off", "avoided", "served", "silent", "suspected")
 
     def __init__(self, avoid_ms: int) -> None:
         self._avoid_ms = avoid_ms
@@ -30,6 +30,8 @@ class Peers:
         self.silent: set[NodeId] = set()
         """Peers that missed two heartbeats, and whom others can stand in for. It is too early to
         refuse anything because of that, but `eventual` requests go on without them."""
+        self.served: dict[NodeId, Millis] = {}
+        """Peer -> when the request began that it answered last. Whoever counts an answer notes it."""
         self._cut_off: set[NodeId] = set()
         """Peers whose only failure is that their connection was down. Invariant: a subset of
         `avoided`, and none of them is in `suspected`."""
@@ -53,6 +55,13 @@ class Peers:
             elif not cut_off:
                 self._cut_off.discard(peer)
         return news
+
+    def timed_out(self, peer: NodeId, asked: Millis, now: Millis) -> bool:
+        """This peer has not answered by the deadline. True if it is avoided now, and was not before.
+
+        A peer that has answered a later request is not avoided: what lost the message is over.
+        """
+        return self.served.get(peer, asked) <= asked and self.avoid(peer, now)
 
     def beats(self, peer: NodeId) -> bool:
         """A heartbeat came from this peer. If only its connection was down, it is up again. True if

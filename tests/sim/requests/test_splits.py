@@ -49,3 +49,28 @@ def test_the_larger_side_passes_requests_on_to_owners_that_it_can_reach(mode: st
     writes = [world.put(key, "v", via, mode=mode) for key, via in keys]
     assert all(world.wait(write).written for write in writes)
     assert world.now_ms - began < 1_000
+
+
+@pytest.mark.parametrize("mode", ["eventual", "quorum", "strong"])
+@pytest.mark.parametrize("since", ["put", "get"])
+def test_a_request_lost_in_a_split_is_not_held_against_who_has_answered_since(
+    since: str, mode: str
+) -> None:
+    """Its deadline passes seconds after the split has ended. By then n1 needs n2 for each quorum."""
+    world = World(seed=1, nodes=3)
+    world.run(5_000)
+    world.partition({"n1"}, {"n2"}, one_way=True)
+    world.network.holds_cut = 0
+    deadline = world.now_ms + 10_000
+    assert world.wait(world.put("lost", "v", "n1", timeout_ms=10_000)).written
+    world.heal()
+    world.crash("n3")
+    world.run(5_000)
+    if since == "put":
+        assert world.wait(world.put("since", "v", "n1", mode=mode)).written
+    else:
+        assert world.wait(world.get("since", "n1", mode=mode)).values == []
+
+    world.run(deadline + 60 - world.now_ms)
+
+    assert world.wait(world.put("next", "v", "n1")).written.acked == 2
