@@ -15,6 +15,8 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import FrameType
 
 CLEAN_S = 1.5
@@ -28,6 +30,7 @@ class Ending:
     def __init__(self) -> None:
         self.exit = 0
         """The exit code after a signal. 0 if none has come."""
+        self._undo: list[Callable[[], None]] = []
 
     @property
     def for_good(self) -> bool:
@@ -47,6 +50,20 @@ class Ending:
             signal.setitimer(signal.ITIMER_REAL, 0)
             self.exit = 0
 
+    @contextmanager
+    def undoing(self, undo: Callable[[], None]) -> Iterator[None]:
+        """Call `undo` after this block, and also if the process has to end in it.
+
+        That happens more often than by a second signal: Python drops a `KeyboardInterrupt` that
+        strikes in a finalizer, and an event loop that it strikes may never wake again.
+        """
+        self._undo.append(undo)
+        try:
+            yield
+        finally:
+            undo()
+            self._undo.pop()
+
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         if self.exit:
             self._end_now(number, frame)
@@ -55,7 +72,11 @@ class Ending:
         raise KeyboardInterrupt
 
     def _end_now(self, number: int, frame: FrameType | None) -> None:
-        os._exit(self.exit or 128 + number)
+        try:
+            for undo in reversed(self._undo):
+                undo()
+        finally:
+            os._exit(self.exit or 128 + number)
 
 
 ending = Ending()

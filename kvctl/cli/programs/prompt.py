@@ -36,6 +36,7 @@ from kvctl.cli.line.aliases import SAME
 from kvctl.cli.line.candidates import candidates
 from kvctl.cli.line.completion import split
 from kvctl.cli.line.running import Ctl
+from kvctl.cli.line.signals import ending
 from kvctl.cli.line.slots import slot_of
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError
@@ -76,12 +77,13 @@ class ShellPrompt:
     def ask(self) -> str:
         """Read a line. Raises `KeyboardInterrupt` for Ctrl-C and `EOFError` for Ctrl-D."""
         modes = termios.tcgetattr(sys.stdin)
-        try:
-            return self._session.prompt()
-        finally:
-            # A signal may strike when the prompt has set its modes, and does not guard them yet.
+
+        def restore() -> None:
             with suppress(termios.error):  # the terminal is gone
                 termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)
+
+        with ending.undoing(restore):
+            return self._session.prompt()
 
     def tell(self, took_s: float, coordinator: str) -> None:
         """Say how long a command took, and who answered."""

@@ -44,12 +44,33 @@ def test_a_person_types_commands_and_ctrl_c_ends_only_the_command(three: Kvctl) 
     assert (three.home / "history").stat().st_mode & 0o077 == 0
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+DEAF = """
+import kvctl.cli, kvctl.cli.line.signals as signals
+hear = signals.Ending._on_signal
+def drop(*args):
+    try:
+        hear(*args)
+    except KeyboardInterrupt:
+        pass
+signals.Ending._on_signal = drop
+kvctl.cli.main()
+"""
+"""kvctl as it is when the signal strikes in a finalizer: Python drops the exception."""
+
+
+@pytest.mark.parametrize(
+    ("number", "program"),
+    [
+        pytest.param(signal.SIGTERM, ("-m", "kvctl"), id="SIGTERM"),
+        pytest.param(signal.SIGHUP, ("-m", "kvctl"), id="SIGHUP"),
+        pytest.param(signal.SIGTERM, ("-c", DEAF), id="unheard"),
+    ],
+)
 def test_the_terminal_is_as_before_whichever_signal_ends_it(
-    three: Kvctl, number: signal.Signals
+    three: Kvctl, number: signal.Signals, program: tuple[str, str]
 ) -> None:
     """Otherwise nothing that is typed afterwards can be seen."""
-    with Terminal([sys.executable, "-m", "kvctl", "shell"], three.env) as terminal:
+    with Terminal([sys.executable, *program, "shell"], three.env) as terminal:
         before = terminal.modes
         terminal.until("local 3 up>")
         assert eventually(lambda: terminal.modes != before)
