@@ -402,7 +402,7 @@ class Operations:
 
     def put_many(
         self,
-        pairs: Mapping[Key, bytes],
+        pairs: Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes],
         *,
         w: Count = None,
         mode: str = "eventual",

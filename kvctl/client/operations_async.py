@@ -398,7 +398,7 @@ class AsyncOperations:
 
     async def put_many(
         self,
-        pairs: Mapping[Key, bytes],
+        pairs: Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes],
         *,
         w: Count = None,
         mode: str = "eventual",
