@@ -25,6 +25,9 @@ comes later than that may be the first of two attempts."""
 HEDGE_MS = 15
 """A read asks R owners first. If they have not answered after this time it asks the others too."""
 
+LAST_CALL_MS = 200
+"""A read that cannot do without a silent owner asks it after all. It is refused after this time."""
+
 GLANCE_MS = 200
 """Gets whose owners have not confirmed a glance after this time are read in full."""
 

@@ -8,6 +8,7 @@ Never: touches work in other partitions, except scans, which span them all.
     an exchange, a burial of a tombstone  is dropped, and begins again by itself
     a partition that this node has come   the node does not count there until it holds everything
     to own, but does not hold
+    a partition that is thinned           the same, until it has heard all owners that stay
 """
 
 from __future__ import annotations
@@ -60,8 +61,10 @@ class Rerouting:
         """This node has another ring. changed: partitions with other owners or moves."""
         peers = self._local.routes.peers
         gained = {p for p in changed if peers[p] is not None and before.peers[p] is None}
-        unproven = self._recovery.on_ring({p for p in gained if not self._has(p, before)})
-        self._registering.on_ring(changed, unproven)
+        thinned = {p for p in changed - gained if self._is_thinned(p, before)}
+        lacking = {p for p in gained if not self._has(p, before)}
+        unproven = self._recovery.on_ring(lacking | thinned)
+        self._registering.on_ring(changed, unproven, thinned)
         if not self._local.standing.known:  # this disk may be a copy from before it owned them
             unheard = {p for p in gained - unproven if peers[p]}
             self._recovery.wait_for_owners(unheard)
@@ -74,6 +77,17 @@ class Rerouting:
         again += self._write_back.on_ring(changed)
         for client, ask in [*again, *self._forwarder.on_ring(changed), *self._scanner.on_ring()]:
             self._again(client, ask)
+
+    def _is_thinned(self, partition: int, before: Routes) -> bool:
+        """Whether owners of a partition were removed by force, and a majority of the rest may lack
+        what they helped to acknowledge. Of two owners a majority is both.
+        """
+        routes = self._local.routes
+        return (
+            routes.ring.branch != before.ring.branch
+            and len(routes.peers[partition] or ()) > 1
+            and not routes.known.issuperset(before.owners[partition])
+        )
 
     def _has(self, partition: int, before: Routes) -> bool:
         """Whether this node holds everything in a partition that it has just come to own.

@@ -133,7 +133,8 @@ class Acceptor:
         standing = local.standing
         if asked & standing.unheard:
             return self._outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
-        telling, lost = asked - standing.voteless, tuple(sorted(asked & standing.voteless))
+        telling = asked - (standing.voteless - standing.telling)
+        lost = tuple(sorted(asked - telling))
         try:
             page = self._outbox.registers(ask.after, b"", config.REGISTERS_PAGE) if telling else []
         except Unreadable:

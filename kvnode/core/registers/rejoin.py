@@ -26,6 +26,10 @@ Which disk may lack votes? One that its owners do not know, or know to be an old
 After an ordinary start a node votes once enough owners know of the new boot: if the disk was an old
 copy, one of them would remember what it lacks.
 
+A forced removal loses votes, too: those of the owners that it takes. A majority of the owners that
+stay may then lack a chosen value, so the partition is *thinned*: none of them votes before it holds
+the registers of all the others. Their disks have lost nothing, so they tell each other meanwhile.
+
 Warning. If most owners of a partition lost their disks, no majority of the others is left that could
 tell. A chosen value may have been on the lost disks alone, and only an operator may decide to go on
 without it (`kvctl repair waive`). Then the owners that still have anything are enough.
@@ -46,6 +50,7 @@ from kvnode.core.values.consensus import acceptable, decode_register, hole_of, k
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.consensus import CopyRegisters, RegistersCopied
 from kvnode.protocol.requests import Done, WaiveVotes
+from kvnode.protocol.ring import majority
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, Millis, NodeId
 
 VOTELESS = "voteless"
@@ -55,6 +60,8 @@ WAIVED = "waived"
 GIVEN_UP = "given-up"
 """The fact that names those of the present loss. An operator's word for one loss does not count for
 the next one."""
+THINNED = "thinned"
+"""The fact that names the partitions that lack votes only because owners were removed by force."""
 
 
 class Copying(Struct, gc=False):
@@ -118,12 +125,25 @@ class Rejoin:
         standing.unheard = standing.recovering - known
         standing.voteless = known | standing.unheard
         self._saved = bool(saved)
-        given_up = local.store.fact(WAIVED)
-        self._waived = msgspec.msgpack.decode(given_up, type=set[int]) if given_up else set[int]()
+        self._waived = self._recalled(WAIVED)
         """Partitions where anything was ever given up, for operators to see."""
-        now = local.store.fact(GIVEN_UP)
-        self._given_up = msgspec.msgpack.decode(now, type=set[int]) if now else set[int]()
+        self._given_up = self._recalled(GIVEN_UP)
         """Those where fewer owners are enough. Invariant: a subset of the others."""
+        self._thinned = self._recalled(THINNED) & known
+        """Partitions where all other owners are needed. Invariant: each lacks votes."""
+
+    def _recalled(self, fact: str) -> set[int]:
+        """The partitions that a fact names."""
+        kept = self._local.store.fact(fact)
+        return msgspec.msgpack.decode(kept, type=set[int]) if kept else set()
+
+    def _noted(self, fact: str, before: set[int], partitions: set[int]) -> set[int]:
+        """Let a fact name these partitions from now on, and return them."""
+        if partitions != before:
+            self._outbox.note(
+                fact, msgspec.msgpack.encode(sorted(partitions)) if partitions else b""
+            )
+        return partitions
 
     def on_lost(self) -> None:
         """This disk may lack votes in all partitions."""
@@ -131,7 +151,7 @@ class Rejoin:
         # counts until this node votes again.
         given_up = self._given_up & self._standing.lost_votes
         self._begin_anew()
-        self.on_ring({p for p, peers in enumerate(self._local.routes.peers) if peers})
+        self.on_ring({p for p, peers in enumerate(self._local.routes.peers) if peers}, set())
         self._give_up(given_up)
 
     def _begin_anew(self) -> None:
@@ -142,15 +162,17 @@ class Rejoin:
         self._silent = frozenset()
         self._from = self._local.now
 
-    def on_ring(self, unproven: set[int]) -> None:
-        """The ring has changed. unproven: partitions that this node has come to own, and whose
-        registers it may not have.
+    def on_ring(self, unproven: set[int], thinned: set[int]) -> None:
+        """The ring has changed. unproven: partitions whose registers this node may not have.
+        thinned: those of them that it owned before, and that lost other owners by force.
         """
         local, standing = self._local, self._standing
         before = standing.lost_votes
         known = {p for p in before if local.routes.peers[p]} | unproven
         standing.unheard = {p for p in standing.unheard if local.routes.peers[p]} - unproven
         standing.voteless = known | standing.unheard
+        still = (self._thinned & known) - (unproven - thinned)
+        self._thin(still | (thinned - before))
         self._holes = {
             key for key in self._holes if local.routes.peers[local.routes.partition(key)]
         }
@@ -163,6 +185,14 @@ class Rejoin:
         self._give_up(self._given_up.intersection(self._waived) - unproven)
         if known != before:
             self._outbox.note(VOTELESS, msgspec.msgpack.encode(sorted(known)))
+
+    def _thin(self, partitions: set[int]) -> None:
+        """These partitions are thinned. Their registers are told once this disk is known to be no
+        copy from the past.
+        """
+        peers = self._local.routes.peers
+        self._thinned = self._noted(THINNED, self._thinned, partitions)
+        self._standing.telling = {p for p in partitions if self._heard(peers[p] or ())}
 
     def wait_for_owners(self, partitions: set[int]) -> None:
         """Vote in these partitions only once enough other owners know of this boot."""
@@ -281,7 +311,7 @@ class Rejoin:
                 del self._alone[key]
                 kept = self._kept(key)
                 same = kept and not is_hole(kept) and decode_register(kept).accepted == accepted
-                if same and told <= without:
+                if same and told <= without and partition not in self._thinned:
                     self._outbox.keep_register(key, b"")
 
     def _kept(self, key: bytes) -> bytes:
@@ -298,6 +328,7 @@ class Rejoin:
             assert self._given_up <= self._waived, (
                 f"{self._given_up} were given up, not {self._waived}"
             )
+            assert self._thinned <= self._standing.lost_votes, f"{self._thinned} are thinned"
             alone = [p for p in self._standing.voteless if not peers[p]]
             assert not alone, f"no other owner can give back the votes of partitions {alone}"
 
@@ -326,17 +357,10 @@ class Rejoin:
         self._outbox.ack(client, Done(ask.rid, len(given_up)))
 
     def _give_up(self, partitions: set[int]) -> None:
-        if partitions != self._given_up:
-            self._given_up = partitions
-            fact = msgspec.msgpack.encode(sorted(partitions)) if partitions else b""
-            self._outbox.note(GIVEN_UP, fact)
+        self._given_up = self._noted(GIVEN_UP, self._given_up, partitions)
 
     def _waive(self, partitions: set[int]) -> None:
-        if partitions != self._waived:
-            self._waived = partitions
-            self._outbox.note(
-                WAIVED, msgspec.msgpack.encode(sorted(partitions)) if partitions else b""
-            )
+        self._waived = self._noted(WAIVED, self._waived, partitions)
 
     # ---- voting again ----------------------------------------------------------------------
 
@@ -347,11 +371,13 @@ class Rejoin:
             heard = {p for p in standing.unheard if self._heard(local.routes.peers[p] or ())}
             standing.unheard -= heard
             standing.voteless -= heard
-        sure = {p for p in self._standing.lost_votes if self._vouched(p) or self._copied(p)}
+        sure = {p for p in standing.lost_votes - self._thinned if self._vouched(p)}
+        sure |= {p for p in standing.lost_votes if self._copied(p)}
         sure -= standing.maybe_flipped
         if self._alone:
             for p in sure:
                 self._drop_forgotten(p)
+        self._thin(self._thinned - sure)
         if sure or not self._saved:
             self._saved = True
             standing.voteless -= sure
@@ -367,7 +393,7 @@ class Rejoin:
     def _copied(self, partition: int) -> bool:
         others = self._local.routes.peers[partition] or ()
         told = {peer for peer in others if partition in self._told.get(peer, ())}
-        if len(told) > len(others) // 2:
+        if len(told) >= (len(others) if partition in self._thinned else majority(len(others))):
             return True
         if partition not in self._given_up or not self._waited:
             return False

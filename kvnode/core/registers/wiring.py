@@ -80,11 +80,9 @@ class Registering:
             from_node(m.RegistersCopied, self.rejoin.on_registers_copied),
         )
 
-    def on_ring(self, changed: frozenset[int], unproven: set[int]) -> None:
-        """Some partitions have other owners now. unproven: those that this node has come to own,
-        and may not hold.
-        """
-        self.rejoin.on_ring(unproven)
+    def on_ring(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:
+        """Some partitions have other owners now. `Rejoin.on_ring` explains the last two sets."""
+        self.rejoin.on_ring(unproven, thinned)
         self.holes.on_ring(changed)
         self.reaper.on_ring(changed)
         self.repair.on_ring(changed)

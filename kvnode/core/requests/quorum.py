@@ -305,6 +305,14 @@ class GetQuorum(Quorum, kw_only=True, gc=False):
     """By when the client must have its answer."""
     seen: list[tuple[NodeId, bytes]] | None = None
     """Owners that answered with a record that differs from ours, and its digest."""
+    passed: tuple[NodeId, ...] = ()
+    """Owners that are lost only because they have missed heartbeats."""
+
+    def recall(self) -> tuple[NodeId, ...]:
+        """The owners that were passed by may answer after all. Who they are."""
+        owners, self.passed = self.passed, ()
+        self.lost &= ~self.bits_of(owners, NodeId(""))
+        return owners
 
     def stale(self) -> list[NodeId]:
         """The owners whose copy lacks something that another copy has; "" is this node."""

@@ -10,6 +10,9 @@ Input: Get, reads for puts, ReplicaSame, ReplicaRead, ReplicaRefused, lost peers
                                        ├─ silence 15 ms ──► ask the others too (hedge)
                                        └─ out of reach ───► in `eventual`, ask fallbacks for their hints
 
+An owner that has missed heartbeats is passed by like one that is out of reach. But it may only be
+slow, or have just started. So it gets a *last call* before a read is refused for its sake.
+
 *Read repair* (Dynamo §5). After the reply, in `quorum` mode before it (`writeback`), whoever of
 those asked turned out stale is sent the merge. A fallback's "not found" is no answer: it holds only
 what came since.
@@ -89,6 +92,8 @@ class Reader:
         self._quorums = self.ledger.quorums
         self._hedges: deque[tuple[Millis, int]] = deque()
         """Reads, and when their other owners are to be asked; in the order of time."""
+        self._last_calls: deque[tuple[Millis, int]] = deque()
+        """Reads, and until when they wait for silent owners; in the order of time."""
 
     @property
     def full(self) -> bool:
@@ -202,6 +207,8 @@ class Reader:
             for peer in quorum.peers:
                 if peer in out:
                     quorum.lose(peer)
+                    if peer not in self._local.peers.avoided:
+                        quorum.passed += (peer,)
         return self._open(quorum, self.ledger.deadline(ask.timeout_ms, self._local.now))
 
     def _open(self, quorum: GetQuorum, deadline: Millis) -> None:
@@ -212,6 +219,7 @@ class Reader:
         if not quorum.lost:
             return self._question(rid, quorum, quorum.ask_first(missing))
         self._ask_more(rid, quorum, missing)
+        self._call_last(rid, quorum)
         return self.ledger.settle(rid, quorum, self._local.me, "no other replica is in reach")
 
     def _ask_more(self, rid: int, quorum: GetQuorum, count: int) -> None:
@@ -227,6 +235,12 @@ class Reader:
                     self._outbox.send(
                         fallback, ReadHint(rid, local.routes.epoch_of(quorum.key), quorum.key)
                     )
+
+    def _call_last(self, rid: int, quorum: GetQuorum) -> None:
+        """Ask the owners that were passed by, if the read would be refused without them."""
+        if quorum.passed and not quorum.done and quorum.hopeless:
+            self._ask(rid, quorum, quorum.recall())
+            self._last_calls.append((self._local.now + config.LAST_CALL_MS, rid))
 
     def _ask(self, rid: int, quorum: GetQuorum, owners: tuple[NodeId, ...]) -> None:
         for owner in owners:
@@ -281,6 +295,8 @@ class Reader:
         """After an answer: reply once there are enough, forget once all have come."""
         if not quorum.done and quorum.have >= quorum.need:
             self._enough(quorum)
+        if quorum.passed:
+            self._call_last(rid, quorum)
         if not quorum.done and quorum.lost and quorum.hopeless:
             # A fallback took no owner's place: it has nothing of the key.
             text = f"r={quorum.need} cannot be met: {quorum.have} replicas could tell"
@@ -347,7 +363,15 @@ class Reader:
         """A peer seems to be away: ask others in its place, where that may be anybody."""
         for rid, quorum in list(self._quorums.items()):
             if quorum.mode == EVENTUAL:
+                if peer in quorum.waiting or peer in quorum.unasked:
+                    quorum.passed += (peer,)
                 self._replace(rid, quorum, peer, "silent")
+
+    def _give_up_silent(self, rid: int) -> None:
+        """The last call of a read is over."""
+        for peer in sorted(self._local.peers.out(EVENTUAL)):
+            if rid in self._quorums:
+                self._replace(rid, self._quorums[rid], peer, "silent")
 
     def _replace(self, rid: int, quorum: GetQuorum, owner: NodeId, why: str) -> None:
         if quorum.count_stand_in(owner, counts=False):
@@ -358,6 +382,7 @@ class Reader:
             return
         if not quorum.done:
             self._ask_more(rid, quorum, 1)
+            self._call_last(rid, quorum)
         self.ledger.settle(rid, quorum, owner, why)
         return
 
@@ -376,9 +401,12 @@ class Reader:
 
     @property
     def wake_at(self) -> Millis:
-        """When a read asks more owners, or its deadline passes."""
+        """When a read asks more owners or gives one up, or its deadline passes."""
         first = self.ledger.wake_at
-        return min(first, self._hedges[0][0]) if self._hedges and self._quorums else first
+        for timers in (self._hedges, self._last_calls) if self._quorums else ():
+            if timers:
+                first = min(first, timers[0][0])
+        return first
 
     def on_tick(self, now: Millis) -> None:
         """Hedge, and end what is overdue."""
@@ -389,6 +417,8 @@ class Reader:
             if quorum is not None and not quorum.done:
                 self._local.counters["hedged"] += 1
                 self._ask(rid, quorum, quorum.unasked)
+        while self._last_calls and self._last_calls[0][0] <= now:
+            self._give_up_silent(self._last_calls.popleft()[1])
         for _, quorum in self.ledger.expire(now):
             if quorum.seen is not None:
                 self._mend(quorum)

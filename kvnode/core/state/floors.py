@@ -53,9 +53,12 @@ def note_reaped(outbox: Outbox, partition: int, ballot: Ballot) -> None:
 
 
 def for_ballots(outbox: Outbox, partition: int, key: bytes) -> Register:
-    """The register that a ballot for this key meets. An absent one has promised the floor.
+    """The register that a ballot for this key meets. Raises `Unreadable`.
 
-    Raises `Unreadable`.
+    One without a value has promised the floor. It may have made a lower promise before that: a
+    taker promises while it copies, and the floor comes with the copy.
     """
-    kept = outbox.register(key)
-    return decode_register(kept) if kept else Register(floor_of(outbox, partition), NO_BALLOT, b"")
+    register = decode_register(outbox.register(key))
+    if register.value:
+        return register
+    return Register(max(register.promised, floor_of(outbox, partition)), NO_BALLOT, b"")

@@ -24,6 +24,7 @@ class Standing:
         "maybe_flipped",
         "recovering",
         "refusal",
+        "telling",
         "unheard",
         "voteless",
     )
@@ -43,6 +44,9 @@ class Standing:
 
         Invariant: all of them are in `voteless`.
         """
+        self.telling: set[int] = set()
+        """Those of `voteless` whose registers this node tells other owners all the same: its disk
+        has lost none, but owners were removed by force."""
         self.maybe_flipped: set[int] = set()
         """Moving partitions that may have flipped in a ring which this disk has lost. An owner does
         not become whole there, and a taker neither copies, votes nor counts."""

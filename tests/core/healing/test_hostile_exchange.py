@@ -294,8 +294,8 @@ def test_rows_of_another_partition_are_not_taken_in() -> None:
     assert not any(isinstance(message, m.WriteReplica) for message in to(N5, sent))
 
 
-LEAVES_LEFT = 2_048
-"""More than are compared in one message."""
+LEAVES_LEFT = 2 * config.EXCHANGE_LEAVES
+"""As many as are compared in two messages."""
 
 
 @pytest.mark.parametrize("late", ["the same answer again", "an answer to an earlier step"])

@@ -16,8 +16,8 @@ from kvnode.core.registers import proposer
 from kvnode.core.registers import reaper as regreaper
 from kvnode.core.registers.reaper import RegisterReaper, died_at
 from kvnode.core.registers.rejoin import Rejoin
-from kvnode.core.state.floors import floor_of
-from kvnode.core.values.consensus import decode_register
+from kvnode.core.state.floors import floor_of, for_ballots, raise_floor
+from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.protocol.consensus import Accept, Accepted, ReapRegister, RegistersCopied
 from kvnode.protocol.messages import Condition, Error, Written
 from kvnode.protocol.ring import partition_of
@@ -170,9 +170,19 @@ def test_a_promise_of_which_nothing_came_is_kept_by_the_floor(world: World) -> N
     promised = max(decode_register(register).promised for register in kept(world, "never").values())
     assert promised != NO_BALLOT
     world.run(LONG)
-    if gone(world, "never"):
-        partition = partition_of(b"never", world.ring.q)
-        assert floor_of(world.node("n1").local.outbox, partition) >= promised
+    assert gone(world, "never")
+    partition = partition_of(b"never", world.ring.q)
+    assert floor_of(world.node("n1").local.outbox, partition) >= promised
+
+
+def test_a_promise_from_before_the_floor_came_lets_no_ballot_pass_below_it(world: World) -> None:
+    """A taker promises a ballot of a slow clock, and then copies the floor of its source."""
+    outbox = world.node("n1").local.outbox
+    partition = partition_of(b"k", world.ring.q)
+    low, floor = Ballot(5, 1), Ballot(9, 1)
+    outbox.keep_register(b"k", encode_register(Register(low, NO_BALLOT, b"")))
+    raise_floor(outbox, partition, floor)
+    assert for_ballots(outbox, partition, b"k").promised == floor
 
 
 def token(world: World) -> Call:
@@ -518,7 +528,7 @@ def test_a_careful_reaper_leaves_one_history(monkeypatch: pytest.MonkeyPatch) ->
         drop(self, key, ballot)
 
     monkeypatch.setattr(RegisterReaper, "_drop", count)
-    for seed in range(1, many(1, 3) + 1):
+    for seed in range(1, many(3, 5) + 1):
         for shape in (DELETING, NOISY):
             assert not run_strong(seed, shape).violations
     assert reaped > 5, reaped

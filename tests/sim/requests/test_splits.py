@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvnode.protocol.messages import Error
 from kvnode.sim.world.world import World
 
 LEFT, RIGHT = {"n1", "n2"}, {"n3", "n4", "n5"}
@@ -74,3 +75,24 @@ def test_a_request_lost_in_a_split_is_not_held_against_who_has_answered_since(
     world.run(deadline + 60 - world.now_ms)
 
     assert world.wait(world.put("next", "v", "n1")).written.acked == 2
+
+
+def test_a_read_is_not_refused_for_an_owner_that_has_only_missed_heartbeats() -> None:
+    """A node that has just started answers before its first heartbeat has come through."""
+    world = World(seed=1, nodes=5)
+    world.run(1_000)
+    first, second, _ = world.owners("k")
+    assert world.wait(world.put("k", "v", first, w=3)).written
+    world.node(first).local.peers.silent.add(second)
+
+    assert world.wait(world.get("k", first, r=3)).values == [b"v"]
+
+
+def test_a_read_that_needs_the_other_side_is_refused_long_before_its_deadline() -> None:
+    """The silent owners are asked once more, and not waited for."""
+    world = split()
+    key = next(key for key in KEYS if len(LEFT & set(world.owners(key))) == 1)
+    (via,) = LEFT & set(world.owners(key))
+    began = world.now_ms
+    assert world.wait(world.get(key, via, timeout_ms=5_000)).failed.error == Error.UNAVAILABLE
+    assert world.now_ms - began < 1_000
