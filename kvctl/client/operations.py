@@ -6,7 +6,7 @@ they belong. Change this file only; a test compares the two.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Concatenate, Never, ParamSpec, TypeVar
 
 from kvctl.client import requests
@@ -402,7 +402,7 @@ class Operations:
 
     def put_many(
         self,
-        pairs: Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes],
+        pairs: requests.Pairs,
         *,
         w: Count = None,
         mode: str = "eventual",
@@ -423,14 +423,14 @@ class Operations:
         """
         if misspelt:
             raise no_such_option(Operations.put_many, misspelt)
-        pairs = requests.pairs_of(pairs)
+        values = requests.pairs_of(pairs)
 
         def make(session: Session, ms: int, key: Key) -> m.Put:
             return requests.put(
                 session,
                 ms,
                 key,
-                requests.a_value(pairs[key]),
+                requests.a_value(values[key]),
                 w=w,
                 mode=mode,
                 ttl=ttl,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable
 from typing import TYPE_CHECKING, Concatenate, Never, ParamSpec, TypeVar
 
 from kvctl.client import requests
@@ -398,7 +398,7 @@ class AsyncOperations:
 
     async def put_many(
         self,
-        pairs: Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes],
+        pairs: requests.Pairs,
         *,
         w: Count = None,
         mode: str = "eventual",
@@ -419,14 +419,14 @@ class AsyncOperations:
         """
         if misspelt:
             raise no_such_option(AsyncOperations.put_many, misspelt)
-        pairs = requests.pairs_of(pairs)
+        values = requests.pairs_of(pairs)
 
         def make(session: Session, ms: int, key: Key) -> m.Put:
             return requests.put(
                 session,
                 ms,
                 key,
-                requests.a_value(pairs[key]),
+                requests.a_value(values[key]),
                 w=w,
                 mode=mode,
                 ttl=ttl,

@@ -23,6 +23,7 @@ from kvnode.protocol.types import ALL, DEFAULT, MAJORITY, MODES, NodeId, Past
 from kvnode.protocol.wire import Condition
 
 Key: TypeAlias = str | bytes
+Pairs: TypeAlias = Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes]
 Count: TypeAlias = int | str | None
 
 
@@ -355,7 +356,7 @@ def several(keys: Iterable[Key]) -> Iterable[Key]:
     return keys
 
 
-def pairs_of(pairs: Mapping[Key, bytes]) -> Mapping[Key, bytes]:
+def pairs_of(pairs: Pairs) -> Mapping[Any, bytes]:
     """Keys with their values. Raises `Invalid` if it is no mapping."""
     if not isinstance(pairs, Mapping):
         raise Invalid(f"this takes a dict of keys and values, not {type(pairs).__name__}")
