@@ -99,6 +99,10 @@ class Agreement:
         for partition in changed:
             self._cycles.pop(partition, None)
             self._agreed.pop(partition, None)
+        peers = self._local.routes.peers
+        assert all(cycle.left <= {*(peers[p] or ())} for p, cycle in self._cycles.items()), (
+            "owners have changed in a partition that is not called changed"
+        )
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

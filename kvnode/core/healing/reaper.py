@@ -240,6 +240,10 @@ class Reaper:
             rid for rid, burial in self._burials.items() if partition(burial.key) in changed
         ]:
             del self._burials[rid]
+        moving = self._local.routes.pending
+        assert not any(partition(one.key) in moving for one in self._burials.values()), (
+            "a tombstone would be dropped while its partition moves"
+        )
         for p in changed:
             self._samples.pop(p, None)
 

@@ -182,6 +182,7 @@ class Responder:
                 size += len(key) + len(held.blob)
         wanted += [key for key, digest in theirs.items() if digest]
         again = kept_back or size >= config.EXCHANGE_BYTES_TARGET
+        assert rows or kept_back or not again, f"{sender} would ask for these leaves for ever"
         known = self._began.get((partition, sender))
         if known is not None and known.rid == ask.rid:
             known.registers = known.registers or bool(accepted or ask.registers)
@@ -221,6 +222,7 @@ class Responder:
         if known is None or known.rid != done.rid:
             return self._local.ignore("exchange_done")
         del self._began[partition, sender]
+        assert known.since <= self._local.now, "an exchange would prove what is yet to be written"
         if not self.answering(partition, sender):  # else the exchange of a third owner goes on
             self._last.pop(partition, None)
         return self._note((partition, sender), known.began, known.since, alike=not known.registers)

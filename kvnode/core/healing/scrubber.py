@@ -52,6 +52,7 @@ class Scrubber:
         if self._done == len(self._slots) * SLOT_LEAVES:
             self._slots, self._done = sorted(self._local.store.tree.slots()), 0
         leaves = len(self._slots) * SLOT_LEAVES
+        assert self._done <= leaves, "this pass would never end, and no other would begin"
         self._pause = self._local.settings.scrub_interval_ms / max(1, leaves)
         for _ in range(min(config.SCRUB_LEAVES, leaves - self._done)):
             place, leaf = divmod(self._done, SLOT_LEAVES)

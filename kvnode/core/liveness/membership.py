@@ -235,6 +235,7 @@ class Membership:
         if seen is None:
             return local.ignore("gossip_of_a_stranger")
         known = seen.alive
+        assert node != local.me, "others would say what this node has said last"
         if (alive.incarnation, alive.heartbeat) <= (known.incarnation, known.heartbeat):
             return None
         if not local.clock.counts(alive.incarnation):
@@ -430,6 +431,7 @@ class Membership:
         # With an even number of clocks there is no middle one: leave out the clock that is furthest
         # from ours. So with two nodes each trusts its own.
         middle = sorted(ahead[: len(ahead) - 1] if len(ahead) % 2 == 0 else ahead)
+        assert len(middle) % 2, f"no clock is the middle one of {middle}"
         self._judge_own_clock(-middle[len(middle) // 2])
 
     def on_clock_jump(self, by_ms: int) -> None:

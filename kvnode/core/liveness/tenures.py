@@ -180,6 +180,9 @@ class Tenures:
                 # It may be on a new disk, and then it remembers nothing of this node.
                 self.confirmed.discard(sender)
             if known != ask.tenure:
+                assert (
+                    known == NONE or known.id != ask.tenure.id or known.turn <= ask.tenure.turn
+                ), f"a copy of {sender}'s disk would pass as the living one"
                 known = ask.tenure
                 self._outbox.note(TENURE_OF + sender, msgspec.msgpack.encode(known))
         self._outbox.ack(sender, DiskRemembered(ask.rid, known))

@@ -56,6 +56,7 @@ class Acceptor:
         promised = promise(register, ask.ballot)
         if promised is None:
             return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
+        assert promised.promised >= register.promised, f"a promise for {ask.key!r} is taken back"
         if promised != register:
             self._outbox.keep_register(ask.key, encode_register(promised))
         return self._outbox.ack(sender, Promised(ask.rid, register.accepted, register.value))
@@ -71,6 +72,7 @@ class Acceptor:
         accepted = accept(register, ask.ballot, ask.record, ask.next)
         if accepted is None:
             return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
+        assert accepted.accepted >= register.accepted, f"{ask.key!r} goes back to an older value"
         if accepted != register:
             self._outbox.keep_register(ask.key, encode_register(accepted))
         return self._outbox.ack(sender, Accepted(ask.rid))

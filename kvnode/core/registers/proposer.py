@@ -226,6 +226,7 @@ class Proposer:
 
     def _accept(self, rid: int, one: Round, record: Record, problem: str = "") -> None:
         blob = encode_record(record)  # first: should it raise, the deadline still ends this round
+        assert one.phase == PREPARE, f"a value of {one.ask.key!r} is proposed without promises"
         del self._rounds[rid]
         one.proposed, one.problem = record, problem
         # Who is outbid has others beside him, who would only outbid a prepared ballot.
@@ -451,12 +452,14 @@ class Proposer:
             one.tell_riders(self._local, answer)
 
     def _end(self, rid: int, one: Round) -> None:
+        assert one.poll.enough or one.phase != ACCEPT, f"{one.ask.key!r} has no majority yet"
         del self._rounds[rid]
         self._local.latency.record(int((self._local.now - one.started) * 1000))
 
     def _fail(
         self, rid: int, one: Round, error: Error, text: str, hint: str = "kvctl status"
     ) -> None:
+        assert self._rounds[rid] is one, f"the client of {one.ask.key!r} would be answered twice"
         del self._rounds[rid]
         failed = one.failed(self._local, error, text, hint)
         self._local.counters["failed_" + failed.error.name.lower()] += 1

@@ -102,6 +102,9 @@ class RegisterReaper:
         partition = self._local.routes.partition
         self._burials = {k: b for k, b in self._burials.items() if partition(k) not in changed}
         self._asked = {rid: b for rid, b in self._asked.items() if partition(b.key) not in changed}
+        assert not any(partition(key) in self._local.routes.pending for key in self._burials), (
+            "a register would be dropped while its partition moves"
+        )
 
     def why(self, key: bytes) -> str:
         """Why this register is still here; empty if it is not deleted, or may be reaped."""
@@ -290,6 +293,7 @@ class RegisterReaper:
         """Drop a tombstone, or leave it for another time if it may cover versions here that cannot
         be read.
         """
+        assert ballot != NO_BALLOT, f"{key!r} would be dropped, and no floor would stand for it"
         hinted = self._hints_since() <= time_to_wall(ballot.time) + config.CLOCK_AHEAD_MAX_MS
         try:
             if hinted or self._outbox.read(key) is not None:

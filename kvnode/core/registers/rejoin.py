@@ -357,6 +357,7 @@ class Rejoin:
         self._outbox.ack(client, Done(ask.rid, len(given_up)))
 
     def _give_up(self, partitions: set[int]) -> None:
+        assert partitions <= self._waived, "votes are given up, and no operator would see that"
         self._given_up = self._noted(GIVEN_UP, self._given_up, partitions)
 
     def _waive(self, partitions: set[int]) -> None:

@@ -137,6 +137,7 @@ class Forwarder:
             return self._local.ignore("forwarded_reply")
         del self._pending[reply.rid]
         self._local.peers.served[sender] = forwarded.sent
+        assert forwarded.tried[-1] == sender, f"{sender} answers, and was not the last one asked"
         passed = msgspec.structs.replace(reply, rid=forwarded.ask.rid)
         if (
             isinstance(passed, Failed)
@@ -165,6 +166,7 @@ class Forwarder:
         for rid, forwarded in list(self._pending.items()):
             if forwarded.stale and self._local.routes.partition(forwarded.ask.key) in changed:
                 del self._pending[rid]
+                assert forwarded.tried[-1] == forwarded.owner, "an attempt would be forgotten"
                 left = forwarded.deadline - self._local.now
                 ask = anew(forwarded.ask, left, self._local.steady, self._local.wall)
                 if isinstance(ask, Put) and forwarded.tried[:-1]:

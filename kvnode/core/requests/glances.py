@@ -242,6 +242,7 @@ class Glances:
         )
 
     def _give_up(self, one: Glancing) -> None:
+        assert self.load >= len(one.gets), f"{len(one.gets)} gets wait, of {self.load} in all"
         del self._under_way[one.question.rid]
         self.seal()  # or further gets of this turn might join it
         for place in list(one.gets):

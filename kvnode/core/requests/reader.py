@@ -239,6 +239,7 @@ class Reader:
     def _call_last(self, rid: int, quorum: GetQuorum) -> None:
         """Ask the owners that were passed by, if the read would be refused without them."""
         if quorum.passed and not quorum.done and quorum.hopeless:
+            assert quorum.mode == EVENTUAL, f"mode {quorum.mode} passed by {quorum.passed}"
             self._ask(rid, quorum, quorum.recall())
             self._last_calls.append((self._local.now + config.LAST_CALL_MS, rid))
 

@@ -141,6 +141,7 @@ class WriteBack:
         quorum = self._quorums.get(rid)
         if quorum is None or not quorum.count(owner):
             return self._local.ignore("replica_written")
+        assert quorum.back.done, f"the read of {quorum.key!r} could be answered twice"
         if not quorum.done and quorum.enough:
             quorum.done = True
             self._reads.answer(quorum.back, quorum.held)

@@ -478,6 +478,7 @@ class Writer:
     def on_tick(self, now: Millis) -> None:
         """End what is overdue; what neither an owner nor its fallback confirmed is kept yet."""
         for rid, quorum in self.ledger.expire(now):
+            assert quorum.done, f"the client of {quorum.key!r} waits beyond its deadline"
             for owner in quorum.give_up(self._local.me):
                 self._stand_ins.keep(rid, quorum, owner, again=True)
             if not quorum.overdue and not quorum.finished:

@@ -220,6 +220,7 @@ class Decree:
     def _over(self, one: Proposal, ring: Ring) -> None:
         """This ring was chosen. It may be the one proposed here, or another one."""
         self._proposal = None
+        assert ring.epoch >= one.ring.epoch, f"epoch {ring.epoch} ends a later proposal"
         if ring == one.ring:
             one.then(None, "")
         elif ring.epoch == one.ring.epoch:

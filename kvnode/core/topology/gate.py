@@ -145,6 +145,7 @@ class Gate:
     def on_ring(self) -> list[Parked]:
         """The ring has changed: return all parked messages, to be judged again."""
         parked, self._parked = self._parked, deque()
+        assert self._bytes.total() == sum(one.size for one in parked), "parked bytes are miscounted"
         self._bytes.clear()
         self._full.clear()
         return [one for one in parked if one.until > self._local.now]

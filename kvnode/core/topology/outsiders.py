@@ -96,6 +96,7 @@ class Outsiders:
         elif self._seen[sender].knock.member != knock.member:
             self.version += 1
         self._seen[sender] = LastKnock(knock, local.now)
+        assert len(self._seen) <= config.OUTSIDERS_MAX, f"{len(self._seen)} outsiders are kept"
         return None
 
     def on_ring(self) -> None:

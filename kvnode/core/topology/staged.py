@@ -91,6 +91,7 @@ class Staging:
             self._full = True
 
     def _changed(self) -> None:
+        assert len(self._entries) <= config.STAGED_MAX, "members would keep different changes"
         self._outbox.note(STAGED, msgspec.msgpack.encode(self._sorted()))
 
     def tell(self, node: NodeId) -> None:

@@ -319,6 +319,7 @@ class Steward:
         self._due_since = (self._due_since or now) if flips or gone else 0.0
         if now - self._due_since < place * config.STEWARD_PATIENCE_MS:
             return
+        assert len(flips) <= len(ring.moves), f"{flips} would flip, and not all of them move"
         if flips and (len(flips) == len(ring.moves) or now - self._first_ready >= self._gather_ms):
             self._decree.propose(flipped(ring, flips), config.DECISION_MS_MAX, self._decided)
         elif gone:

@@ -472,6 +472,7 @@ class Taker:
         self._unheard.pop(peer, None)
         taken = self._taken.get(partition)
         if taken is not None and taken.proving == peer:
+            assert taken.leaves.get(peer) == taken.end, f"{peer} proves what was not copied yet"
             taken.proven.add(peer)
             taken.proving, taken.due = None, self._local.now
 

@@ -238,6 +238,7 @@ class Voter:
         return self._vote_again(None if last.accepted == NO_BALLOT else local.routes.epoch + 1)
 
     def _vote_again(self, lost_from: int | None = None) -> None:
+        assert self._lost_from is not None, "votes are regained, and none was lost"
         self._lose_from(lost_from)
         self._local.event(
             "votes", f"this node votes on the ring after epoch {self._local.routes.epoch} again"
