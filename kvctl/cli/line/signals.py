@@ -13,6 +13,7 @@ Children that have to end with this process do not rely on it: see `kvctl/local/
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
 from collections.abc import Callable, Iterator
@@ -43,6 +44,8 @@ class Ending:
             if signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, self._on_signal)
         signal.signal(signal.SIGALRM, self._end_now)
+        # Python drops its handlers while it ends. The timer would then change the exit code.
+        atexit.register(signal.setitimer, signal.ITIMER_REAL, 0)
 
     def begin(self) -> None:
         """Forget the last signal: another command begins."""

@@ -135,3 +135,23 @@ def test_a_bench_that_is_stopped_names_the_keys_that_it_leaves(three: Kvctl) -> 
         _, err = process.communicate(timeout=SOON_S)
         assert process.returncode == 130
         assert b"kept: kvctl delete --prefix bench:" in err
+
+
+SLOW_END = """
+import signal, sys, time
+from kvctl.cli.line import signals
+class Slow:
+    def __del__(self, sleep=time.sleep):
+        sleep(0.6)
+slow, signals.CLEAN_S = Slow(), 0.3
+signals.ending.listen()
+try:
+    signal.raise_signal(signal.SIGTERM)
+except KeyboardInterrupt:
+    sys.exit(signals.ending.exit)
+"""
+
+
+def test_the_exit_code_names_the_signal_even_if_python_is_slow_to_end() -> None:
+    """Python drops its handlers before it frees its objects. The timer then ended it with SIGALRM."""
+    assert subprocess.run([sys.executable, "-c", SLOW_END], check=False).returncode == 143
