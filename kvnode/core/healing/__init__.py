@@ -3,13 +3,13 @@
 If a put cannot reach an owner, another node, the fallback, keeps the record on its own disk as a
 hint (`hintstore.py`); with no fallback left, the coordinator does. It drops the hint once the owner
 has confirmed that it holds the record, or after hours once a majority of the owners do (`hints.py`).
-A hint is passed on if the owners change or its keeper leaves. It is dropped undelivered only on an
-operator's order, if it is damaged, or if it comes from a backup and is older than the grace.
+A hint is passed on if its owner loses its place or its keeper leaves. It is dropped undelivered only
+on an operator's order, if it is damaged, or if it comes from a backup and is older than the grace.
 
 Anti-entropy finds what no hint covers: owners compare hash trees and send each other what differs.
 
-The scrubber finds tombstones. The first owner then asks all others, and if they hold exactly that
-tombstone, each erases it (`reaper.py`).
+The scrubber finds tombstones. Once one is older than the grace, and no hint can bring its value back,
+the first owner asks all others. If they hold exactly that tombstone, each erases it (`reaper.py`).
 
     hints.py         hinted handoff: keep, deliver, drop
     hintstore.py     the hints of this node; `hintqueue.py` is those for one owner

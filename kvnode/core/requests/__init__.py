@@ -1,10 +1,11 @@
 """Requests: gets, puts, deletes and scans in modes `eventual` and `quorum`.
 
-A put arrives in `writer.py`, which judges it (`rules.py`) and mints a new version. While its own disk
-commits, it sends the merged record to the other owners as `WriteReplica`; `replica.py` takes it in
-there. The client is answered once W owners hold it on disk. For an owner that is out of reach a
-fallback keeps a hint, and in mode `eventual` that counts towards W. A get ends in `glances.py` if R
-owners hold the same. Otherwise `reader.py` asks them for their copies, and answers with the merge.
+`core/reception.py` hands a put to `writer.py`. That judges it (`rules.py`), reads the key first if
+the put depends on what is there, and mints a new version. While its own disk commits, it sends the
+merged record to the other owners as `WriteReplica`; `replica.py` takes it in there. The client is
+answered once W owners hold it on disk. For an owner that is out of reach a fallback keeps a hint,
+and in mode `eventual` that counts towards W. A get ends in `glances.py` if R owners hold the same.
+Otherwise `reader.py` asks them for their copies, and answers with the merge.
 
 Before that, `admission.py` refuses what is too much, and `forwarder.py` passes on what this node
 does not own.

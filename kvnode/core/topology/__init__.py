@@ -11,7 +11,8 @@ the new owners copy        ─► taker.py    from `source.py` on an old owner, 
 
 Who should own what in the next ring is arithmetic: `core/placement` computes it. The node that an
 operator asked proposes the plan, and the steward, the first member that is up and stays, the rings
-that follow. A majority of the present members decides. Only `force-remove` can do without one.
+that follow. If it is late, the next two members step in. A majority of the present members decides.
+Only `force-remove` can do without one.
 
 gate.py        keeps messages of one epoch from acting in another, if their partition has changed
 leftovers.py   hands over and drops copies of partitions that this node does not own any more
