@@ -128,6 +128,8 @@ class RegistersCopied(Wire, frozen=True, tag=74):
     too."""
     damaged: Annotated[tuple[WireKey, ...], Meta(max_length=config.REGISTERS_PAGE)] = ()
     """Keys whose registers this node has but cannot read."""
+    thinned: Partitions = ()
+    """Partitions in which a register that is missing here may have been chosen all the same."""
 
 
 class ReapRegister(Wire, frozen=True, tag=75):

@@ -195,6 +195,13 @@ def test_a_value_from_the_end_of_time_closes_no_register() -> None:
     assert one(N2, hand.say(N2, replace(ask, record=true)), m.Accepted)
 
 
+def test_a_value_without_a_ballot_is_not_accepted() -> None:
+    """The register would hold a value that it has never accepted."""
+    record = encode_record((Version(actor=1, time=0, past={}, value=None),))
+    ask = m.Accept(rid=5, epoch=1, key=b"k", ballot=NO_BALLOT, record=record, deadline=WALL + 5_000)
+    assert one(N2, Hand().say(N2, ask), m.ReplicaRefused).reason == "malformed record"
+
+
 def test_a_ballot_of_a_clock_that_was_a_year_ahead_counts() -> None:
     """It was an honest one, and may have been chosen."""
     ahead = Ballot((WALL + 365 * 86_400_000) << 16, 1)

@@ -194,6 +194,7 @@ class Recovery:
         self._set((self.partitions & self._owned()) | unproven)
         if unproven:
             self._amnesiac = True
+            self._waived = frozenset()
             for p in unproven:
                 self._exchanged.pop(p, None)
             self._save()

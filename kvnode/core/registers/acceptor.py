@@ -176,5 +176,6 @@ class Acceptor:
                 floors=told,
                 lost=lost,
                 damaged=tuple(damaged),
+                thinned=tuple(sorted(asked & standing.telling)),
             ),
         )

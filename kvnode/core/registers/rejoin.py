@@ -281,9 +281,11 @@ class Rejoin:
                     return
                 if key in there or not kept or is_hole(kept):
                     continue
-                if self._local.routes.partition(key) in wanted:
+                partition = self._local.routes.partition(key)
+                if partition in wanted:
                     accepted = decode_register(kept).accepted
-                    self._alone.setdefault(key, (accepted, set()))[1].add(sender)
+                    if partition not in told.thinned:
+                        self._alone.setdefault(key, (accepted, set()))[1].add(sender)
                     self._promise_floor(key, kept)
             if len(page) < config.REGISTERS_PAGE:
                 return
@@ -311,7 +313,7 @@ class Rejoin:
                 del self._alone[key]
                 kept = self._kept(key)
                 same = kept and not is_hole(kept) and decode_register(kept).accepted == accepted
-                if same and told <= without and partition not in self._thinned:
+                if same and told <= without:
                     self._outbox.keep_register(key, b"")
 
     def _kept(self, key: bytes) -> bytes:

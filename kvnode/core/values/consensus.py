@@ -187,4 +187,4 @@ def acceptable(ballot: Ballot, record: bytes) -> bool:
         versions = decode_record(record)
     except msgspec.MsgspecError:
         return False
-    return len(versions) == 1 and versions[0].time <= ballot.time
+    return len(versions) == 1 and versions[0].time <= ballot.time and ballot > NO_BALLOT

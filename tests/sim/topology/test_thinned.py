@@ -12,22 +12,42 @@ from kvnode.sim.world.world import World
 from tests.harness.sim.reshaping import FORCE, committed
 
 
-def thinned(mode: str) -> tuple[World, str, list[str]]:
-    """Of the owners that stay only one holds the key. Returns that one, and the two others."""
+def thinned(mode: str, *, waived: bool = False) -> tuple[World, str, list[str]]:
+    """Of the owners that stay only one holds the key. Returns that one, and the two others.
+
+    waived: that one was down once before, and an operator gave it up then.
+    """
     world = World(seed=1, nodes=7, n=5)
     world.network.holds_cut = 0.0
     world.run(1_000)
     holder, *others = world.owners("k")
     lacking = others[:2]
     gone = [name for name in world.names if name not in (holder, *lacking)]
-    world.crash(*lacking)
+    if waived:
+        world.crash(holder)
+        world.run(4_000)
+        waive(world, lacking)
+        world.restart(holder)
+        world.run(3_000)
+    world.partition(lacking, [holder, *gone])
+    world.run(3_000)
     assert world.wait(world.put("k", "v", holder, mode=mode)).written
     world.crash(*gone)
-    world.restart(*lacking)
+    world.heal()
     world.run(4_000)
     committed(world, holder, *((FORCE, name, "") for name in gone))
     world.run(20)
     return world, holder, lacking
+
+
+def waive(world: World, names: list[str]) -> None:
+    for name in names:
+        world.ask(name, WaiveVotes(world.clients.next_number()))
+
+
+def whole(world: World, name: str) -> bool:
+    standing = world.node(name).local.standing
+    return not standing.voteless and not standing.recovering
 
 
 @pytest.fixture(autouse=True)
@@ -58,15 +78,20 @@ def test_the_owners_that_stay_say_nothing_until_all_of_them_were_heard(
     assert world.wait(world.get("k", lacking[0], mode=mode)).values == [b"v"]
 
 
-def whole(world: World, name: str) -> bool:
-    standing = world.node(name).local.standing
-    return not standing.voteless and not standing.recovering
-
-
-def test_what_one_owner_alone_holds_is_not_dropped_as_never_chosen() -> None:
-    """That is right for a disk from a backup. Here the other witnesses were removed."""
+@pytest.mark.parametrize("restored", [False, True])
+def test_what_one_owner_alone_holds_is_not_dropped_as_never_chosen(restored: bool) -> None:
+    """That two owners lack it proves nothing: the other witnesses were removed."""
     world, holder, lacking = thinned("strong")
+    if restored:
+        backup = world.backup(holder)
+        world.crash(holder)
+        world.restart(holder)
+        world.run(1_000)
+        world.restore(holder, backup)
+        world.restart(holder)
+        world.run(1_000)
     world.run_until(lambda: all(whole(world, name) for name in (holder, *lacking)))
+    world.settle()
     assert all(world.disk(name).accepted(b"k") for name in (holder, *lacking))
 
 
@@ -76,7 +101,17 @@ def test_an_operator_may_give_up_the_owner_that_is_not_heard(mode: str) -> None:
     world, holder, lacking = thinned(mode)
     world.crash(holder)
     world.run(config.BALLOTS_DEAD_MS)
-    for name in lacking:
-        world.ask(name, WaiveVotes(world.clients.next_number()))
+    waive(world, lacking)
     world.run(3_000)
     assert world.wait(world.put("k", "w", lacking[0], mode=mode)).written
+
+
+def test_a_waiver_from_before_the_removal_gives_up_nothing() -> None:
+    """It was about another loss, and the owner that it named came back."""
+    world, holder, lacking = thinned("quorum", waived=True)
+    world.crash(holder)
+    world.partition(lacking[:1], lacking[1:])  # so that they exchange once the holder is down
+    world.run(4_000)
+    world.heal()
+    world.run(8_000)
+    assert isinstance(world.wait(world.get("k", lacking[0], mode="quorum")).result, Failed)
