@@ -11,9 +11,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cli import run as kvctl
-from kvnode.core.values.consensus import Register
+from kvnode.core.registers.acceptor import Acceptor
+from kvnode.core.values.consensus import EMPTY, Register
+from kvnode.protocol.consensus import Accept, Prepare
+from kvnode.protocol.types import NO_BALLOT, NodeId
 from tests.harness.cases import many, some
 from tests.harness.sim.plants import a_write_is_made_again, reads_do_not_complete_what_they_show
 
@@ -39,14 +43,15 @@ def test_the_command_says_whether_it_was_linearizable(capsys: pytest.CaptureFixt
 
 def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
     """An acceptor takes whatever comes, under whatever ballot."""
-    patch.setattr(
-        "kvnode.core.registers.acceptor.promise",
-        lambda mine, ballot: Register(ballot, mine.accepted, mine.value),
-    )
-    patch.setattr(
-        "kvnode.core.registers.acceptor.accept",
-        lambda mine, ballot, value, following: Register(max(ballot, following), ballot, value),
-    )
+    kept = Acceptor._register
+
+    def unbound(self: Acceptor, sender: NodeId, ask: Prepare | Accept) -> Register | None:
+        register = kept(self, sender, ask)
+        if register is None:
+            return None
+        return EMPTY if isinstance(ask, Accept) else replace(register, promised=NO_BALLOT)
+
+    patch.setattr(Acceptor, "_register", unbound)
 
 
 PLANTED: dict[Callable[[pytest.MonkeyPatch], None], tuple[range, int]] = {
