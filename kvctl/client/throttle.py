@@ -40,8 +40,9 @@ class Throttle:
 
     def __init__(self, in_flight: int, rng: Random) -> None:
         self._rng = rng
-        self._room: float = in_flight
-        """How many requests may be in flight to this node."""
+        self._room: float = max(1, in_flight)
+        """How many requests may be in flight to this node. Invariant: at least one, because only
+        answers make more room."""
         self._growth = 1.0
         self._in_flight = in_flight
         self._pause = BACKOFF_S

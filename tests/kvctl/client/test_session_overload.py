@@ -77,6 +77,17 @@ def test_a_burst_is_sent_only_as_nodes_answer() -> None:
     assert sum(sizes) == 5_000
 
 
+def test_a_node_with_nothing_to_do_is_asked_beside_a_burst_for_another_one() -> None:
+    """It had room for as many as it had in flight, which was none, until their deadline."""
+    s = session()
+    address, _ = flood(s, BURST)
+    s.take()
+    key = next(key for key in (b"%d" % i for i in range(99)) if owners(key)[0] != address)
+    start(s, get(s, key))
+    s.tick(s.now + 0.01)
+    assert sent(s)[0] == owners(key)[0]
+
+
 def test_what_waits_for_a_silent_node_goes_to_the_next() -> None:
     """It was never sent: nothing keeps it from any other owner."""
     s = session()
