@@ -44,8 +44,8 @@ FLUSH_STATEMENTS = 8
 """Statements in one transaction of a flush. A checkpoint follows each transaction."""
 
 FLUSHED_BY_FILL, FLUSH_SPREAD_S = 0.8, 30
-"""A flush beside writes takes its time, but plans to be done when the next memtable is this full, and
-after this many seconds."""
+"""A flush beside requests takes its time, but plans to be done when the next memtable is this full,
+and after this many seconds."""
 
 FLUSH_REST_S = 0.02
 """How long a flush that is ahead of that plan rests, before it looks again."""

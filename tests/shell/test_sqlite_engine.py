@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import sqlite3
 import time
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -17,7 +18,8 @@ from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 from kvnode.shell.sqlite.directory import open_to_read
-from kvnode.shell.sqlite.flusher import may_rest
+from kvnode.shell.sqlite.engine import SqliteEngine
+from kvnode.shell.sqlite.flusher import is_ahead
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.shell.sqlite import (
     NO_FLUSH,
@@ -184,13 +186,35 @@ def test_a_write_during_a_flush_is_not_hidden_by_what_was_flushed(
         assert engine.get(b"k") == held(b"new", 2)
 
 
-def test_a_flush_rests_only_beside_writes_and_while_it_is_ahead() -> None:
-    """So it ends before the next one is due, and soon on a node that writes little or nothing."""
-    assert may_rest(done=0.5, fill=0.2, fill_before=0.1, took_s=1)
-    assert not may_rest(done=0.5, fill=0.2, fill_before=0.2, took_s=1)
-    assert not may_rest(done=0.5, fill=0.5, fill_before=0.1, took_s=1)
-    assert not may_rest(done=2, fill=config.FLUSHED_BY_FILL, fill_before=0.1, took_s=1)
-    assert not may_rest(done=2, fill=0.2, fill_before=0.1, took_s=config.FLUSH_SPREAD_S)
+def test_a_flush_plans_to_end_before_the_next_one_is_due() -> None:
+    """And within its time on a node that writes little or nothing."""
+    assert is_ahead(done=0.5, fill=0.2, took_s=1)
+    assert not is_ahead(done=0.5, fill=0.5, took_s=1)
+    assert not is_ahead(done=2, fill=config.FLUSHED_BY_FILL, took_s=1)
+    assert not is_ahead(done=2, fill=0.2, took_s=config.FLUSH_SPREAD_S)
+
+
+@pytest.mark.parametrize("read", [SqliteEngine.get, SqliteEngine.register])
+def test_a_flush_rests_for_as_long_as_reads_come(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: Callable[[SqliteEngine, bytes], object]
+) -> None:
+    """One read comes during each of its first twenty rests. When no more come, it runs to its end."""
+    with opening(tmp_path / "n1") as engine:
+        rests: list[float] = []
+
+        def rest(seconds: float) -> bool:
+            if seconds == config.FLUSH_REST_S:
+                rests.append(seconds)
+                if len(rests) < 20:
+                    read(engine, b"k")
+            return False
+
+        monkeypatch.setattr(config, "FLUSH_SPREAD_S", 1_000_000)
+        monkeypatch.setattr(engine._flusher._stopping, "wait", rest)
+        engine.submit(1, {b"k": held(bytes(9_000)), **{b"%d" % n: held(b"v") for n in range(100)}})
+        settle(engine, 1)
+
+        assert len(rests) == 20
 
 
 # ---- a slow and a failing disk -----------------------------------------------------------------

@@ -33,7 +33,7 @@ from kvnode.shell.rocks.table import (
     meta_rows,
     numbered,
 )
-from kvnode.shell.sqlite.flusher import Flush, FlushThread, may_rest
+from kvnode.shell.sqlite.flusher import Flush, FlushThread
 from kvnode.shell.sqlite.format import (
     encode_fact,
     encode_hint,
@@ -69,14 +69,12 @@ class RocksFlusher(FlushThread):
         memtable = job.memtable
         keys = len(memtable.records) + len(memtable.registers)
         rows = 1 + len(memtable.hints) + 2 * keys + min(keys, SLOTS)
-        done, began, fill = 0, time.monotonic(), self.fill
+        done, began = 0, time.monotonic()
         for batch in self._batches(job):
             if not self._apply(batch, {"logged": job.logged, "flushing": 1}):
                 return False
             done += len(batch)
-            while may_rest(done / rows, self.fill, fill, time.monotonic() - began):
-                fill = self.fill
-                self._stopping.wait(config.FLUSH_REST_S)
+            self._rest(done / rows, began)
         return self._apply([], {"mark": job.mark, "flush": job.number, "flushing": 0})
 
     def _apply(self, batch: list[Change], marks: dict[str, int]) -> bool:

@@ -119,6 +119,7 @@ class SqliteEngine:
 
     def get(self, key: bytes) -> Held | None:
         """The record of a key; None where there is none. Raises `Unreadable`."""
+        self._flusher.served = True
         return self._layers.get(key)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
@@ -142,6 +143,7 @@ class SqliteEngine:
 
     def register(self, key: bytes) -> bytes:
         """The register of a key; empty where there is none. Raises `Unreadable`."""
+        self._flusher.served = True
         return self._layers.register(key)
 
     def registers(
@@ -182,6 +184,7 @@ class SqliteEngine:
         layers.apply(writes)
         if aside is not None:
             layers.set_aside(aside)
+        self._flusher.served = True
         self._flusher.fill = fill = max(
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
             (self._log.appended_bytes - self._frozen_bytes) / config.REPLAY_BYTES_MAX,

@@ -11,7 +11,7 @@ of ours.
 The thread keeps its bursts short and waits for each statement: Python has one interpreter lock, and
 while this thread holds it the loop waits. Under load it also rests between statements: at full speed a
 flush takes half of a node's time for some seconds, and all owners of a key flush at the same moment.
-It only has to be done before the next memtable is full (`may_rest`).
+It only has to be done before the next memtable is full (`is_ahead`).
 """
 
 from __future__ import annotations
@@ -51,12 +51,11 @@ class Flush(Struct, frozen=True, eq=False):
     """Whether the index was found damaged: the next start builds it again."""
 
 
-def may_rest(done: float, fill: float, fill_before: float, took_s: float) -> bool:
-    """Whether a flush that has `done` this share of its work is ahead of time, and others have a use
-    for that time: the next memtable has grown since the last rest.
+def is_ahead(done: float, fill: float, took_s: float) -> bool:
+    """Whether a flush that has `done` this share of its work is ahead of time. `fill` says how full the
+    next memtable is.
     """
-    due = max(fill / config.FLUSHED_BY_FILL, took_s / config.FLUSH_SPREAD_S)
-    return fill > fill_before and min(done, 1) > due
+    return min(done, 1) > max(fill / config.FLUSHED_BY_FILL, took_s / config.FLUSH_SPREAD_S)
 
 
 class FlushThread(Thread, ABC):
@@ -72,6 +71,8 @@ class FlushThread(Thread, ABC):
         """Why nothing more can be flushed; empty while all is well."""
         self.fill = 0.0
         """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
+        self.served = False
+        """Whether the loop has read or written a key since the last rest. The loop sets it."""
 
     # ---- what the loop calls ---------------------------------------------------------------
 
@@ -117,6 +118,12 @@ class FlushThread(Thread, ABC):
     def _write(self, job: Flush) -> None:
         """Do a flush, and put it into `finished` once it is durable. Raises `StoreFailed`."""
 
+    def _rest(self, done: float, began: float) -> None:
+        """Leave the time to requests, for as long as some come and the flush is ahead."""
+        while self.served and is_ahead(done, self.fill, time.monotonic() - began):
+            self.served = False
+            self._stopping.wait(config.FLUSH_REST_S)
+
     def _close(self, seconds: float) -> bool:
         """Close what this thread has open. False if that did not happen in time."""
         return True
@@ -147,15 +154,13 @@ class Flusher(FlushThread):
     def _write(self, job: Flush) -> None:
         keys, value_bytes = self._keys, self._value_bytes
         counts = {"logged": job.logged}
-        rows, done, began, fill = rows_of(job.memtable), 0, time.monotonic(), self.fill
+        rows, done, began = rows_of(job.memtable), 0, time.monotonic()
         for number, step in enumerate(self._steps.of(job.memtable, job.tree), 1):
             self._worker.ask(step.sql, step.args)
             keys += step.keys
             value_bytes += step.value_bytes
             done += step.rows
-            while may_rest(done / rows, self.fill, fill, time.monotonic() - began):
-                fill = self.fill
-                self._stopping.wait(config.FLUSH_REST_S)
+            self._rest(done / rows, began)
             if number % config.FLUSH_STATEMENTS == 0:
                 self._commit(counts | {"keys": keys, "value_bytes": value_bytes})
                 if self._stopping.is_set():
