@@ -2,8 +2,8 @@
 
 Promises: every command becomes one of these plain values. Never: says how a request is carried out.
 
-The core and the shell see only the three that need them: `Run`, `Walk` and `Ask`. The others say how
-the replies become one, and `pipeline.py` takes care of them.
+The core and the shell see only the four that need them: `Run`, `Gets`, `Walk` and `Ask`. The others
+say how the replies become one, and `pipeline.py` takes care of them.
 """
 
 from __future__ import annotations
@@ -30,6 +30,16 @@ class Run(Struct, frozen=True, gc=False):
     mode: int = STRONG
 
 
+class Gets(Struct, frozen=True, gc=False):
+    """GET of several valid keys that differ, side by side. The answer is a tuple of their replies.
+
+    It takes one number for each key, and is answered under the first.
+    """
+
+    keys: tuple[bytes, ...]
+    mode: int = STRONG
+
+
 class Walk(NamedTuple):
     """One page of the keys. The answer is the next cursor, 0 at the end, and a tuple of keys."""
 
@@ -53,7 +63,7 @@ class Ask(NamedTuple):
     args: tuple[bytes, ...] = ()
 
 
-Question: TypeAlias = Run | Walk | Ask
+Question: TypeAlias = Run | Gets | Walk | Ask
 
 
 class Known(NamedTuple):
@@ -86,6 +96,8 @@ def keys_of(request: Request) -> frozenset[bytes] | None:
     match request:
         case Run(key):
             return frozenset((key,))
+        case Gets(keys):
+            return frozenset(keys)
         case Fan(runs):
             return frozenset([run.key for run in runs])
         case Then(first, _, keys):

@@ -46,7 +46,7 @@ class Connection(ABC):
     @property
     def full(self) -> bool:
         """Whether the client has sent so much that nothing more should be read from it now."""
-        return len(self._pipeline.entries) >= config.UNANSWERED_MAX
+        return self._pipeline.commands - self._pipeline.answered >= config.UNANSWERED_MAX
 
     @property
     def commands(self) -> int:

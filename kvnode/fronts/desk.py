@@ -1,10 +1,11 @@
 """The desk of a front door: asks the node what a client's commands need, in the node's own messages.
 
-Promises: each question is one message to the node, and whatever comes back becomes one reply. What
+Promises: each question is one message to the node for each key, and whatever comes back becomes one reply. What
 may have been carried out is never told as if it had not been. Never: has a socket or a clock.
 
     Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
     Run INCR     ─► Put, with the function ─► Written ─► what the function answered
+    Gets         ─► a Get for each key    ─► Got, Got ─► their replies, once all are there
     Walk         ─► Scan                  ─► Scanned  ─► a cursor and some keys
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
@@ -28,7 +29,7 @@ from kvnode.core.functions import Content, Problem, Reply, apply, matches, only_
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts import stories
-from kvnode.fronts.asking import NOT_SURE, Ask, Question, Run, Walk
+from kvnode.fronts.asking import NOT_SURE, Ask, Gets, Question, Run, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import (
@@ -100,6 +101,15 @@ class SecondLook(NamedTuple):
     run: Run
 
 
+class Replies(Struct, gc=False):
+    """The replies to `Gets`, while some are missing."""
+
+    first: int
+    """The request id of its first key. Those of the others follow."""
+    each: list[Reply]
+    missing: int
+
+
 class Desk:
     """The questions of one connection to the node."""
 
@@ -107,9 +117,9 @@ class Desk:
         self.connection = connection
         self._cursors = cursors
         self._tell = tell
-        self._asked: dict[int, tuple[Question | SecondLook, Reply]] = {}
-        """Request id -> the question, and its reply if that is known already."""
-        self._looks: list[tuple[int, SecondLook]] = []
+        self._asked: dict[int, tuple[Question | SecondLook, Reply, Replies | None]] = {}
+        """Request id -> the question, its reply if that is known already, and what it is a part of."""
+        self._looks: list[tuple[int, SecondLook, Replies | None]] = []
         """Reads that are to be followed by another look, each with its request id."""
         self._held: deque[m.Message] = deque()
         """Messages of `_asked` that have not gone to the node yet."""
@@ -125,7 +135,7 @@ class Desk:
             asked = self._asked.pop(rid, None)
             if asked is None:
                 continue
-            question, known = asked
+            question, reply, part_of = asked
             if (
                 self._remembers
                 and isinstance(message, m.Got | m.Written | m.Failed)
@@ -133,18 +143,24 @@ class Desk:
             ):
                 self._story = message.story
             if type(message) is m.Written:
-                reply = unpack_reply(message.reply) if message.reply else known
-                self.connection.answer(rid - 1, reply)
-            elif type(question) is Run and type(message) is m.Got:
-                if question.mode != STRONG:
-                    self.connection.answer(rid - 1, as_newest(question, message.record, wall))
-                elif message.record:
-                    reply = as_given(question, message.record, wall)
-                    self.connection.answer(rid - 1, reply)
-                else:
-                    self._looks.append((rid, SecondLook(question)))
+                if message.reply:
+                    reply = unpack_reply(message.reply)
+            elif type(question) is not Run or type(message) is not m.Got:
+                reply = self._reply(message, question, wall)
+            elif question.mode != STRONG:
+                reply = as_newest(question, message.record, wall)
+            elif message.record:
+                reply = as_given(question, message.record, wall)
             else:
-                self.connection.answer(rid - 1, self._reply(message, question, wall))
+                self._looks.append((rid, SecondLook(question), part_of))
+                continue
+            if part_of is None:
+                self.connection.answer(rid - 1, reply)
+                continue
+            part_of.each[rid - part_of.first] = reply
+            part_of.missing -= 1
+            if not part_of.missing:
+                self.connection.answer(part_of.first - 1, tuple(part_of.each))
 
     def take(self, wall: WallMillis) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
@@ -160,6 +176,9 @@ class Desk:
             for number, question in due.questions:
                 if isinstance(question, Run):
                     message = self._run(number + 1, question, wall)
+                elif isinstance(question, Gets):
+                    messages += self._gets(number + 1, question)
+                    continue
                 else:
                     message = self._message(number + 1, question, wall)
                 if isinstance(message, ToNode):
@@ -203,7 +222,7 @@ class Desk:
                 return stories.told(self._story)
             case Ask():
                 return self._tell(self.connection, question)
-        self._asked[rid] = (question, None)
+        self._asked[rid] = (question, None, None)
         return message
 
     def _run(self, rid: int, run: Run, wall: WallMillis) -> ToNode | Reply:
@@ -229,8 +248,18 @@ class Desk:
                 return reply
             known = reply if content is not None else 1
             message = self._put(rid, run, content or EMPTY, wall)
-        self._asked[rid] = (run, known)
+        self._asked[rid] = (run, known, None)
         return message
+
+    def _gets(self, first: int, gets: Gets) -> list[m.Get]:
+        """The messages for several reads, under the request ids from `first` on."""
+        keys, mode, story = gets.keys, gets.mode, self._remembers
+        replies = Replies(first, [None] * len(keys), len(keys))
+        messages = []
+        for rid, key in enumerate(keys, first):
+            self._asked[rid] = (Run(key, b"GET", (), mode), None, replies)
+            messages.append(m.Get(rid, key, DEFAULT, mode, config.FRONT_TIMEOUT_MS, story))
+        return messages
 
     def _with_room(self, messages: list[m.Message]) -> list[m.Message]:
         """These messages join the line. Returns those from its head that may go to the node now."""
@@ -239,8 +268,8 @@ class Desk:
         room = config.ASKED_MAX - (len(self._asked) - len(held))
         return [held.popleft() for _ in range(min(room, len(held)))]
 
-    def _look_again(self, rid: int, look: SecondLook) -> m.Get:
-        self._asked[rid] = (look, None)
+    def _look_again(self, rid: int, look: SecondLook, part_of: Replies | None) -> m.Get:
+        self._asked[rid] = (look, None, part_of)
         return m.Get(
             rid=rid, key=look.run.key, r=DEFAULT, mode=EVENTUAL, timeout_ms=config.FRONT_TIMEOUT_MS
         )

@@ -1,14 +1,15 @@
 """The commands of one connection that are under way.
 
 Promises: replies leave in the order of their commands, and commands on the same key are carried out
-in that order. Never: holds up a command on another key, or knows what a reply means.
+in that order. Never: makes a command wait for a write of another key, or knows what a reply means.
 
     add ──► entry: waits for earlier ones on its keys ──► questions to the node ──► answer
                                                                                       │
     output ◄── packed replies, up to the first entry that is not finished ◄───────────┘
 
 Clients send many commands on one key at once: sixteen INCR in one packet. Each would take a round of
-consensus after the other. They become one question instead, and one round.
+consensus after the other. They become one question instead, and one round. They also send packets of
+nothing but GET. Such a packet is one entry, because an entry costs more than a read.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Reply, pack_step
-from kvnode.fronts.asking import Fan, Known, Question, Request, Run, Then, keys_of
+from kvnode.fronts.asking import Fan, Gets, Known, Question, Request, Run, Then, keys_of
 from kvnode.protocol.types import STRONG
 
 Packer = Callable[[Reply], bytes]
@@ -47,6 +48,8 @@ class Entry(Struct, eq=False):
     """The packed reply, once it is there."""
     alone: bool = False
     """Whether it has to be asked by itself."""
+    commands: int = 1
+    """How many commands of the client it stands for."""
 
 
 class Pipeline:
@@ -66,6 +69,8 @@ class Pipeline:
         self._number = 0
         self.commands = 0
         """How many there have been."""
+        self.answered = 0
+        """How many of their replies have left."""
 
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins as soon as those before it allow."""
@@ -96,6 +101,27 @@ class Pipeline:
         self.entries.append(entry)
         if not entry.waits:
             self.ready.append(entry)
+
+    def add_gets(self, keys: Sequence[bytes], mode: int, packer: Packer) -> bool:
+        """One GET for each of these keys. False if one of them would have to wait: none is added then.
+
+        A key that is named twice is read once. Of two reads side by side the second could be the older.
+        """
+        if self._barrier is not None or not self._last.keys().isdisjoint(keys):
+            return False
+        gets = Gets(tuple(dict.fromkeys(keys)), mode)
+
+        def pack(replies: Reply) -> bytes:
+            assert isinstance(replies, tuple)
+            shown = dict(zip(gets.keys, map(packer, replies), strict=True))
+            return b"".join(map(shown.__getitem__, keys))
+
+        entry = Entry(request=gets, packer=pack, keys=gets.keys, commands=len(keys))
+        self._last.update(dict.fromkeys(keys, entry))
+        self.commands += len(keys)
+        self.entries.append(entry)
+        self.ready.append(entry)
+        return True
 
     def _before(self, entry: Entry) -> set[Entry]:
         """The unfinished entries for which a new one waits."""
@@ -166,7 +192,7 @@ class Pipeline:
                 entries = self._alike(entry) if entry.followers else [entry]
                 self._asked[self._number] = entries
                 asked.append((self._number, _together(entries, questions[0])))
-                self._number += 1
+                self._number += len(entry.request.keys) if type(entry.request) is Gets else 1
         return asked
 
     def _advance(self, entry: Entry) -> Sequence[Question]:
@@ -213,7 +239,7 @@ class Pipeline:
         """The replies that may leave now."""
         shown = []
         while self.entries and (reply := self.entries[0].shown) is not None:
-            self.entries.popleft()
+            self.answered += self.entries.popleft().commands
             shown.append(reply)
         return b"".join(shown)
 

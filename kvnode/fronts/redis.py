@@ -83,6 +83,7 @@ PLAIN = {
     if name != "object"
 }
 """Commands that are one function of one key, as clients spell them."""
+GET = (b"GET", b"get")
 
 
 class RedisConnection(Connection):
@@ -125,15 +126,32 @@ class RedisConnection(Connection):
         """Bytes from the client."""
         if self._closing:
             return
-        for command in self._requests.feed(data):
-            self._accept(command)
-            if self._closing:
-                return
+        commands = self._requests.feed(data)
+        if len(commands) < 2 or not self._accept_gets(commands):
+            for command in commands:
+                self._accept(command)
+                if self._closing:
+                    return
         if self._requests.problem is not None:
             self._pipeline.add(Known(self._requests.problem), self._packer())
             self._closing = True
 
     # ---- from a command to a request -----------------------------------------------------------
+
+    def _accept_gets(self, commands: list[Command]) -> bool:
+        """The short way for a packet of nothing but GET. False if each has to go by itself."""
+        if self._queue is not None or self._follows or self._silent or self._skips:
+            return False
+        keys = [
+            command[1]
+            for command in commands
+            if len(command) == 2
+            and command[0] in GET
+            and 0 < len(command[1]) <= config.KEY_BYTES_MAX
+        ]
+        return len(keys) == len(commands) and self._pipeline.add_gets(
+            keys, self.mode, PACKERS[self.version]
+        )
 
     def _accept(self, command: Command) -> None:
         if self._follows and (moved := self._moved(command)) is not None:

@@ -9,7 +9,7 @@ import pytest
 
 from kvnode.fronts.desk import Cursors, Desk
 from kvnode.fronts.redis import RedisConnection
-from kvnode.protocol.messages import Got
+from kvnode.protocol.messages import Error, Failed, Got
 from kvnode.sim.world.world import World
 from tests.harness.core.hand import WALL, blob, version
 from tests.harness.fronts.guests import Visit
@@ -82,3 +82,20 @@ def test_a_value_that_one_owner_alone_accepted_does_not_exist(line: bytes, told:
         desk.take(WALL)
         desk.hear([got], WALL)
     assert desk.take(WALL).output.strip() == told
+
+
+def test_each_get_of_a_packet_is_told_what_it_would_be_told_alone() -> None:
+    """The node answers the last one first: a value, nothing, a value of another mode, and a refusal."""
+    desk = Desk(RedisConnection(1), Cursors(Random(1)), lambda *_: None)
+    desk.connection.receive(b"GET a\r\nGET b\r\nGET c\r\nGET d\r\n")
+    assert len(desk.take(WALL).messages) == 4
+    value = version(5, 0)
+    refusal = Failed(rid=4, epoch=1, error=Error.UNAVAILABLE, message="too few", hint="")
+    desk.hear([refusal, Got(3, 1, b""), Got(2, 1, b""), Got(1, 1, blob(value))], WALL)
+    looks = desk.take(WALL)
+    assert (len(looks.messages), looks.output) == (2, b"")
+
+    desk.hear([Got(3, 1, blob(value)), Got(2, 1, b"")], WALL)
+    _, first, second, third, fourth = desk.take(WALL).output.splitlines()
+    assert (first, second, fourth) == (value.value, b"$-1", b"-CLUSTERDOWN too few")
+    assert b"written in another mode" in third

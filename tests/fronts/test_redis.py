@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import time
 import tracemalloc
+from itertools import chain
+from random import Random
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
-from kvnode.fronts.asking import Ask, Question, Run, Walk
+from kvnode.fronts.asking import Ask, Gets, Question, Run, Walk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict
@@ -84,15 +88,62 @@ def test_together_too_large_is_asked_one_by_one() -> None:
     assert output.startswith(b":500001\r\n-ERR string exceeds maximum allowed size")
 
 
-def test_a_client_that_sends_without_reading_is_full() -> None:
+@pytest.mark.parametrize("line", [b"GET a\r\n", b"INCR a\r\n"])
+def test_a_client_that_sends_without_reading_is_full(line: bytes) -> None:
     """Nothing more is read from it until commands are answered."""
     connection = RedisConnection(1)
-    connection.receive(b"GET a\r\n" * config.UNANSWERED_MAX)
+    connection.receive(line * config.UNANSWERED_MAX)
     assert connection.full
-    for number, _ in connection.take().questions:
-        connection.answer(number, (None,) * config.TOGETHER_MAX)
+    for number, question in connection.take().questions:
+        connection.answer(number, OneDict().ask(question))
     connection.take()
     assert not connection.full
+
+
+def test_a_packet_of_gets_is_one_question_that_names_each_key_once() -> None:
+    """Each command has its reply, and the next question comes after the numbers of all keys."""
+    connection = RedisConnection(1)
+    connection.receive(b"GET a\r\nget b\r\nGET a\r\n")
+    connection.receive(b"INCR c\r\n")
+    assert connection.take().questions == [(0, Gets((b"a", b"b"))), (2, Run(b"c", b"INCR"))]
+
+    connection.answer(0, (b"A", None))
+    assert connection.take().output == b"$1\r\nA\r\n$-1\r\n$1\r\nA\r\n"
+
+
+LINES = [
+    *("GET a", "GET b", "get c") * 5,
+    *("INCR a", "APPEND b x", "MSET a 1 c 2", "HSET c f v", "DEL c", "FLUSHALL", "GET", "GET a b"),
+    *("MULTI", "DISCARD", "HELLO 3", "CLIENT REPLY SKIP", "KV.MODE quorum", "RESET"),
+]
+
+
+@given(st.lists(st.lists(st.sampled_from(LINES), min_size=1, max_size=3)), st.randoms())
+def test_packets_are_answered_as_their_commands_would_be_one_by_one(
+    packets: list[list[str]], draw: Random
+) -> None:
+    """In whatever order the node answers, and however far the client is ahead."""
+    lines = [[f"{line}\r\n".encode() for line in packet] for packet in packets]
+    one_by_one = OneDict().serve(RedisConnection(1), *chain(*lines), draw=None)
+    assert OneDict().serve(RedisConnection(1), *map(b"".join, lines), draw=draw) == one_by_one
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "told"),
+    [
+        (b"DEL a\r\n", b"GET a\r\nGET b\r\n", [Run(b"a", b"DEL"), Run(b"b", b"GET")]),
+        (b"GET a\r\nGET b\r\n", b"INCR b\r\n", [Gets((b"a", b"b"))]),
+        (b"FLUSHALL\r\n", b"GET a\r\nGET b\r\n", [Ask(b"FLUSHALL")]),
+    ],
+)
+def test_a_packet_of_gets_keeps_its_place_among_writes(
+    first: bytes, second: bytes, told: list[Question]
+) -> None:
+    """Only this is asked before the first answer has come."""
+    connection = RedisConnection(1)
+    connection.receive(first)
+    connection.receive(second)
+    assert [question for _, question in connection.take().questions] == told
 
 
 # ---- transactions ------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from random import Random
 
 from kvnode.core.functions import Content, Problem, Reply, Simple, apply, matches
-from kvnode.fronts.asking import Ask, Question, Run, Walk
+from kvnode.fronts.asking import Ask, Gets, Question, Run, Walk
 from kvnode.fronts.connection import Connection
 
 
@@ -30,6 +30,8 @@ class OneDict:
                     self._ballot += 1
                     self.contents[key] = after._replace(cas=self._ballot)
                 return reply
+            case Gets(wanted, mode):
+                return tuple(self.ask(Run(key, b"GET", (), mode)) for key in wanted)
             case Walk(cursor, most, pattern, kind):
                 keys = sorted(key for key in self.contents if self._held(key))
                 page = keys[cursor : cursor + most]
