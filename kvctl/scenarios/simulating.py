@@ -24,6 +24,9 @@ from kvnode.sim.cases.case import NATIVE, Case, keep
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
 
+GARBAGE_OBJECTS = 200_000
+"""New objects of a run after which Python looks for circles among them."""
+
 
 class Wanted(Struct, frozen=True, kw_only=True):
     """What to simulate, whatever the seed is."""
@@ -95,7 +98,7 @@ def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict
     """Simulate all seeds, and yield their verdicts in order."""
     seeds = list(seeds)
     if jobs == 1 or len(seeds) == 1:
-        yield from (run_one(seed, wanted) for seed in seeds)
+        yield from (_run_next(seed, wanted) for seed in seeds)
         return
     with ProcessPoolExecutor(
         min(jobs, len(seeds)),
@@ -118,20 +121,25 @@ def run_all(seeds: Iterable[int], wanted: Wanted, jobs: int) -> Iterator[Verdict
             raise
 
 
-def _begin(parent: int) -> None:
-    """Make this process a worker. A run makes many objects and few circles among them: to look for
-    those as often as Python does by itself would cost a tenth of it.
+def _run_next(seed: int, wanted: Wanted) -> Verdict:
+    """Simulate a seed, and give back the memory of its world, which is one large circle.
+
+    A run makes many objects and few circles among them. To look for those meanwhile, as often as Python
+    does by itself, would cost a tenth of it.
     """
+    usual = gc.get_threshold()
+    gc.set_threshold(GARBAGE_OBJECTS, *usual[1:])
+    try:
+        return run_one(seed, wanted)
+    finally:
+        gc.set_threshold(*usual)
+        gc.collect()
+
+
+def _begin(parent: int) -> None:
+    """Make this process a worker. What it has inherited is no garbage."""
     _obey(parent)
     gc.freeze()
-    gc.set_threshold(50_000, 20, 20)
-
-
-def _run_next(seed: int, wanted: Wanted) -> Verdict:
-    """Simulate a seed, and give back the memory of its world, which is one large circle."""
-    verdict = run_one(seed, wanted)
-    gc.collect()
-    return verdict
 
 
 def _obey(parent: int) -> None:

@@ -83,8 +83,8 @@ class Clients:
         self._case = case
         self._ends = START + tenths(case.lasts_ms)
         self._queues: dict[str, deque[PlannedOp]] = {}
-        self._seen: dict[tuple[str, bytes], Context] = {}
-        """Client and key -> what the client last saw of the key. It is used for one write."""
+        self._seen: dict[tuple[str, bytes], Call] = {}
+        """Client and key -> the call in which the client last saw the key. It informs one write."""
         self._last: dict[tuple[str, bytes], Call] = {}
         """Client and key -> the client's last answered call, in mode `strong`."""
         self.outcomes: Counter[str] = Counter()
@@ -132,7 +132,8 @@ class Clients:
         )
         if mode == "strong":
             return self._compare_and_set(op, via, value)
-        context = self._seen.pop((op.client, op.key), None) if op.informed else None
+        seen = self._seen.pop((op.client, op.key), None) if op.informed else None
+        context = seen.context if seen is not None else None
         alone = op.keeps_siblings and context is None
         return ground.put(
             op.key,
@@ -195,7 +196,7 @@ class Clients:
         if isinstance(told, Got | Written) and op.mode == "strong":
             self._last[op.client, op.key] = call
         elif isinstance(told, Got | Written) and op.kind is not Kind.SCAN:
-            self._seen[op.client, op.key] = call.context
+            self._seen[op.client, op.key] = call
         unsure = told is None or (isinstance(told, Failed) and told.maybe_applied)
         if unsure and op.retries and isinstance(ask, Put) and safe_to_retry(ask) and not ask.retry:
             self._try_again(op, call, ask)

@@ -149,8 +149,10 @@ class Watch:
         """Keys that somebody asked to delete. Once reaped, nothing is left of them."""
         self.found: list[Violation] = []
         self._rings: dict[int, Ring] = {}
-        self._coming: dict[int, NodeId] = {}
-        """Partition -> the node that is to own it next."""
+        self._ring: Ring | None = None
+        """The ring at the last look."""
+        self._owners: dict[bytes, tuple[NodeId, ...]] = {}
+        """Key -> its present and next owners in that ring."""
         world.on_ring = self._on_ring
         world.timeline.after(tenths(WATCH_MS), self._each_second)
 
@@ -179,10 +181,8 @@ class Watch:
         """
         world = self._world
         calls = world.clients.calls
-        moves = world.ring.moves
-        self._coming = {
-            m.partition: step.gained for m in moves if (step := world.ring.step(m)).gained
-        }
+        if world.ring is not self._ring:
+            self._ring, self._owners = world.ring, {}
         puts = (call.ask for call in calls[self._asked :] if isinstance(call.ask, Put))
         self._deleted.update(ask.key for ask in puts if ask.value is None or ask.ttl_ms)
         self._asked = len(calls)
@@ -196,7 +196,9 @@ class Watch:
                 self._saw(call.written_key, (call.written,))
         kept = self._kept()
         for key, acked in self._acked.items():
-            there = self._owned(key) | kept.get(key, {})
+            there = self._owned(key)
+            if key in kept:
+                there |= kept[key]
             if self._fine.get(key) == there:
                 continue
             if key in self._deleted and not there:
@@ -270,13 +272,13 @@ class Watch:
     def _owned(self, key: bytes) -> Copies:
         """The copies of a key that its present and next owners hold durably."""
         ring, nodes = self._world.ring, self._world.nodes
-        partition = partition_of(key, ring.q)
-        owners = ring.owner_ids(partition)
-        if partition in self._coming:
-            owners += (self._coming[partition],)
+        if key not in self._owners:
+            partition = partition_of(key, ring.q)
+            coming = (ring.step(move).gained for move in ring.moves if move.partition == partition)
+            self._owners[key] = (*ring.owner_ids(partition), *filter(None, coming))
         return {
             (owner, owner): held
-            for owner in owners
+            for owner in self._owners[key]
             if (held := nodes[owner].disk.holds_as(key)) is not None
         }
 

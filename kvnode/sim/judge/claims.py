@@ -143,7 +143,14 @@ def told_is_durable(story: KeyStory) -> Iterator[str]:
 
 
 def _at_once(disks: tuple[Record, ...], dot: Dot) -> int:
-    return sum(any(dot_of(v) == dot or covers(v.past, dot) for v in record) for record in disks)
+    """How many disks hold a version, or one whose own past covers it."""
+    have = 0
+    for record in disks:
+        for version in record:
+            if (version.actor, version.time) == dot or covers(version.past, dot):
+                have += 1
+                break
+    return have
 
 
 def _in_all(story: KeyStory, disks: tuple[Record, ...], dot: Dot) -> int:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from functools import lru_cache
 from random import Random
 from typing import NamedTuple
 
@@ -22,13 +23,15 @@ import msgspec
 from kvnode.core.values.contents import Contents
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of, merge_held
-from kvnode.protocol.types import Record
+from kvnode.protocol.types import Record, decode_record
 from kvnode.sim.world.clock import Tenths, tenths
 from kvnode.sim.world.timeline import Timeline, Trace
 from kvnode.sim.world.tree import RememberingTree
 
 Writes = dict[bytes, Held]
 DISK_ID_BITS = 63
+_versions_in = lru_cache(maxsize=1_024)(decode_record)
+"""A history keeps what each owner held at each reply, and mostly all of them held the same."""
 
 
 class Backup(NamedTuple):
@@ -249,7 +252,7 @@ class SimDisk(Contents):
     def holds(self, key: bytes) -> Record:
         """The versions of a key that would survive a crash now; none if the copy is damaged."""
         held = self.holds_as(key)
-        return held.record() if held is not None else ()
+        return _versions_in(held.blob) if held is not None else ()
 
     def holds_as(self, key: bytes) -> Held | None:
         """The same, as a stored record."""

@@ -183,31 +183,33 @@ class SimNode:
     def _wake(self) -> None:
         """Something is ready: have a turn soon, unless there is one already."""
         soonest = self._timeline.now + WAKES_WITHIN
-        if self.up and not self.paused and not 0 < self._turn_at <= soonest:
+        if not 0 < self._turn_at <= soonest and self.up and not self.paused:
             self._turn_in(int(self._rng.random() * (WAKES_WITHIN + 1)))
 
     def _turn_in(self, wait: Tenths) -> None:
         self._turn_at = self._timeline.now + wait
-        self._timeline.at(self._turn_at, self._due, self.boot, self._turn_at)
+        self._timeline.after(wait, self._turn, self.boot, self._turn_at)
 
-    def _due(self, boot: int, at: Tenths) -> None:
-        if boot == self.boot and at == self._turn_at and self.up and not self.paused:
-            self._turn()
-
-    def _turn(self) -> None:
-        disk, now = self.disk, self._timeline.now
+    def _turn(self, boot: int, now: Tenths) -> None:
+        """Have the turn that was planned for now, unless another one was planned since."""
+        if now != self._turn_at or boot != self.boot or not self.up or self.paused:
+            return None
+        disk, node, now_ms = self.disk, self.node, millis(now)
         if disk.failed:
             # The real loop raises StoreFailed and the process ends: a new boot, by an operator.
             return self.crash("its disk failed")
-        self._driver.turn(millis(now), self.clock.wall(now), disk.durable, self._received())
-        if self.node.halt:
-            return self.crash(self.node.halt)
-        return self._turn_in(self._patience())
+        arrived = self._received() if self._inbox or self.door.due else ()
+        self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
+        if node.halt:
+            return self.crash(node.halt)
+        if self._inbox or self.door.due or self._driver.ready:
+            return self._turn_in(1)
+        return self._turn_in(max(1, tenths(min(config.POLL_MS_MAX, node.wake_at - now_ms))))
 
     def _look(self, turn: Turn) -> None:
         """Before anything leaves: what must hold between turns."""
         node = self.node
-        another = node.ring.epoch > self._epoch
+        another = self.local.routes.epoch > self._epoch
         if another:
             self._epoch = node.ring.epoch
             self._around.on_ring(node.ring)
@@ -215,18 +217,10 @@ class SimNode:
             node.check_invariants()
         self._debts.pay(turn, self._timeline.now)
 
-    def _patience(self) -> Tenths:
-        if self._inbox or self.door.due or self._driver.ready:
-            return 1
-        wait = min(config.POLL_MS_MAX, self.node.wake_at - millis(self._timeline.now))
-        return max(1, tenths(wait))
-
     # ---- the transport's part --------------------------------------------------------------
 
     def _received(self) -> list[tuple[Address, list[Message]]]:
         """What has arrived, up to a bound, control messages first."""
-        if not self._inbox and not self.door.due:
-            return []
         control: list[tuple[Address, list[Message]]] = []
         data: list[tuple[Address, list[Message]]] = []
         for _ in range(min(len(self._inbox), config.TURN_FRAMES_MAX)):

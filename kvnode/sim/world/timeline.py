@@ -68,32 +68,29 @@ class Timeline:
 class Trace:
     """All that happened, as one hash, and as lines for a reader."""
 
-    __slots__ = ("_hash", "_links", "_tell", "_timeline")
+    __slots__ = ("_hash", "_links", "_tell", "_timeline", "reads_along")
 
     def __init__(self, timeline: Timeline, tell: Tell | None = None) -> None:
         self._timeline = timeline
         self._hash = blake2b(digest_size=16)
         self._tell = tell
+        self.reads_along = tell is not None
+        """Whether somebody wants lines. To make one costs more than the event."""
         self._links: dict[tuple[Address, Address], bytes] = {}
         """Sender and receiver -> how their link is written. There are few links and many frames."""
-
-    @property
-    def reads_along(self) -> bool:
-        """Whether somebody wants lines. To make one costs more than the event."""
-        return self._tell is not None
 
     def frame(self, sender: Address, to: Address, frame: bytes | bytearray) -> None:
         """Note that a frame arrived."""
         link = self._links.get((sender, to))
         if link is None:
             link = self._links[sender, to] = b" frame %a %a " % (sender, to)
-        self._hash.update(b"%d%b" % (self._timeline.now, link))
-        self._hash.update(frame)
+        self._hash.update(b"%d%b" % (self._timeline.now, link) + frame)
 
     def note(self, kind: str, who: str, text: str = "") -> None:
         """Note that something else happened."""
         self._hash.update(b"%d %a %a %a\n" % (self._timeline.now, kind, who, text))
-        self.line(f"{who} {kind} {text}".rstrip())
+        if self.reads_along:
+            self.line(f"{who} {kind} {text}".rstrip())
 
     def line(self, text: str) -> None:
         """Tell the reader a line. It is not hashed."""
