@@ -269,6 +269,8 @@ class Proposer:
         if told.accepted.by >= LINK_BIT:
             one.rereads = self._local.rng.randint(config.REREADS, config.LINK_REREADS_MAX)
         elif one.certain(told.accepted):
+            if why := self._local.standing.refusal:  # it could not tell whether a value has expired
+                return self._fail(told.rid, one, Error.REFUSED, why, "kvctl check")
             record = value_of(self._local, told.accepted, told.record)
             if record and expired(record[0], self._local.expires_by):
                 del self._rounds[told.rid]
@@ -302,7 +304,7 @@ class Proposer:
     def _propose(self, rid: int, one: Round) -> None:
         """A majority has promised: carry on the value accepted last, or propose a new one."""
         local, ask = self._local, one.ask
-        if local.standing.refusal and isinstance(ask, Put):
+        if local.standing.refusal:
             return self._fail(rid, one, Error.REFUSED, local.standing.refusal, "kvctl check")
         if one.record and one.record[0].time >= one.ballot.time:
             # Two nodes may draw ballots of one time. But who compares the times of a key's versions,

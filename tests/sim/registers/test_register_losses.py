@@ -193,6 +193,25 @@ def test_a_round_that_is_under_way_when_its_clock_jumps_takes_nothing_for_expire
     assert world.wait(world.get("lock", "n2", mode="strong")).values == [b"bob"]
 
 
+@pytest.mark.parametrize("jumps_ms", [20, 80], ids=["while it reads", "while it prepares"])
+def test_a_get_that_is_under_way_when_its_clock_jumps_shows_no_expired_value(jumps_ms: int) -> None:
+    """The value had expired by every clock. A node that trusts its own no longer cannot tell, and
+    refuses (seed 690522 with Redis clients).
+    """
+    world = World(seed=1)
+    world.run(1_000)
+    written(world, "v", "n2", "k", ttl_ms=100)
+    world.run(150)
+    for peer in ("n2", "n3"):
+        world.network.weather[NodeId("n1"), NodeId(peer)] = Weather(delay=500)
+    call = world.get("k", "n1", mode="strong")
+    world.run(jumps_ms)
+    world.wall_skew("n1", 2 * HOUR_MS)
+
+    assert world.wait(call).failed.error is Error.REFUSED
+    assert world.wait(world.get("k", "n2", mode="strong")).values == []
+
+
 def test_a_node_that_stands_aside_shows_registers_to_no_mode() -> None:
     """Its clock is wrong. A get in mode `eventual` of a register is refused as that of another key
     is: by this clock the value would be gone.
