@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
@@ -38,6 +38,7 @@ from kvnode.protocol.types import (
     encode_record,
 )
 from tests.harness.cases import many
+from tests.harness.core.hand import version as minted
 from tests.harness.core.versions import WALL, dot, dots, minter, plainly_merged
 
 LAWS = settings(max_examples=many(50, 150), deadline=None, print_blob=True)
@@ -148,6 +149,7 @@ def test_merge_is_idempotent(one: tuple[Record]) -> None:
 
 
 @given(records(2))
+@example(((minted(1, 1), minted(2, 2)), (minted(3, 3),)))  # not every run draws three siblings
 @LAWS
 def test_merge_keeps_exactly_what_no_past_covers(pair: tuple[Record, Record]) -> None:
     """Nothing undominated is lost, and no dominated sibling stays."""

@@ -212,6 +212,20 @@ def test_a_get_that_is_under_way_when_its_clock_jumps_shows_no_expired_value(jum
     assert world.wait(world.get("k", "n2", mode="strong")).values == []
 
 
+def test_an_eventual_get_that_is_under_way_when_its_clock_jumps_shows_what_lives() -> None:
+    """It reads in full, as a get in a hurry does, and the value has an hour to live."""
+    world = World(seed=1)
+    world.run(1_000)
+    assert world.wait(world.put("k", "v", "n2", ttl_ms=HOUR_MS)).written
+    for peer in ("n2", "n3"):
+        world.network.weather[NodeId("n1"), NodeId(peer)] = Weather(delay=100)
+    call = world.get("k", "n1", timeout_ms=config.HURRIED_MS)
+    world.run(5)
+    world.wall_skew("n1", 2 * HOUR_MS)
+
+    assert world.wait(call).values == [b"v"]
+
+
 def test_a_node_that_stands_aside_shows_registers_to_no_mode() -> None:
     """Its clock is wrong. A get in mode `eventual` of a register is refused as that of another key
     is: by this clock the value would be gone.
