@@ -120,3 +120,17 @@ def test_faults_of_one_kind_add_up_and_end_one_by_one() -> None:
         skews = [world.node(name).clock.skew_ms for name in ("n1", "n2")]
         seen.append((*skews, world.disk("n3").commit[0] // 10))
     assert seen == [(5_000, 0, 100), (3_000, -2_000, 150), (-2_000, -2_000, 50), (0, 0, 0)]
+
+
+def test_a_node_whose_disk_was_full_in_its_last_turn_is_started_again() -> None:
+    """It would notice only in its next turn, when all has been mended (seed 702940)."""
+    world = World(seed=1)
+    world.run(1_000)
+    breaker = Breaker(world, ())
+    world.disk("n1").fill()
+    world.put("k", "v", "n1")
+    world.run_until(lambda: world.disk("n1").failed)
+
+    breaker.mend()
+    world.run(1_000)
+    assert (world.node("n1").up, world.node("n1").boot) == (True, 2)
