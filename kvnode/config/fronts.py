@@ -69,7 +69,8 @@ ASKED_MAX = 256
 one long pipeline or MGET is not refused as overload."""
 
 TOGETHER_MAX = 128
-"""Most pipelined commands on one key that are carried out in one round of consensus."""
+"""Most pipelined commands on one key that are carried out in one round of consensus, and most GET
+of one packet that are answered together."""
 
 PATTERNS_KEPT = 64
 """Glob patterns that stay parsed, so that a scan parses its own once."""

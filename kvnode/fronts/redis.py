@@ -127,7 +127,7 @@ class RedisConnection(Connection):
         if self._closing:
             return
         commands = self._requests.feed(data)
-        if len(commands) < 2 or not self._accept_gets(commands):
+        if not (1 < len(commands) <= config.TOGETHER_MAX and self._accept_gets(commands)):
             for command in commands:
                 self._accept(command)
                 if self._closing:

@@ -88,11 +88,13 @@ def test_together_too_large_is_asked_one_by_one() -> None:
     assert output.startswith(b":500001\r\n-ERR string exceeds maximum allowed size")
 
 
-@pytest.mark.parametrize("line", [b"GET a\r\n", b"INCR a\r\n"])
+@pytest.mark.parametrize("line", [b"GET %d\r\n", b"INCR %d\r\n"])
 def test_a_client_that_sends_without_reading_is_full(line: bytes) -> None:
     """Nothing more is read from it until commands are answered."""
     connection = RedisConnection(1)
-    connection.receive(line * config.UNANSWERED_MAX)
+    for packet in range(config.UNANSWERED_MAX // 2):
+        assert not connection.full
+        connection.receive(line % packet * 2)
     assert connection.full
     for number, question in connection.take().questions:
         connection.answer(number, OneDict().ask(question))
@@ -109,6 +111,15 @@ def test_a_packet_of_gets_is_one_question_that_names_each_key_once() -> None:
 
     connection.answer(0, (b"A", None))
     assert connection.take().output == b"$1\r\nA\r\n$-1\r\n$1\r\nA\r\n"
+
+
+def test_the_replies_to_a_long_packet_of_gets_are_not_made_at_once() -> None:
+    """Else 64 KB of a client would be 100 MB in one turn."""
+    connection, node = RedisConnection(1), OneDict()
+    connection.receive(b"GET k\n" * 10_000)
+    ((number, question),) = connection.take().questions
+    connection.answer(number, node.ask(question))
+    assert connection.take().output == b"$-1\r\n" * config.TOGETHER_MAX
 
 
 LINES = [
