@@ -340,6 +340,10 @@ class Proposer:
         effect = effect_of(one.writes, current, one.ballot, local.wall, limit)
         one.reply = effect.replies
         if effect.content is None:
+            if ask.retry and not one.named_here:
+                # Its name stays nowhere, so an earlier attempt may still come and find another value.
+                text = "this changes nothing now, but an earlier attempt may yet be carried out"
+                return self._fail(rid, one, Error.INDETERMINATE, text)
             if one.maybe_applied and not current:
                 current = deletion(one.ballot, {})  # or our earlier proposal could yet be chosen
             return self._accept(rid, one, current) if current else self._written(rid, one)

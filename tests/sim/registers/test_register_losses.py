@@ -6,6 +6,8 @@ Some tests drive one node by hand: `tests.harness.core.hand`.
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from kvnode import config
@@ -224,6 +226,28 @@ def test_an_eventual_get_that_is_under_way_when_its_clock_jumps_shows_what_lives
     world.wall_skew("n1", 2 * HOUR_MS)
 
     assert world.wait(call).values == [b"v"]
+
+
+def test_a_second_attempt_that_changes_nothing_does_not_speak_for_the_first() -> None:
+    """SETNX is sent twice under one name. The second attempt meets a value, and the first one comes
+    after that was deleted.
+    """
+    world = World(seed=1)
+    world.run(1_000)
+    written(world, "old", "n2", "k")
+    name = world.name(b"k", "ann")
+    for peer in ("n2", "n3"):
+        world.network.weather[NodeId("n1"), NodeId(peer)] = Weather(delay=2_000)
+    setnx = partial(
+        world.put, "k", None, mode="strong", function=b"SETNX", args=(b"new",), name=name
+    )
+    first = setnx("n1")
+    world.run(20)
+    second = world.wait(setnx("n2", retry=True))
+    assert world.wait(world.put("k", None, "n2", mode="strong")).written
+
+    assert world.wait(first).written
+    assert second.failed.error is Error.INDETERMINATE
 
 
 def test_a_node_that_stands_aside_shows_registers_to_no_mode() -> None:
