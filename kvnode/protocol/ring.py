@@ -16,7 +16,6 @@ in which one owner is gained for one lost.
 from __future__ import annotations
 
 from binascii import crc_hqx
-from functools import lru_cache
 from typing import NamedTuple, NewType
 
 from msgspec import Struct
@@ -25,8 +24,8 @@ from kvnode.protocol.types import NodeId
 
 SLOTS = 16384
 Q_MIN, Q_MAX = 16, SLOTS
-SLOTS_REMEMBERED = 16_384
-"""Keys whose slots are remembered: each request asks for the slot of its key several times."""
+TAG_BEGINS = ord("{")
+"""A number, because `in` finds one in bytes several times as fast as it finds a string."""
 Partition = NewType("Partition", int)
 
 OUTSIDE, JOINING, NORMAL, LEAVING = "outside", "joining", "normal", "leaving"
@@ -131,14 +130,13 @@ class Ring(Struct, frozen=True, array_like=True):
         return JOINING if gains and node in self.joining else NORMAL
 
 
-@lru_cache(SLOTS_REMEMBERED)
 def hash_slot(key: bytes) -> int:
     """The slot 0..16383 of a key: CRC16/XMODEM of its hash tag, as Redis Cluster defines it.
 
     The hash tag is the text between the first `{` and the next `}`, if that is not empty; otherwise
     it is the whole key.
     """
-    if b"{" in key:
+    if TAG_BEGINS in key:
         start = key.index(b"{") + 1
         end = key.find(b"}", start)
         if end > start:
