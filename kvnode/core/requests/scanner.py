@@ -234,8 +234,11 @@ class Scanner:
         records: dict[bytes, Held] = {}
         for part in told:
             for row in part.rows:
-                if not bound or row.key <= bound:
-                    records[row.key] = merge_held(records.get(row.key), row.record)
+                if bound and row.key > bound:
+                    continue
+                held = records.get(row.key)
+                if held is None or held.blob != row.record:  # mostly all owners hold the same
+                    records[row.key] = merge_held(held, row.record)
         registers = _latest(part.registers for part in told)
         lives = {key for key, held in registers.items() if held.live_bytes}
         for key, held in registers.items():
