@@ -82,14 +82,7 @@ class Breaker:
                 self._world.wall_skew(name, 0)
             self._rise(name)
             # A commit that has just failed stops its node a moment later.
-            self._world.timeline.after(WAKES_WITHIN + 1, self._revive, name)
-
-    def _revive(self, name: str) -> None:
-        """Start a node again whose disk has failed, also if it has not noticed that yet."""
-        node = self._world.node(name)
-        if node.up and node.disk.failed:
-            node.crash("its disk failed")
-        self._rise(name)
+            self._world.timeline.after(WAKES_WITHIN + 1, self._rise, name)
 
     # ---- machines --------------------------------------------------------------------------
 

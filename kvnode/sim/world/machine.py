@@ -202,7 +202,7 @@ class SimNode:
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
         if node.halt:
             return self.crash(node.halt)
-        if self._inbox or self.door.due or self._driver.ready:
+        if self._inbox or self.door.due or self._driver.ready or disk.failed:
             return self._turn_in(1)
         return self._turn_in(max(1, tenths(min(config.POLL_MS_MAX, node.wake_at - now_ms))))
 
