@@ -24,7 +24,7 @@ from kvnode.sim.cases.case import NATIVE, Case, keep
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
 
-GARBAGE_OBJECTS = 200_000
+SIMULATED_GARBAGE = 200_000
 """New objects of a run after which Python looks for circles among them."""
 
 
@@ -128,7 +128,7 @@ def _run_next(seed: int, wanted: Wanted) -> Verdict:
     does by itself, would cost a tenth of it.
     """
     usual = gc.get_threshold()
-    gc.set_threshold(GARBAGE_OBJECTS, *usual[1:])
+    gc.set_threshold(SIMULATED_GARBAGE, *usual[1:])
     try:
         return run_one(seed, wanted)
     finally:

@@ -1,7 +1,8 @@
 """The desk of a front door: asks the node what a client's commands need, in the node's own messages.
 
-Promises: each question is one message to the node for each key, and whatever comes back becomes one reply. What
-may have been carried out is never told as if it had not been. Never: has a socket or a clock.
+Promises: each question is one message to the node for each key, and whatever comes back becomes one
+reply. What may have been carried out is never told as if it had not been. Never: has a socket or a
+clock.
 
     Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
     Run INCR     ─► Put, with the function ─► Written ─► what the function answered
