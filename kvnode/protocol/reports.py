@@ -128,7 +128,7 @@ class MovesView(Struct, frozen=True, array_like=True, gc=False):
     bytes_sent: int
     """Bytes given to others since the boot."""
     bytes_left: int
-    """Bytes yet to be received, as far as their sources have told."""
+    """Bytes yet to be received, as estimated from what has come."""
     bytes_per_s: float
     """Bytes received a second, lately; 0 while nothing is under way."""
     left_ms: int | None

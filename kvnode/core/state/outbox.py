@@ -345,10 +345,6 @@ class Outbox:
         """Of the turn under way."""
         return self._number
 
-    def in_flight(self, number: int) -> bool:
-        """Whether what that turn wrote is not durable yet."""
-        return bool(self._committing) and self._committing[0][0] <= number
-
     def committed(self, number: int) -> None:
         """Every turn up to this number is durable, and the store shows it."""
         assert number < self._number, f"turn {number} is durable, and turn {self._number} under way"

@@ -17,6 +17,7 @@ from itertools import islice
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.store import Unreadable
@@ -58,10 +59,8 @@ class Leftovers:
         self._exchange = exchange
         self._leaves = config.LEFTOVER_LEAVES_MIN
         self._alone = False
-        self._turn = 0
-        """The turn in which a part was dropped; 0 once that is durable."""
-        self._began: Millis = 0.0
         self._next_drop: Millis = 0.0
+        """When the next part may be dropped; `NO_TIMER` until the last one is durable."""
         self._next_look: Millis = 0.0
         self.look()
 
@@ -117,8 +116,6 @@ class Leftovers:
 
     def on_tick(self, now: Millis) -> None:
         """Begin the next exchange; drop leaves that the owners have."""
-        if self._turn and not self._outbox.in_flight(self._turn):
-            self._pace(now)
         if now >= self._next_look:
             self._next_look = now + config.LEFTOVER_LOOK_MS
             self.look()
@@ -129,12 +126,13 @@ class Leftovers:
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):
             if now >= left.due:
                 self._step(left, now)
-        if dropping and not self._turn and now >= self._next_drop:
+        if dropping and now >= self._next_drop:
             self._drop(dropping)
 
-    def _pace(self, now: Millis) -> None:
+    def _on_dropped(self, began: Millis) -> None:
         """The last part is dropped durably: choose the size of the next one, and when it comes."""
-        took, self._turn = now - self._began, 0
+        now = self._local.now
+        took = now - began
         if took <= config.LEFTOVER_QUICK_MS:
             self._leaves = min(
                 2 * self._leaves,
@@ -166,7 +164,8 @@ class Leftovers:
             if room <= 0:
                 break
         if room < self._leaves:
-            self._turn, self._began = self._outbox.number, self._local.now
+            self._next_drop = NO_TIMER
+            self._outbox.when_durable(self._on_dropped, self._local.now)
 
     def _drop_of(self, left: Leftover, room: int) -> int:
         """Drop up to `room` leaves of a leftover. Returns how many it dropped."""

@@ -88,6 +88,8 @@ class Taken(Struct, gc=False):
     """The source that an exchange is under way with."""
     due: Millis = 0
     """When the next step begins, or the present one is tried again."""
+    received: int = 0
+    """Its bytes that have come in this boot."""
     bytes_left: int = 0
     mended_by: Millis = 0
     """Until when a source may take to mend the registers that it cannot read; 0 if it named none."""
@@ -386,6 +388,7 @@ class Taker:
         size = sum(len(row.key) + len(row.record) for row in batch.rows)
         size += sum(len(row.key) + len(row.record) for row in batch.registers)
         self.pace.count(now, size, now - taken.asked_at)
+        taken.received += size
         taken.bytes_left = batch.bytes_left
         taken.leaves[sender], taken.after[sender] = batch.leaf, batch.after
         self._note(taken, held=taken.held)
@@ -517,8 +520,14 @@ class Taker:
 
     @property
     def bytes_left(self) -> int:
-        """How many bytes are still to come, as far as the sources have said."""
-        return sum(taken.bytes_left for taken in self._taken.values() if not taken.ready)
+        """About how many bytes are still to come. Sources tell that only of partitions that have
+        begun, so those that were copied stand for the rest.
+        """
+        left = [taken for taken in self._taken.values() if not taken.ready]
+        copied = self.finished + len(self._taken) - len(left)
+        theirs = self.pace.bytes - sum(taken.received for taken in left)
+        mean = theirs // copied if copied else 0
+        return sum(taken.bytes_left if taken.received else mean for taken in left)
 
     @property
     def waiting(self) -> str:

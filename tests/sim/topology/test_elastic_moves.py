@@ -28,6 +28,7 @@ from kvnode.protocol.ring import Partition, partition_of
 from kvnode.protocol.types import NodeId
 from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.world.world import World
+from tests.harness.sim.repairs import plant
 from tests.harness.sim.reshaping import (
     JOIN,
     KEYS,
@@ -371,6 +372,40 @@ def test_leftovers_of_a_later_change_are_dropped_as_soon_as_those_of_the_first()
         took.append(world.now_ms - began)
         world.run(60_000)
     assert took[1] < 2 * took[0] + 2_000, took
+
+
+def joined_by_n4(keys: int) -> World:
+    """Three nodes with so many keys, and a fourth whose join has just been committed."""
+    world = filled(settings=Settings(), keys=0)
+    for name in world.nodes:
+        for i in range(keys):
+            plant(world, name, b"k%05d" % i, b"v")
+    outside(world, "n4")
+    committed(world, "n1", (JOIN, "n4", ""))
+    return world
+
+
+def test_leftovers_rest_by_the_time_that_their_commit_took_and_not_by_the_next_tick() -> None:
+    """Once a part counted as slow because its end was noticed a tick later. To drop took three
+    times as long as to copy.
+    """
+    world = joined_by_n4(8_000)
+    world.run_until(lambda: not world.ring.moves)
+    began = world.now_ms
+    parts = max(len(world.disk(name).keys) - 6_000 for name in world.nodes) / 32
+    until_shaped(world)
+    assert world.now_ms - began < parts * 2 * config.SLOW_TICK_MS
+
+
+def test_a_taker_counts_partitions_that_have_not_begun_among_what_is_left() -> None:
+    """The console showed 45 ms to go where 18 s were left."""
+    world = joined_by_n4(4_000)
+    shaping = world.node("n4").node.shaping
+    world.run_until(lambda: shaping.view().partitions_left == 8)
+    then = shaping.view()
+    until_shaped(world)
+    came = shaping.view().bytes_received - then.bytes_received
+    assert 0.7 * came < then.bytes_left < 1.5 * came
 
 
 def test_a_large_copy_that_is_left_over_and_out_of_date_is_given_and_dropped() -> None:
