@@ -264,7 +264,7 @@ def _gone_takers(cluster: ClusterReport) -> dict[NodeId, str]:
 def _bytes_left(cluster: ClusterReport, view: MovesView) -> float:
     """How much a node has still to receive.
 
-    It knows that of the partitions under way; the waiting ones count with the mean size.
+    It cannot tell before it has copied a partition, so each counts with the mean size at least.
     """
     owned = sum(map(len, cluster.ring.owners))
     average = sum(r.value_bytes for r in reports_of(cluster)) / owned if owned else 0.0

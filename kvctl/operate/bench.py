@@ -113,6 +113,20 @@ class Result(Struct, kw_only=True):
         return self.ops / self.took_s if self.took_s else 0.0
 
 
+def shows_only(record: bytes, value: bytes) -> bool:
+    """Whether a reader of this record gets this value, and no other.
+
+    An earlier write that another node took may stand beside it, and reads as a tombstone.
+    """
+    found = False
+    for version in decode_record(record):
+        if version.value == value:
+            found = True
+        elif version.value is not None:
+            return False
+    return found
+
+
 class Bench:
     """One run of a plan against a cluster."""
 
@@ -258,6 +272,9 @@ class Bench:
     def _key(self, index: int) -> bytes:
         return self._name + b"%012d" % index
 
+    def _value(self, index: int) -> bytes:
+        return (index.to_bytes(STAMP_BYTES, "big") + self._filler)[: self._plan.value_bytes]
+
     def _index(self, key: bytes) -> int:
         return int(key[len(self._name) :])
 
@@ -277,7 +294,7 @@ class Bench:
         return m.Put(
             rid=self._session.next_rid(),
             key=key,
-            value=(index.to_bytes(STAMP_BYTES, "big") + self._filler)[: self._plan.value_bytes],
+            value=self._value(index),
             w=self._plan.w,
             mode=self._mode,
             timeout_ms=self._timeout_ms,
@@ -303,13 +320,7 @@ class Bench:
         if not got.record:
             self.not_found += 1
             return
-        value = decode_record(got.record)[0].value
-        stamp = self._index(call.ask.key).to_bytes(STAMP_BYTES, "big")
-        if (
-            value is None
-            or len(value) != self._plan.value_bytes
-            or not value.startswith(stamp[: len(value)])
-        ):
+        if not shows_only(got.record, self._value(self._index(call.ask.key))):
             self.errors["WrongValue"] += 1
             return
         self.ops += 1
