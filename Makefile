@@ -40,7 +40,7 @@ bench: setup
 bench-peers: setup
 	$(BIN)/python -m bench.peers
 
-# The other sections of bench/RESULTS.md: three minutes, two, and twelve (or FOR=SECONDS).
+# The other sections of bench/RESULTS.md: three minutes, two, and fourteen (or FOR=SECONDS).
 .PHONY: bench-doors bench-costs bench-steady
 bench-doors bench-costs bench-steady: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
@@ -50,7 +50,7 @@ bench-doors bench-costs bench-steady: bench-%: setup
 bench-engines: setup
 	$(BIN)/python -m bench.engines $(FOR)
 
-# Twenty minutes, or some parts: FOR="nodes simulated keys repair background".
+# Twenty minutes, or some parts: FOR="nodes cores simulated keys repair background".
 .PHONY: bench-scale
 bench-scale: setup
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'

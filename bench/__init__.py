@@ -5,7 +5,7 @@
     costs.py     `make bench-costs`: where the time of a request goes
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side
-    scale.py     `make bench-scale`: more nodes, more keys, repair, a join and a scan
+    scale.py     `make bench-scale`: more nodes, cores and keys, repair, a join and a scan
     systems.py   how each system is started, what it promises, and how it is asked
     load.c       the load generator: it costs a few microseconds a request, whatever it asks
     report.py    the table and the picture of `peers.py`

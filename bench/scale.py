@@ -3,11 +3,12 @@
 Promises: each part writes its own section, and ends with an error if a request fails.
 Never: shows a figure of the simulator as a time: it counts frames and bytes there.
 
-    python -m bench.scale [nodes] [simulated] [keys] [repair] [background]
+    python -m bench.scale [nodes] [cores] [simulated] [keys] [repair] [background]
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import tempfile
 import time
@@ -31,6 +32,8 @@ from tests.tools import numbers, reshaping
 
 ROUNDS, SECONDS, IN_FLIGHT = 3, 2.0, 256
 REAL_NODES = (3, 4, 6, 9)
+NODES_ON_CORES = (3, 6)
+"""One node for each copy of a key, and two."""
 SIMULATED_NODES = (10, 30, 100, 300, 1_000)
 SIMULATED_REQUESTS = 20
 KEYS = (10_000, 100_000, 1_000_000, 5_000_000)
@@ -86,23 +89,50 @@ def cost(cluster: Cluster, client: Client, op: str) -> Figures:
     }
 
 
+def medians(rounds: dict[int, list[Figures]]) -> dict[int, Figures]:
+    """The median of each figure over its rounds."""
+    return {
+        count: {name: median(one[name] for one in each) for name in each[0]}
+        for count, each in rounds.items()
+    }
+
+
 def nodes() -> None:
     """Three to nine processes."""
     rounds: dict[int, list[Figures]] = {count: [] for count in REAL_NODES}
     for count in ROUNDS * REAL_NODES:
         with fresh(count) as (cluster, client):
             rounds[count].append(cost(cluster, client, "put") | cost(cluster, client, "get"))
-    medians = {
-        count: {name: median(one[name] for one in each) for name in each[0]}
-        for count, each in rounds.items()
-    }
     publish(
         "More nodes",
         "bench-scale FOR=nodes",
         f"One client has {IN_FLIGHT} requests in flight, and each key has three copies.\n"
         f"Each figure is the median of {ROUNDS} rounds.\n"
         "All nodes share the same cores here. With a core for each, the busiest node would be the limit.",
-        plotted("nodes", "nodes", medians),
+        plotted("nodes", "nodes", medians(rounds)),
+    )
+
+
+def cores() -> None:
+    """Nodes and their client on one core, on two, four, and so on."""
+    every = sorted(os.sched_getaffinity(0))
+    counts = [1 << power for power in range(len(every).bit_length())]
+    rounds: dict[int, list[Figures]] = {count: [] for count in counts}
+    for count in ROUNDS * counts:
+        os.sched_setaffinity(0, every[:count])  # new threads and processes inherit it
+        figures: Figures = {}
+        for size in NODES_ON_CORES:
+            with fresh(size) as (cluster, client):
+                for op in ("put", "get"):
+                    per_s = cost(cluster, client, op)[f"{op}s a second"]
+                    figures[f"{op}s a second, {size} nodes"] = per_s
+        rounds[count].append(figures)
+    os.sched_setaffinity(0, every)
+    publish(
+        "More cores",
+        "bench-scale FOR=cores",
+        f"The same load, with nodes and client held to some of the cores. Medians of {ROUNDS} rounds.",
+        plotted("cores", "cores", medians(rounds)),
     )
 
 
@@ -226,7 +256,7 @@ def background() -> None:
     )
 
 
-PARTS = {part.__name__: part for part in (nodes, simulated, keys, repair, background)}
+PARTS = {part.__name__: part for part in (nodes, cores, simulated, keys, repair, background)}
 
 if __name__ == "__main__":
     if unknown := set(sys.argv[1:]) - PARTS.keys():

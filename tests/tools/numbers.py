@@ -3,9 +3,9 @@
 gossip    bytes a node sends a second, by the size of the cluster; how long a change takes to reach all
 kill      requests that failed, and latency, while one of five nodes is killed under load
 drain     how long 10,000 hints take, and what the foreground feels of it
-repair    the cost of finding 100 differing keys among 100,000, and of finding none
+repair    the cost of finding 100 differing keys among 100,000, and of finding none; how long a
+          node that lost its disk takes to be whole by anti-entropy alone
 storm     a hundred rounds of faults under load: writes acknowledged, and lost (`tests/tools/storm.py`)
-wipe      how long a node of 100,000 keys that lost its disk takes to be whole by anti-entropy alone
 strong    500 histories of mode `strong`, 200 operations each, while nodes are killed, paused, cut off; judged
 """
 
