@@ -159,6 +159,12 @@ class Console(App[None]):
                     key_display=key.shown_as,
                 )
 
+    def on_load(self) -> None:
+        """Start tasks lazily on every Python. From 3.12 on Textual starts them eagerly, and then an
+        `Input` of the first page is mounted before that page is on the screen stack.
+        """
+        asyncio.get_running_loop().set_task_factory(None)
+
     def on_mount(self) -> None:
         """Set up the keys, and start the feed."""
         self._own_loop = asyncio.get_running_loop()
@@ -182,13 +188,13 @@ class Console(App[None]):
         self.feed.stop()
 
     def _handle_exception(self, error: Exception) -> None:
-        """Close the console and keep the exception, so that the command that started it can report
-        the bug without a traceback on the screen.
+        """Close the console and keep the first exception, so that the command that started it can
+        report the bug without a traceback on the screen. Later exceptions follow from the first.
         """
         if self.is_headless:
             super()._handle_exception(error)
         else:
-            self.crash = error
+            self.crash = self.crash or error
             self.exit(return_code=1)
 
     def end_soon(self, code: int) -> None:

@@ -38,6 +38,26 @@ Console.on_ready = lambda self: self.set_timer(1, hang)
 sys.exit(run_console(Console(ReplayFeed(Replay(Recording(Path(sys.argv[1])))))))
 """
 """A console whose loop stands still after a second."""
+FAILS_TWICE = """
+import sys
+from pathlib import Path
+from kvctl.console.app import Console
+from kvctl.console.ending import run_console
+from kvctl.console.model.feeds import ReplayFeed
+from kvctl.console.model.recording import Recording
+from kvctl.console.model.replay import Replay
+
+def fail(self):
+    self._handle_exception(KeyError("the cause"))
+    self._handle_exception(ValueError("what follows from it"))
+
+Console.on_ready = fail
+try:
+    run_console(Console(ReplayFeed(Replay(Recording(Path(sys.argv[1]))))))
+except Exception as error:
+    print("REPORTED", repr(error), "END")
+"""
+"""A console in which one exception leads to another."""
 SWITCHED = {
     "the other screen": (b"\x1b[?1049h", b"\x1b[?1049l"),
     "reports of the mouse": (b"\x1b[?1000h", b"\x1b[?1000l"),
@@ -139,6 +159,13 @@ def test_a_console_that_hangs_is_ended_too(shells: list[Shell]) -> None:
     shell.process.terminate()
     assert shell.wait() == 128 + signal.SIGTERM
     assert_restored(shell)
+
+
+def test_the_first_exception_is_the_one_that_is_reported(shells: list[Shell]) -> None:
+    """Later exceptions come from the closing of a broken console, and would hide the cause."""
+    shells.append(shell := Shell([sys.executable, "-c", FAILS_TWICE, str(STORY)]))
+    shell.read_until(b"END", START_S)
+    assert b"REPORTED KeyError('the cause')" in shell.seen
 
 
 def test_ctrl_z_gives_the_shell_back_and_fg_returns_to_the_console(shells: list[Shell]) -> None:
