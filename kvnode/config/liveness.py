@@ -22,6 +22,12 @@ GOSSIP_MS = 1_000
 GOSSIP_FANOUT = 3
 """Random peers that get the table each time, beside one suspect and one seed."""
 
+DRIFT_MS = 3
+"""How far the estimate of a member's clock sinks with one heartbeat, unless a clock was set."""
+
+CLOCK_TOLERANCE_MS = 50
+"""A node counts times to live by its own clock while that is so close to the members' median."""
+
 # ---- suspicion ---------------------------------------------------------------------------------
 
 PHI_WINDOW = 100

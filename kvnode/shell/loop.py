@@ -126,7 +126,7 @@ class Loop:
             self._durable = self._engine.durable()
         arrived: Iterable[tuple[Address, list[Message]]] = self._arrived(now) if listen else ()
         if visited and self._doors is not None:
-            arrived = chain(arrived, self._doors.receive(now, wall))
+            arrived = chain(arrived, self._doors.receive(now, wall + self._local.median_ahead))
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
@@ -158,7 +158,7 @@ class Loop:
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._doors is not None:
-            self._doors.on_turn(self._local.now, self._local.wall)
+            self._doors.on_turn(self._local.now, self._local.cluster_wall)
             while self._doors.bugs:
                 why = self._bugs.write(self._doors.bugs.pop())
                 self._local.event(

@@ -54,6 +54,8 @@ class MemberEntry(Struct, gc=False):
     """When the entry last grew."""
     ahead_ms: int | None = None
     """How far its wall clock was ahead of ours when it last spoke to us; None if it never did."""
+    set_by: int | None = None
+    """How much of `ahead_ms` comes from either clock being set since its boot."""
     spoke_at: WallMillis = 0
     """When it said what is known of it, at the latest; 0 if that is unknown."""
     state: str = UP
@@ -246,6 +248,8 @@ class Membership:
             alive = msgspec.structs.replace(alive, suspects=known.suspects)
         if known.incarnation and alive.incarnation != known.incarnation:
             local.event("incarnation", f"{node} began incarnation {alive.incarnation}")
+            seen.set_by = None
+            self._next_beat = 0.0  # it needs this node's clock before it judges a time to live
         seen.alive = alive
         seen.at = local.now
         if alive.epoch > local.routes.epoch:
@@ -253,7 +257,7 @@ class Membership:
         if not relayed:  # a relayed entry is as old as its way was long
             local.ahead[node] = alive.steady_ms - local.steady
             local.skewed = local.skewed or abs(local.ahead[node]) > config.SKEW_MS
-            seen.ahead_ms = alive.wall_ms - local.wall
+            self._note_clock(seen, alive)
         # Its clock may be ahead. But it has not spoken later than now.
         seen.spoke_at = min(alive.wall_ms, alive.steady_ms, local.proven_wall)
         if alive.oldest_hint:
@@ -418,6 +422,20 @@ class Membership:
             if node != self._local.me:
                 self._local.outbox.tell(node, gossip)
 
+    def _note_clock(self, seen: MemberEntry, alive: Alive) -> None:
+        """Estimate a member's clock from its heartbeat.
+
+        A delayed heartbeat makes the clock seem behind. So the estimate sinks only as fast as
+        clocks drift, unless one of the two clocks was set.
+        """
+        ahead = alive.wall_ms - self._local.wall
+        before, seen.set_by = seen.set_by, ahead - self._local.ahead[alive.node]
+        if seen.ahead_ms is None or before is None or abs(seen.set_by - before) > config.DRIFT_MS:
+            seen.ahead_ms = ahead
+            self._look_at_clocks()
+        else:
+            seen.ahead_ms = max(ahead, seen.ahead_ms - config.DRIFT_MS)
+
     def _look_at_clocks(self) -> None:
         """Compare this node's clock with the median of all clocks."""
         self._local.skewed = any(
@@ -432,7 +450,9 @@ class Membership:
         # from ours. So with two nodes each trusts its own.
         middle = sorted(ahead[: len(ahead) - 1] if len(ahead) % 2 == 0 else ahead)
         assert len(middle) % 2, f"no clock is the middle one of {middle}"
-        self._judge_own_clock(-middle[len(middle) // 2])
+        median = middle[len(middle) // 2]
+        self._local.median_ahead = median if abs(median) > config.CLOCK_TOLERANCE_MS else 0
+        self._judge_own_clock(-median)
 
     def on_clock_jump(self, by_ms: int) -> None:
         """This node's wall clock was set: compare it with the others' before it dates anything."""

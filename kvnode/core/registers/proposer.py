@@ -337,7 +337,7 @@ class Proposer:
         if ask.function and (carried := without_write(one, ask, current)) is not None:
             return self._accept(rid, one, carried) if carried else self._written(rid, one)
         limit = local.settings.max_pair_bytes
-        effect = effect_of(one.writes, current, one.ballot, local.wall, limit)
+        effect = effect_of(one.writes, current, one.ballot, local.cluster_wall, limit)
         one.reply = effect.replies
         if effect.content is None:
             if ask.retry and not one.named_here:

@@ -215,7 +215,7 @@ def versions_here(local: Local, key: bytes) -> bool:
         held = local.outbox.read(key)
     except Unreadable:
         return True
-    return held is not None and bool(live(held.record(), local.wall))
+    return held is not None and bool(live(held.record(), local.cluster_wall))
 
 
 def repeated(ask: Get | Put) -> bool:

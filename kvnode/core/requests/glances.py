@@ -105,7 +105,7 @@ class Glances:
             if blob:
                 record = decode_record(blob)
                 linked = register.accepted.by >= LINK_BIT
-                if linked or len(record) != 1 or expired(record[0], local.clock.wall):
+                if linked or len(record) != 1 or expired(record[0], local.cluster_wall):
                     return False
             r = MAJORITY if register.promised == register.accepted else ALL
             got = Got(ask.rid, local.routes.epoch, blob, register=blob != ABSENT)
@@ -117,7 +117,7 @@ class Glances:
             if self._outbox.volatile:
                 return False
             digest = ABSENT if held is None else held.digest
-            got = Got(ask.rid, local.routes.epoch, as_read(held, local.clock.wall))
+            got = Got(ask.rid, local.routes.epoch, as_read(held, local.cluster_wall))
         one = self._filling.get((peers, mode, r))
         if one is None or len(one.gets) == config.GLANCE_KEYS_MAX:
             one = self._begin(peers, mode, r)

@@ -166,7 +166,7 @@ class Writer:
         # The context was judged when the request came; by now the wall clock may have been set
         # back.
         past = decode_context(ask.key, ask.context) if ask.context else None
-        failed = condition_problem(ask, record, past, self._local.wall)
+        failed = condition_problem(ask, record, past, self._local.cluster_wall)
         if failed:
             hint = "kvctl get KEY shows what is there now"
             return self.ledger.refuse(
@@ -257,7 +257,7 @@ class Writer:
                 )
                 self.ledger.refuse(client, ask, Error.OVERLOADED, text, volatile=volatile)
                 return None
-        expires = local.clock.wall + ask.ttl_ms if ask.ttl_ms else 0
+        expires = local.cluster_wall + ask.ttl_ms if ask.ttl_ms else 0
         mint = self._minter.mint(
             held, past, ask.value, expires, partial(self._settled, ask.key), ask.author, ask.number
         )

@@ -3,12 +3,13 @@
 Promises: there is one such object, made at boot and handed to each mechanism; `now` does not change
 within a turn. Never: holds the logic of a mechanism.
 
-Four clocks, and what each is for:
+Five clocks, and what each is for:
 
-    now       ms since some moment, never runs backwards   deadlines and timers of this node
-    wall      ms since 1970, as the machine says           what people see; times to live
-    steady    the wall clock at boot, plus `now`           deadlines that other nodes judge by
-    clock     above all times seen so far                  names of versions (`values/clock.py`)
+    now            ms since some moment, never runs backwards   deadlines and timers of this node
+    wall           ms since 1970, as the machine says           what people see
+    cluster_wall   the median of the members' wall clocks       times to live
+    steady         the wall clock at boot, plus `now`           deadlines that other nodes judge by
+    clock          above all times seen so far                  names of versions (`values/clock.py`)
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Local:
 
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters", "deaf", "disk_id",
-        "durability", "events", "latency", "me", "now", "outbox", "peers", "questions", "rng",
+        "durability", "events", "latency", "me", "median_ahead", "now", "outbox", "peers", "questions", "rng",
         "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
         "waiting_since",
     )  # fmt: skip
@@ -84,6 +85,8 @@ class Local:
         """Peer -> how far its steady clock is ahead of ours, in ms, as it said last."""
         self.clocks_apart = 0
         """How far the members' wall clocks are apart, in ms, as far as this node can tell."""
+        self.median_ahead = 0
+        """How far the median of the members' wall clocks is ahead of this node's, in ms."""
         self.skewed = False
         """Whether any peer's clock is so far off that deadlines must allow for it."""
         self.deaf = False
@@ -116,11 +119,16 @@ class Local:
         return self.clock.wall
 
     @property
+    def cluster_wall(self) -> WallMillis:
+        """The time that a majority of the members' clocks has reached. Times to live count from it."""
+        return self.clock.wall + self.median_ahead
+
+    @property
     def expires_by(self) -> WallMillis:
         """The time by which values expire here; 0, so that none does, while this node's clock is known
         to be wrong.
         """
-        return 0 if self.standing.refusal else self.clock.wall
+        return 0 if self.standing.refusal else self.clock.wall + self.median_ahead
 
     @property
     def proven_wall(self) -> WallMillis:

@@ -241,10 +241,14 @@ class SimNode:
             (control if type(messages[0]) in CONTROL else data).append((sender, messages))
         return control + data + self._at_the_door() if self.door.due else control + data
 
+    @property
+    def _cluster_wall(self) -> int:
+        return self.clock.wall(self._timeline.now) + self.local.median_ahead
+
     def _at_the_door(self) -> list[tuple[Address, list[Message]]]:
         """What Redis clients ask. They are owed an answer like any other client."""
         now = self._timeline.now
-        asked = self.door.receive(self.clock.wall(now))
+        asked = self.door.receive(self._cluster_wall)
         for guest, messages in asked:
             for message in messages:
                 self._debts.take_on(guest, message, now)
@@ -260,7 +264,7 @@ class SimNode:
         network = self._around.network
         for to, messages in sends:
             if to in self.door.guests:
-                self.door.hear(to, messages, self.clock.wall(self._timeline.now))
+                self.door.hear(to, messages, self._cluster_wall)
                 continue
             frames = encode_batches(self._greeting, messages)
             once = not REQUESTS.isdisjoint(map(type, messages))
