@@ -16,7 +16,7 @@ from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import judged
-from kvnode.protocol.limits import pair_problem
+from kvnode.protocol.limits import meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import ALL, DEFAULT, MAJORITY, MODES, NodeId, Past
@@ -232,10 +232,12 @@ def put(
     if_match: str | None = None,
     siblings: bool = False,
     expires_at: int = 0,
+    meta: int = 0,
 ) -> m.Put:
     """The message for a put, or for a delete if `value` is None. Raises `Invalid`.
 
     Without a `ttl` the value expires at `expires_at`, in wall milliseconds, unless that is 0.
+    meta: the kind and flags of a value that is copied.
     """
     condition, token = Condition.NONE, context
     if context is not None or if_absent or if_match is not None or siblings:
@@ -267,8 +269,12 @@ def put(
         story=story,
         author=name.author,
         number=name.number,
+        meta=meta,
+        expires_at=expires_at if ttl is None else 0,
     )
     problem = session.welcome and pair_problem(ask, session.welcome.max_pair_bytes)
+    if problem and meta and problem == meta_problem(ask.value, meta):
+        raise Invalid(problem)
     if problem:
         raise Invalid(
             problem, "cut it into parts, under a key each, or set max_pair_bytes of the nodes"

@@ -95,6 +95,24 @@ class Version(Struct, frozen=True, array_like=True, gc=False):
     """What a front door keeps beside a value: its kind, and the flags of a memcached client."""
 
 
+KIND_BITS, FLAG_BITS, LEASE_BITS = 8, 32, 2
+"""A version's `meta` has the kind of its value in the lowest bits, then a client's flags, then its
+lease."""
+STRING, HASH = 0, 1
+"""Kinds of value. A hash is a msgpack map of its fields, and has at least one."""
+
+
+def pack_meta(kind: int, flags: int, lease: int) -> int:
+    """The `meta` of a version."""
+    return (lease << FLAG_BITS | flags) << KIND_BITS | kind
+
+
+def unpack_meta(meta: int) -> tuple[int, int, int]:
+    """The kind, the flags and the lease in a `meta`."""
+    above = meta >> KIND_BITS
+    return meta % (1 << KIND_BITS), above % (1 << FLAG_BITS), above >> FLAG_BITS
+
+
 def expired(version: Version, wall: int) -> bool:
     """Whether the time to live of a version is over at this wall time, in milliseconds.
 

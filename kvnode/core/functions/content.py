@@ -21,9 +21,8 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 
 from kvnode import config
-
-STRING, HASH = 0, 1
-"""Kinds of content."""
+from kvnode.protocol.types import HASH as HASH
+from kvnode.protocol.types import STRING as STRING
 
 
 class Simple(Struct, frozen=True, tag="simple"):

@@ -6,25 +6,22 @@ Promises: what a function has written is what the next one is given. Never: choo
 from __future__ import annotations
 
 from kvnode.core.functions.content import Content
-from kvnode.protocol.types import Version
-
-KIND_BITS, FLAG_BITS = 8, 32
-"""A version's `meta` has the kind of its value in the lowest bits, then a client's flags, then its
-lease."""
+from kvnode.protocol.types import Version, pack_meta, unpack_meta
 
 
 def content_of(version: Version) -> Content:
     """What a function sees of a version."""
+    kind, flags, lease = unpack_meta(version.meta)
     return Content(
         value=version.value,
         expires_at=version.expires_at,
-        flags=(version.meta >> KIND_BITS) % (1 << FLAG_BITS),
-        kind=version.meta % (1 << KIND_BITS),
+        flags=flags,
+        kind=kind,
         cas=version.time,
-        lease=version.meta >> KIND_BITS + FLAG_BITS,
+        lease=lease,
     )
 
 
 def meta_of(content: Content) -> int:
     """What a version keeps of a content beside value and expiry."""
-    return (content.lease << FLAG_BITS | content.flags) << KIND_BITS | content.kind
+    return pack_meta(content.kind, content.flags, content.lease)

@@ -18,7 +18,7 @@ from kvnode.core.functions import GONE, Content, apply, size_problem
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, meta_of
 from kvnode.protocol.requests import Put
-from kvnode.protocol.types import Ballot, Past, Record, Version, WallMillis
+from kvnode.protocol.types import Ballot, Past, Record, Version, WallMillis, unpack_meta
 
 Replies = tuple[bytes, ...]
 """What the functions of one round answered, packed: that of its write, then those of its riders."""
@@ -41,7 +41,8 @@ def effect_of(
     """
     first = asks[0]
     if not first.function:
-        return Effect(Content(first.value, wall + first.ttl_ms if first.ttl_ms else 0))
+        kind, flags, lease = unpack_meta(first.meta)
+        return Effect(Content(first.value, first.expiry(wall), flags, kind, lease=lease))
     content = content_of(current[0]) if current else GONE
     written, replies = None, []
     for ask in asks:

@@ -71,7 +71,7 @@ def strong_problem(ask: Get | Put, limit: int) -> str:
         return ""
     if ask.siblings:
         return "mode strong keeps no siblings"
-    if ask.function and (ask.value is not None or ask.ttl_ms or ask.condition != Condition.NONE):
+    if ask.function and (ask.value is not None or ask.expiry(0) or ask.condition != Condition.NONE):
         return "a function makes the value, and judges it, by itself"
     if ask.context and ask.condition != Condition.MATCH:
         return "in mode strong a context is a condition: give it as if_match (--if-match)"

@@ -257,9 +257,9 @@ class Writer:
                 )
                 self.ledger.refuse(client, ask, Error.OVERLOADED, text, volatile=volatile)
                 return None
-        expires = local.cluster_wall + ask.ttl_ms if ask.ttl_ms else 0
+        expires, settled = ask.expiry(local.cluster_wall), partial(self._settled, ask.key)
         mint = self._minter.mint(
-            held, past, ask.value, expires, partial(self._settled, ask.key), ask.author, ask.number
+            held, past, ask.value, expires, settled, ask.author, ask.number, meta=ask.meta
         )
         if self._minter.pruned:
             local.counters["clock_entries_pruned"] = self._minter.pruned

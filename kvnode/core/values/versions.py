@@ -286,6 +286,8 @@ class Minter:
         settled: Settled | None = None,
         author: Actor = 0,
         number: Time = 0,
+        *,
+        meta: int = 0,
     ) -> Mint:
         """Put a new version over what is held.
 
@@ -331,6 +333,7 @@ class Minter:
             expires_at=expires_at,
             author=author,
             number=number,
+            meta=meta,
         )
         kept = () if covers_all else tuple(v for v in ours if not covers(past, v))
         record = tuple(sorted((*kept, version), key=_version_order)) if kept else (version,)
