@@ -14,10 +14,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
-import msgspec
-
 from kvnode import __version__
 from kvnode.config import OPEN_FILES, OPEN_FILES_MIN, WEIGHT_MAX, Settings
+from kvnode.config.tomlfile import TomlError, convert, read_toml
 from kvnode.core.placement.founding import (
     BadBootstrap,
     found,
@@ -278,10 +277,10 @@ def read_settings(path: Path | None) -> Settings:
     if path is None:
         return Settings()
     try:
-        settings = msgspec.toml.decode(path.read_bytes(), type=Settings)
+        settings = convert(read_toml(path), Settings)
     except OSError as error:
         raise Stop(f"cannot read {path}: {error.strerror}") from error
-    except (msgspec.MsgspecError, ValueError) as error:
+    except TomlError as error:
         raise Stop(f"{path}: {error}", 2) from error
     problems = settings.problems()
     if problems:

@@ -111,36 +111,57 @@ def resolve(flag: str | None) -> Endpoints:
     if env:
         return Endpoints(parse(env, "KVCTL_CONNECT"), "env")
     config = read_config()
-    context = config.get("context")
-    if isinstance(context, str) and context:
-        contexts = config.get("contexts")
-        entry = contexts.get(context) if isinstance(contexts, dict) else None
-        connect = entry.get("connect") if isinstance(entry, dict) else None
-        if not isinstance(entry, dict):
-            raise Invalid(
-                f"there is no context {context!r} in config.toml", "kvctl config use --none"
-            )
-        # A context need not name the cluster: it may set nothing but the output format.
-        if isinstance(connect, str):
-            return Endpoints(parse(connect, f"context {context}"), f"context {context}")
+    connect = config.in_use().connect
+    # A context need not name the cluster: it may set nothing but the output format.
+    if connect is not None:
+        origin = f"context {config.context}"
+        return Endpoints(parse(connect, origin), origin)
     return _last_up()
 
 
-def read_config() -> dict[str, object]:
+class ContextSettings(msgspec.Struct, omit_defaults=True):
+    """One `[contexts.NAME]` of config.toml."""
+
+    connect: str | None = None
+    output: str | None = None
+    timeout: str | int | float | None = None
+
+
+class ConfigFile(msgspec.Struct):
+    """All of config.toml."""
+
+    context: str = ""
+    contexts: dict[str, ContextSettings] = {}
+
+    def in_use(self) -> ContextSettings:
+        """The settings of the current context. Raises `Invalid` if the file does not have it."""
+        if self.context and self.context not in self.contexts:
+            from kvnode.config.tomlfile import nearest
+
+            near = nearest(self.context, self.contexts)
+            raise Invalid(
+                f"there is no context {self.context!r} in config.toml; {near}",
+                "kvctl config use --none",
+            )
+        return self.contexts.get(self.context) or ContextSettings()
+
+
+def read_config() -> ConfigFile:
     """Read config.toml; it is empty if there is no such file. Raises `Invalid`."""
-    try:
-        path = home() / "config.toml"
-        text = path.read_text()
-    except (FileNotFoundError, NoHome):
-        return {}
-    except (OSError, ValueError) as error:
-        raise Invalid(f"cannot read {path}: {error}") from error
-    import tomllib
+    from kvnode.config.tomlfile import TomlError, convert, read_toml
 
     try:
-        return tomllib.loads(text)
-    except ValueError as error:
-        raise Invalid(f"cannot read {path}: {error}") from error
+        path = home() / "config.toml"
+        table = read_toml(path)
+        for key in sorted(table.keys() & set(ContextSettings.__struct_fields__)):
+            raise Invalid(f"{path}: `{key}` belongs below a line [contexts.NAME]")
+        return convert(table, ConfigFile)
+    except (FileNotFoundError, NoHome):
+        return ConfigFile()
+    except OSError as error:
+        raise Invalid(f"cannot read {path}: {error.strerror}") from error
+    except TomlError as error:
+        raise Invalid(f"{path}: {error}") from error
 
 
 def _last_up() -> Endpoints:

@@ -8,7 +8,6 @@ Never: a key that is defined only in code.
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from msgspec import Struct
 from textual.binding import Binding, BindingType
 
 from kvctl.client.errors import Invalid
+from kvnode.config.tomlfile import TomlError, check_keys, read_toml
 
 
 class Key(Struct, frozen=True):
@@ -394,17 +394,15 @@ def bindings(keys: Iterable[Key]) -> list[BindingType]:
 def read_keymap(path: Path, known: Iterable[str]) -> dict[str, str]:
     """Read the user's own keys. Returns nothing if the file does not exist. Raises `Invalid`."""
     try:
-        table = tomllib.loads(path.read_text())
+        table = read_toml(path)
+        check_keys(table, sorted(known))
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError) as error:
-        raise Invalid(f"cannot read {path}: {error}") from error
-    names = set(known)
+    except OSError as error:
+        raise Invalid(f"cannot read {path}: {error.strerror}") from error
+    except TomlError as error:
+        raise Invalid(f"{path}: {error}") from error
     for name, key in table.items():
-        if name not in names:
-            raise Invalid(
-                f"{path}: there is no key {name!r}; the known keys are {', '.join(sorted(names))}"
-            )
         if not isinstance(key, str) or not key:
             raise Invalid(f'{path}: {name} must be a key such as "ctrl+h"')
     return {name: str(key) for name, key in table.items()}

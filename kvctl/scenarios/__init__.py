@@ -16,12 +16,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.client.errors import Invalid, KvError
+from kvnode.config.tomlfile import TomlError, read_text
 from kvnode.sim.cases.scenario import Scenario, ScenarioWrong, parse
 
 __all__ = ["NoScenario", "Scenario", "load", "shipped"]
 
 HERE = Path(__file__).parent
-FILE_BYTES_MAX = 1024 * 1024
 
 
 class NoScenario(KvError):
@@ -44,11 +44,7 @@ def load(name: str) -> Scenario:
         )
     if not path.is_file():
         raise NoScenario(f"there is no scenario {name!r}", "kvctl scenario ls")
-    if path.stat().st_size > FILE_BYTES_MAX:
-        raise Invalid(f"{name}: a scenario is at most {FILE_BYTES_MAX} bytes")
     try:
-        return parse(path.read_text())
-    except UnicodeDecodeError as error:
-        raise Invalid(f"{name}: it is not UTF-8 text") from error
-    except ScenarioWrong as error:
+        return parse(read_text(path))
+    except (TomlError, ScenarioWrong) as error:
         raise Invalid(f"{name}: {error}") from error

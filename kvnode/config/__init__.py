@@ -16,6 +16,8 @@ socket.
     storage.py      commits, flushes, the log
     fronts.py       the front doors: clients of Redis and memcached
     faults.py       faults that someone orders inside a node
+    tomlfile.py     the reader of every TOML file, of nodes and of kvctl
+    textfile.py     the encoding of a text file, by its first bytes
 
 Code reads all of them as `config.NAME`; the tests and the planted bugs change them there. How long
 a simulated run may take is no limit of a node: that stays in `kvnode.sim`.

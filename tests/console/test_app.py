@@ -311,7 +311,7 @@ def test_the_users_own_keys_are_read_and_judged(tmp_path: Path) -> None:
     path.write_text('heal_all = "ctrl+h"\n')
     assert read_keymap(path, ("heal_all",)) == {"heal_all": "ctrl+h"}
     path.write_text('heal_al = "ctrl+h"\n')
-    with pytest.raises(Invalid, match="no key 'heal_al'"):
+    with pytest.raises(Invalid, match="unknown key `heal_al`: did you mean `heal_all`"):
         read_keymap(path, ("heal_all",))
     path.write_text("heal_all = 3\n")
     with pytest.raises(Invalid, match="must be a key"):

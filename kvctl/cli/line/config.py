@@ -49,6 +49,7 @@ def view(
     """Show the settings that are in force."""
     from kvctl.output import Table, View, show
 
+    endpoints.read_config().in_use()
     entries: list[Object] = []
     for name in settings.KEYS:
         setting = ctl.setting(name)

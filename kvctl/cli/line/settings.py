@@ -14,7 +14,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, to_builtins
 
 from kvctl.client.endpoints import home, read_config
 from kvctl.client.errors import Invalid
@@ -39,11 +39,10 @@ def read_setting(name: str, flag: str | None) -> Setting:
     env = os.environ.get(f"KVCTL_{name.upper()}")
     if env:
         return Setting(env, "env")
-    context = current_context()
-    if context is not None:
-        value = contexts().get(context, {}).get(name)
-        if value is not None:
-            return Setting(value, f"context {context}")
+    config = read_config()
+    value = getattr(config.in_use(), name) if config.context in config.contexts else None
+    if value is not None:
+        return Setting(str(value), f"context {config.context}")
     return Setting(KEYS[name], "default")
 
 
@@ -54,20 +53,13 @@ def config_path() -> Path:
 
 def current_context() -> str | None:
     """The name of the context in use, if there is one."""
-    name = read_config().get("context")
-    return name if isinstance(name, str) and name else None
+    return read_config().context or None
 
 
 def contexts() -> dict[str, dict[str, str]]:
     """Every context, with its settings."""
-    tables = read_config().get("contexts")
-    if not isinstance(tables, dict):
-        return {}
-    return {
-        str(name): {str(k): str(v) for k, v in table.items()}
-        for name, table in tables.items()
-        if isinstance(table, dict)
-    }
+    tables = to_builtins(read_config().contexts)
+    return {name: {k: str(v) for k, v in table.items()} for name, table in tables.items()}
 
 
 def save(current: str | None, all_contexts: dict[str, dict[str, str]]) -> None:
@@ -83,7 +75,7 @@ def save(current: str | None, all_contexts: dict[str, dict[str, str]]) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        draft.write_text("\n".join(lines).lstrip() + "\n")
+        draft.write_text("\n".join(lines).lstrip() + "\n", encoding="utf-8")
         draft.replace(path)
     except OSError as error:
         error.filename = str(path)  # a full disk is no error of `open`, which would name the file

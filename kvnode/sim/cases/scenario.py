@@ -23,7 +23,7 @@ seed are the same case. Never: runs anything, or knows on what it will be run.
 from __future__ import annotations
 
 import re
-import tomllib
+import unicodedata
 from random import Random
 from typing import Any, TypeVar
 
@@ -31,6 +31,7 @@ import msgspec
 from msgspec import Struct, field
 
 from kvnode import config
+from kvnode.config.tomlfile import TomlError, convert, parse_toml
 from kvnode.protocol.faults import problem_of, time_problem
 from kvnode.protocol.types import MODES
 from kvnode.sim.cases.case import (
@@ -53,6 +54,7 @@ Read = TypeVar("Read")
 _FAULT = re.compile(r"\s*\[\[\s*fault\s*\]\]")
 _TIME = re.compile(r"(\d{1,9})(ms|s|m)")
 _UNITS = {"ms": 1, "s": 1_000, "m": 60_000}
+_WORDS = ("kind", "mode", "via", "node", "peer", "from", "to")
 AMOUNTS = ("delay", *SHARES, "slow-disk", "skew")
 NODES_MAX, SECONDS_MAX, OPS_MAX, FAULTS_MAX = 64, 86_400, 5_000_000, 100_000
 
@@ -155,9 +157,9 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 def parse(text: str) -> Scenario:
     """The scenario in a text. Raises `ScenarioWrong`."""
     try:
-        raw: dict[str, Any] = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ScenarioWrong(f"it is no TOML: {error}") from error
+        raw = _words_in_lower_case(parse_toml(text))
+    except TomlError as error:
+        raise ScenarioWrong(str(error)) from error
     listed = raw.pop("fault", [])
     if not isinstance(listed, list):
         raise ScenarioWrong("fault: each one is a table of its own, [[fault]]")
@@ -181,17 +183,30 @@ def parse(text: str) -> Scenario:
     return scenario
 
 
+def _words_in_lower_case(raw: dict[str, Any]) -> dict[str, Any]:
+    """The file with its kinds, modes and node names as they are spelt here: `Partition` can mean
+    nothing but `partition`.
+    """
+    for part in ("workload", "fault", "change"):
+        tables = raw.get(part)
+        for table in tables if isinstance(tables, list) else [tables]:
+            if isinstance(table, dict):
+                table.update(
+                    {
+                        k: v.strip().lower()
+                        for k, v in table.items()
+                        if k in _WORDS and isinstance(v, str)
+                    }
+                )
+    return raw
+
+
 def _read(raw: object, kind: type[Read], where: str) -> Read:
     """Read one table of the file. Raises `ScenarioWrong`."""
     try:
-        return msgspec.convert(raw, kind)
-    except msgspec.ValidationError as error:
-        what, _, path = str(error).partition(" - at `$")
-        what = what.replace("Object contains unknown field", "unknown key").replace(
-            "Object missing required", "no"
-        )
-        place = ", ".join(word for word in (where, path.strip(".`")) if word)
-        raise ScenarioWrong(f"{place}: {what}" if place else what) from error
+        return convert(raw, kind, where)
+    except TomlError as error:
+        raise ScenarioWrong(str(error)) from error
 
 
 def _problem(s: Scenario) -> str:
@@ -240,9 +255,9 @@ def _problem(s: Scenario) -> str:
     sided = s.expect.each_side_acked_percent_min or s.expect.minority_acked_max is not None
     if sided and load.via != ANY_NODE:
         return 'expectations of sides need workload.via = "any": else clients go around the cut'
-    if sided and not any(fault.kind == "partition" for fault in s.fault):
+    if sided and {fault.kind for fault in s.fault} <= set(KINDS) - {"partition"}:
         return "expectations of sides need a partition"
-    if not s.about.strip() or not s.about.isprintable():
+    if not s.about.strip() or any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in s.about):
         return "about is one line that says what happens"
     return ""
 

@@ -1,0 +1,160 @@
+"""The reader of every TOML file: settings of a node, config.toml, keys.toml, scenarios.
+
+Promises: a file in UTF-8 or UTF-16 is read in any locale, with or without a BOM. Whatever is wrong
+is one `TomlError`, whose sentence names the place; an unknown key comes with the nearest known one.
+Never: ignores a key; reads more than `TOML_BYTES_MAX` or nests deeper than `TOML_DEPTH_MAX`.
+
+    settings = convert(read_toml(path), Settings)
+
+The sentence leaves the file's name to the caller. `OSError` is left to the caller, too: a missing
+file is an error to some and the default to others.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from os import PathLike
+from typing import Any, TypeVar
+
+import msgspec
+
+from kvnode.config.textfile import BOM, binary_format, encoding_of
+
+T = TypeVar("T")
+
+TOML_BYTES_MAX = 1024 * 1024
+"""A larger file is refused."""
+TOML_DEPTH_MAX = 32
+"""Tables and arrays inside each other. A deeper file is refused."""
+_TOO_DEEP = f"tables and arrays are nested more than {TOML_DEPTH_MAX} deep"
+_LOOKALIKES = {
+    "\u201c\u201d\u201e\u2018\u2019": 'a typographic quote: write a plain "',
+    "\u00a0\u202f\u2009\u3000": "a no-break or wide space: write a plain one",
+    "\u200b\u200e\u200f\u2060": "an invisible character: type the line anew",
+    "\u2013\u2212": "a typographic dash: write a plain -",
+}
+"""Characters that word processors and web pages put in, and that look right in an editor."""
+
+
+class TomlError(ValueError):
+    """A file is no TOML, or does not have the keys and types that it must."""
+
+
+def read_toml(path: str | PathLike[str]) -> dict[str, Any]:
+    """The table in a file. Raises `TomlError` or `OSError`."""
+    return parse_toml(read_text(path))
+
+
+def read_text(path: str | PathLike[str]) -> str:
+    """The text of a TOML file, for callers that name its lines. Raises `TomlError` or `OSError`."""
+    with open(path, "rb") as file:
+        data = file.read(TOML_BYTES_MAX + 1)
+    if len(data) > TOML_BYTES_MAX:
+        raise TomlError(f"a TOML file is at most {TOML_BYTES_MAX} bytes")
+    if name := binary_format(data):
+        raise TomlError(f"it is {name}, not TOML text")
+    encoding = encoding_of(data)
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data[: error.start].decode(encoding).count("\n") + 1
+        raise TomlError(f"line {line} is not {encoding.upper()} text: save it as UTF-8") from None
+    # Files that were joined have a BOM where each began. Ctrl-Z is the end of a file to DOS.
+    return re.sub(f"(?m)^{BOM}+", "", re.sub("\r+\n|\r", "\n", text)).removesuffix("\x1a")
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """The table in a text. Raises `TomlError`."""
+    import tomllib
+
+    # The parser's time and memory grow with the square of the parts of a dotted key.
+    part = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
+    if re.search(rf"(?m)(?:^|[\[{{,])(?:{part}){{{TOML_DEPTH_MAX}}}", text):
+        raise TomlError(_TOO_DEEP)
+    try:
+        table = tomllib.loads(text)
+    except RecursionError:
+        raise TomlError(_TOO_DEEP) from None
+    except ValueError as error:  # also a number of thousands of digits
+        raise TomlError(f"it is no TOML: {error}{_cause(text, str(error))}") from None
+    level: list[Any] = [table]
+    for _ in range(TOML_DEPTH_MAX):
+        inner = (v for one in level for v in (one.values() if isinstance(one, dict) else one))
+        level = [value for value in inner if isinstance(value, dict | list)]
+    if level:
+        raise TomlError(_TOO_DEEP)
+    return table
+
+
+def _cause(text: str, message: str) -> str:
+    """What a reader would not see in the line at which the parser stopped."""
+    place = re.search(r"at line (\d+)", message)
+    line = text.split("\n")[int(place[1]) - 1 if place else -1]
+    for characters, what in _LOOKALIKES.items():
+        if any(character in line for character in characters):
+            return f"; the line has {what}"
+    if message.startswith("Invalid value") and re.search(r"=\s*(True|False|TRUE|FALSE)\b", line):
+        return "; true and false are written in lower case"
+    if re.search(r"""=\s*[^\s"'\[{]""", line) and not message.startswith("Cannot"):
+        return "; text goes in quotes, and a number has no unit, comma or leading zero"
+    return ""
+
+
+def convert(table: object, kind: type[T], where: str = "") -> T:
+    """A table as a `msgspec.Struct`, or another type that msgspec knows. Raises `TomlError`.
+
+    An unknown key is refused at any depth. where: the place of the table in its file.
+    """
+    _check_all_keys(table, msgspec.inspect.type_info(kind), where, "")
+    try:
+        return msgspec.convert(table, kind)
+    except msgspec.ValidationError as error:
+        what, _, path = str(error).partition(" - at `$")
+        what = what.replace("Object missing required", "no").replace(" | null", "")
+        raise TomlError(_at(what.replace("`object`", "`table`"), where, path.strip(".`"))) from None
+
+
+def check_keys(given: Iterable[str], known: Collection[str], where: str = "") -> None:
+    """Raise `TomlError` for the first key that is not known, with the nearest one that is."""
+    for key in given:
+        if key not in known:
+            shown = key if key.isprintable() else ascii(key)
+            raise TomlError(_at(f"unknown key `{shown:.80}`: {nearest(key, known)}", where))
+
+
+def nearest(word: str, known: Collection[str]) -> str:
+    """Half a sentence that offers the known word nearest to a misspelt one, or else all of them."""
+    from difflib import get_close_matches
+
+    by_lower = {name.lower(): name for name in known}
+    near = get_close_matches(word[:80].lower(), by_lower, 1)
+    return (
+        f"did you mean `{by_lower[near[0]]}`?" if near else f"known: {', '.join(known) or 'none'}"
+    )
+
+
+def _check_all_keys(value: object, info: msgspec.inspect.Type, where: str, path: str) -> None:
+    types = msgspec.inspect
+    if isinstance(info, types.Metadata):
+        _check_all_keys(value, info.type, where, path)
+    elif isinstance(info, types.UnionType):
+        if sum(isinstance(member, types.StructType) for member in info.types) < 2:
+            for member in info.types:
+                _check_all_keys(value, member, where, path)
+    elif isinstance(info, types.StructType) and isinstance(value, dict):
+        fields = {field.encode_name: field.type for field in info.fields}
+        check_keys(value, fields, ", ".join(filter(None, (where, path))))
+        for key, inner in value.items():
+            _check_all_keys(inner, fields[key], where, f"{path}.{key}".lstrip("."))
+    elif isinstance(info, types.DictType) and isinstance(value, dict):
+        for key, inner in value.items():
+            _check_all_keys(inner, info.value_type, where, f"{path}.{key}".lstrip("."))
+    elif isinstance(info, types.CollectionType) and isinstance(value, list):
+        for index, inner in enumerate(value):
+            _check_all_keys(inner, info.item_type, where, f"{path}[{index}]")
+
+
+def _at(problem: str, *places: str) -> str:
+    place = ", ".join(filter(None, places))
+    return f"{place}: {problem}" if place else problem

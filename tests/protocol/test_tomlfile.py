@@ -1,0 +1,93 @@
+"""The reader of TOML files: as editors save them, with mistakes, and of any bytes."""
+
+from __future__ import annotations
+
+import gzip
+from pathlib import Path
+
+import pytest
+
+from kvctl.client.endpoints import ConfigFile, resolve
+from kvctl.client.errors import Invalid
+from kvnode.config import Settings
+from kvnode.config.tomlfile import TOML_BYTES_MAX, TomlError, convert, parse_toml, read_toml
+from tests.harness.kvctl.filefuzz import fuzz_toml
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le"])
+def test_a_file_reads_the_same_however_it_was_saved(
+    tmp_path: Path, encoding: str, mark: str, end: str
+) -> None:
+    (tmp_path / "f").write_bytes(f'{mark}a = "Grüße"{end}{mark}b = 2{end}'.encode(encoding))
+    assert read_toml(tmp_path / "f") == {"a": "Grüße", "b": 2}
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"a = " + b"[" * 5000, "nested more than 32 deep"),
+        (b"a = " + b"[" * 40 + b"]" * 40, "nested more than 32 deep"),
+        (b"a." * 200_000 + b"a = 1", "nested more than 32 deep"),
+        (b"#" * (TOML_BYTES_MAX + 1), "at most 1048576 bytes"),
+        (b"a = 1\n# Gr\xfc\xdfe\n", "line 2 is not UTF-8 text"),
+        (gzip.compress(b"a = 1"), "a gzip file"),
+        ("a = \u201cx\u201d\n".encode(), "typographic quote"),
+        ("a\u00a0= 1\n".encode(), "no-break"),
+        (b"a = True\n", "lower case"),
+        (b"a = kill\n", "text goes in quotes"),
+        (b"a = " + b"9" * 5000, "no TOML"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_refusal_names_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:
+    (tmp_path / "f").write_bytes(data)
+    with pytest.raises(TomlError, match=cause):
+        read_toml(tmp_path / "f")
+
+
+@pytest.mark.parametrize(
+    ("text", "kind", "message"),
+    [
+        ("dedline_ms = 1", Settings, "unknown key `dedline_ms`: did you mean `deadline_ms`?"),
+        ("DEADLINE_MS = 1", Settings, "unknown key `DEADLINE_MS`: did you mean `deadline_ms`?"),
+        ('deadline_ms = "1"', Settings, "deadline_ms: Expected `int`, got `str`"),
+        ("zzz = 1", ConfigFile, "unknown key `zzz`: known: context, contexts"),
+        (
+            '[contexts.prod]\nconect = "a:1"',
+            ConfigFile,
+            "contexts.prod: unknown key `conect`: did you mean `connect`?",
+        ),
+    ],
+)
+def test_a_wrong_key_is_named_with_the_nearest_right_one(
+    text: str, kind: type, message: str
+) -> None:
+    with pytest.raises(TomlError) as raised:
+        convert(parse_toml(text), kind)
+    assert str(raised.value) == message
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('context = "prod"\n[contexts.prod]\nconect = "127.0.0.1:1"', "`conect`"),
+        ('connect = "127.0.0.1:1"', "`connect` belongs below"),
+        ('context = "Prod"\n[contexts.prod]\nconnect = "127.0.0.1:1"', "'Prod'.*mean `prod`"),
+        ('context = "p"\n[contexts.p]\nconnect = ["127.0.0.1:1"]', "connect: Expected `str`"),
+    ],
+)
+def test_a_mistake_in_config_toml_never_leads_to_another_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, cause: str
+) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    monkeypatch.delenv("KVCTL_CONNECT", raising=False)
+    (tmp_path / "config.toml").write_text(text)
+    with pytest.raises(Invalid, match=cause):
+        resolve(None)
+
+
+def test_any_bytes_give_a_table_or_one_error(tmp_path: Path) -> None:
+    for seed in range(300):
+        fuzz_toml(seed, tmp_path)
