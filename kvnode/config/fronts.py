@@ -24,6 +24,10 @@ UNSENT_BYTES_MAX = 1024 * 1024
 UNSENT_MS_MAX = 10_000
 """A client that reads nothing of its replies for so long is disconnected."""
 
+DOOR_IDLE_S, DOOR_PROBE_S = 60, 10
+"""After how many seconds of silence TCP probes a client of a front door, and how often. After
+`KEEPALIVES` probes without an answer its connection is closed."""
+
 COMMANDS_LATELY_MS = 1_000
 """The time over which the commands a second of a front door are counted."""
 

@@ -1,8 +1,8 @@
 """The front doors of a node: sockets for clients of Redis and memcached.
 
-Promises: thousands of connections cost the loop one descriptor. A client that does not read its
-replies is not listened to until it does, and is disconnected in the end. Never: blocks, or knows what
-a command means.
+Promises: thousands of connections cost the loop one descriptor. Commands that were received are
+carried out, also if their client has gone. A client that does not read its replies is not listened to
+until it does, and is disconnected in the end. Never: blocks, or knows what a command means.
 
     accept ─► bytes ─► `fronts/redis.py` ─► `fronts/desk.py` ─► messages ─► the node, as from any client
     bytes ◄─ replies in order ◄───────────────────────────────◄ answers
@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import errno
 import os
-import select
+import selectors
 import socket
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from random import Random
@@ -25,10 +26,43 @@ from kvnode.fronts.desk import Cursors, Desk, Tell
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
-IN, OUT = select.EPOLLIN, select.EPOLLOUT
-BROKEN = select.EPOLLHUP | select.EPOLLERR
+IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
+"""The same numbers as ZeroMQ's POLLIN and POLLOUT."""
 MARK = b"front:"
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
+
+
+def listener_at(host: str, port: int) -> socket.socket:
+    """A listening socket. `[::]` takes IPv4 clients, too. Raises `OSError`."""
+    name = "0.0.0.0" if host == "*" else host.strip("[]")  # noqa: S104 -- the operator asked for it
+    found = socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)
+    family, _, _, _, place = min(found, key=lambda each: each[0] != socket.AF_INET)
+    both = name == "::" and socket.has_dualstack_ipv6()
+    listener = socket.create_server(place, family=family, backlog=1024, dualstack_ipv6=both)
+    listener.setblocking(False)
+    return listener
+
+
+def tune(connection: socket.socket) -> None:
+    """Set the options of a client's connection. TCP's keepalive ends it if the client's host is
+    gone. Raises `OSError`.
+    """
+    connection.setblocking(False)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (
+        ("TCP_KEEPIDLE", config.DOOR_IDLE_S),
+        ("TCP_KEEPALIVE", config.DOOR_IDLE_S),  # the name of TCP_KEEPIDLE on macOS
+        ("TCP_KEEPINTVL", config.DOOR_PROBE_S),
+        ("TCP_KEEPCNT", config.KEEPALIVES),
+    ):
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def address_text(host: str, port: int) -> str:
+    """`HOST:PORT`, with an IPv6 host in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 class Door:
@@ -57,10 +91,9 @@ class Door:
     @property
     def view(self) -> DoorView:
         """This door, for reports."""
-        host, port = self.listener.getsockname()[:2]
         return DoorView(
             protocol=self.protocol,
-            address=f"[{host}]:{port}" if ":" in host else f"{host}:{port}",
+            address=address_text(*self.listener.getsockname()[:2]),
             connections=self.connections,
             commands=self.commands,
             per_s=round(self.per_s, 1),
@@ -82,6 +115,7 @@ class Guest:
         self.moved_at: Millis = 0
         """When it last took any, while there are some."""
         self.events = IN
+        """What its socket is watched for; 0 while it is not, and once it is closed."""
         self.ended = False
         """Whether the client has closed its side."""
         self.closes = False
@@ -100,14 +134,20 @@ class Guest:
             host, port = self.socket.getpeername()[:2]
         except OSError:
             host, port = "gone", 0
-        return Visitor(connection.number, connection.name, f"{host}:{port}", connection.library)
+        address = address_text(host, port)
+        return Visitor(connection.number, connection.name, address, connection.library)
 
 
 class Doors:
     """All front doors of one node, and who came in."""
 
     def __init__(self, rng: Random, tell: Tell) -> None:
-        self._epoll = select.epoll()
+        self._selector = selectors.DefaultSelector()
+        own = getattr(self._selector, "fileno", None)
+        self._descriptor: list[tuple[int, int]] = [(own(), IN)] if own is not None else []
+        """That of epoll or kqueue; empty on a system that has neither."""
+        self._selected: deque[tuple[selectors.SelectorKey, int]] = deque()
+        """Sockets that are ready, and did not fit into the last turn."""
         self._doors: dict[int, Door] = {}
         """Descriptor -> door."""
         self._guests: dict[int, Guest] = {}
@@ -138,14 +178,13 @@ class Doors:
 
         Raises `OSError`.
         """
-        listener = socket.create_server((host, port), backlog=1024)
-        listener.setblocking(False)
+        listener = listener_at(host, port)
         self._doors[listener.fileno()] = Door(protocol, listener, speaks)
-        self._epoll.register(listener.fileno(), IN)
+        self._selector.register(listener.fileno(), IN)
 
-    def fileno(self) -> int:
-        """A descriptor that is readable when there is something to do here."""
-        return self._epoll.fileno()
+    def descriptors(self) -> list[tuple[int, int]]:
+        """What the loop has to poll: descriptors, each with its events."""
+        return self._descriptor or [(k.fd, k.events) for k in self._selector.get_map().values()]
 
     @property
     def ready(self) -> bool:
@@ -196,14 +235,17 @@ class Doors:
         """What clients ask of the node now."""
         asked, self._asked = self._asked, []
         yield from asked
-        for fd, events in self._epoll.poll(0, config.TURN_FRAMES_MAX):
-            if fd in self._doors:
+        selected = self._selected
+        if not selected:
+            selected.extend(self._selector.select(0))
+        for _ in range(min(len(selected), config.TURN_FRAMES_MAX)):
+            (_, fd, _, guest), events = selected.popleft()
+            if guest is None:
                 self._accept(self._doors[fd])
                 continue
-            guest = self._guests[fd]
-            if events & OUT:
+            if events & guest.events & OUT:
                 self._flush(guest, now)
-            if events & (IN | BROKEN) and fd in self._guests:
+            if events & guest.events & IN:
                 try:
                     messages = self._read(guest, now, wall)
                 except Exception as bug:  # noqa: BLE001 -- only this connection's state is in doubt
@@ -222,15 +264,15 @@ class Doors:
             if len(self._guests) >= config.GUESTS_MAX:
                 connection.close()
                 continue
-            connection.setblocking(False)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with suppress(OSError):  # macOS refuses options once the client has reset it
+                tune(connection)
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
             desk = Desk(door.speaks(self._number), self._cursors, self._tell)
             guest = Guest(connection, name, desk, door)
             door.connections += 1
             self._guests[connection.fileno()] = self.guests[name] = guest
-            self._epoll.register(connection.fileno(), IN)
+            self._selector.register(connection.fileno(), IN, guest)
 
     def _turn_away(self, listener: socket.socket) -> None:
         """Close a connection for which there is no descriptor. If it stayed, it would wake the loop for
@@ -248,9 +290,6 @@ class Doors:
             return []
         except OSError:
             data = b""
-        if guest.ended:  # nobody listened, so the connection is broken
-            self._close(guest)
-            return []
         speaker = guest.desk.connection
         if not data:
             guest.ended = True
@@ -299,7 +338,7 @@ class Doors:
         except BlockingIOError:
             sent = 0
         except OSError:
-            return self._close(guest)
+            sent = len(guest.out)  # the client has gone: its replies are dropped, its commands not
         if sent:
             del guest.out[:sent]
             guest.moved_at = now
@@ -315,9 +354,20 @@ class Doors:
         listens = len(guest.out) <= config.UNSENT_BYTES_MAX and not guest.desk.connection.full
         events = (IN if listens and not guest.ended else 0) | (OUT if guest.out else 0)
         (self._unread.add if guest.out else self._unread.discard)(fd)
-        if events != guest.events:
-            guest.events = events
-            self._epoll.modify(fd, events)
+        self._select(guest, events)
+
+    def _select(self, guest: Guest, events: int) -> None:
+        """Watch a socket for these events. A selector takes none that is watched for nothing."""
+        fd, before = guest.socket.fileno(), guest.events
+        guest.events = events
+        if events == before:
+            return
+        if not events:
+            self._selector.unregister(fd)
+        elif not before:
+            self._selector.register(fd, events, guest)
+        else:
+            self._selector.modify(fd, events, guest)
 
     def _drop(self, guest: Guest, bug: Exception) -> list[Message]:
         """End a connection for a bug of ours. It asks the node nothing more."""
@@ -331,7 +381,7 @@ class Doors:
             del self.guests[guest.name]
             guest.door.connections -= 1
             self._unread.discard(fd)
-            self._epoll.unregister(fd)
+            self._select(guest, 0)
             guest.socket.close()
 
     def close(self) -> None:
@@ -340,5 +390,5 @@ class Doors:
             self._close(guest)
         for door in self._doors.values():
             door.listener.close()
-        self._epoll.close()
+        self._selector.close()
         os.close(self._spare)

@@ -75,23 +75,24 @@ class Loop:
         """
         router, local, doors = self._transport.router, self._local, self._doors
         engine_fd = self._engine.fileno()
-        doors_fd = doors.fileno() if doors is not None else None
         quiet = [(engine_fd, POLLIN), (self._stop_read, POLLIN)]
-        everything = quiet + [(each, POLLIN) for each in (router, doors_fd) if each is not None]
+        own = [*quiet, (router, POLLIN)]
         try:
             while True:
                 # While a flush is behind, nothing more is read: the sockets fill, senders wait.
                 local.deaf = behind = self._engine.behind
                 asked = doors is not None and doors.ready
+                everything = own if doors is None else own + doors.descriptors()
                 ready = dict(
                     _poll(quiet if behind else everything, 0 if asked else self._patience())
                 )
                 if self._stop_read in ready:
                     break
+                heard, engine_ready = router in ready, engine_fd in ready
                 self.turn(
-                    listen=router in ready or (not behind and bool(self._transport.sharing.queues)),
-                    visited=doors_fd in ready or (asked and not behind),
-                    engine_ready=engine_fd in ready,
+                    listen=heard or (not behind and bool(self._transport.sharing.queues)),
+                    visited=len(ready) > heard + engine_ready or (asked and not behind),
+                    engine_ready=engine_ready,
                 )
                 if self._node.halt:
                     # Whoever left as it was asked to has come to a good end.

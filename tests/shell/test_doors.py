@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import resource
+import selectors
 import socket
+import struct
 import subprocess
 import sys
 import time
@@ -11,9 +13,14 @@ from pathlib import Path
 from random import Random
 
 import psutil
+import pytest
 
 from kvnode import config
+from kvnode.core.functions.packing import pack_reply
+from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.tally import Tally
+from kvnode.protocol.messages import Put, Written
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
@@ -54,6 +61,53 @@ def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
         host, own = client.getsockname()
         assert doors.cut_deaf(config.UNSENT_MS_MAX + 1) == [f"the redis client at {host}:{own}"]
         assert doors.views()[0].connections == 0
+    doors.close()
+
+
+@pytest.mark.parametrize("selector", [selectors.DefaultSelector, selectors.SelectSelector])
+def test_commands_that_were_received_are_carried_out_after_their_client_has_gone(
+    selector: type[selectors.BaseSelector], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first reply finds the connection reset. The commands behind it wait for their key."""
+    monkeypatch.setattr(selectors, "DefaultSelector", selector)
+    (port,) = free_ports(1)
+    doors = Doors(Random(1), lambda connection, ask: None)
+    doors.open("memcached", "127.0.0.1", port, lambda n: MemcachedConnection(n, Tally()))
+    with socket.create_connection(("127.0.0.1", port), 10) as client:
+        client.sendall(b"set n 0 0 1\r\n0\r\n" + b"incr n 1 noreply\r\n" * 50)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    puts: list[Put] = []
+
+    def served() -> bool:
+        for name, messages in list(doors.receive(0, 0)):
+            for put in messages:
+                assert isinstance(put, Put)
+                puts.append(put)
+                doors.hear(name, [Written(put.rid, 1, 2, 2, 1, 1, {}, reply=pack_reply(1))])
+        return bool(puts) and not doors.guests
+
+    assert eventually(served)
+    assert (len(puts), doors.bugs) == (51, [])
+    doors.close()
+
+
+@pytest.mark.parametrize(
+    ("host", "dialled"),
+    [("[::1]", "::1"), ("[::]", "::1"), ("[::]", "127.0.0.1"), ("localhost", "127.0.0.1")],
+)
+def test_a_door_listens_on_either_family_and_probes_silent_clients(host: str, dialled: str) -> None:
+    """Without keepalive the connections of a host that vanished would stay for ever."""
+    if ":" in host and not socket.has_dualstack_ipv6():
+        pytest.skip("this machine has no IPv6")
+    (port,) = free_ports(1)
+    doors = Doors(Random(1), lambda connection, ask: None)
+    doors.open("redis", host, port, RedisConnection)
+    with socket.create_connection((dialled, port), 10) as client:
+        client.sendall(b"PING\r\n")
+        assert eventually(lambda: not list(doors.receive(0, 0)) and doors.views()[0].commands == 1)
+        assert client.recv(100) == b"+PONG\r\n"
+        (guest,) = doors.guests.values()
+        assert guest.socket.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
     doors.close()
 
 
