@@ -123,6 +123,29 @@ def word(raw: bytes) -> str:
     )
 
 
+def suggest(template: str, *values: object) -> str:
+    """A command for the user to paste, such as that of a `next:` line.
+
+    Each `{}` becomes one shell word that stands for its value, whatever that holds. A key that
+    begins with a dash is put behind `--`, where kvctl does not take it for an option:
+
+        suggest("kvctl get {}", b"a; rm b")               kvctl get 'a; rm b'
+        suggest("kvctl delete {} --mode strong", "-y")    kvctl delete --mode strong -- -y
+    """
+
+    def filled(part: str) -> str:
+        return re.sub(r"\{\}", lambda _: words.pop(0), part)
+
+    raw = (v if isinstance(v, bytes) else str(v).encode("utf-8", "surrogateescape") for v in values)
+    words = [word(each) for each in raw]
+    assert len(words) == template.count("{}"), template
+    parts = re.fullmatch(r"(.*?kvctl(?: \w[\w-]*)+ )(\{\}.*?)((?: --?[\w-]+ [\w{}]+)*)", template)
+    if parts is None or "{}" in parts[1] or not re.match(r"(\$?')?-.", words[0]):
+        return filled(template)
+    command, arguments, options = map(filled, parts.groups())
+    return f"{command.rstrip()}{options} -- {arguments}"
+
+
 def lines_of(text: str) -> str:
     """Escape our own text of several lines, and keep the line breaks."""
     return "\n".join(escape(line) for line in text.split("\n"))

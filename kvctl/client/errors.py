@@ -42,11 +42,12 @@ class KvError(Exception):
 
     def about(self, key: bytes) -> Self:
         """The error itself, which names this key from now on, in its hint, too."""
-        self.key = key
-        if "KEY" in self.hint:
-            from kvctl.output import word
+        # Only once: the key that was put in may have the letters KEY, too.
+        if self.key is None and "KEY" in self.hint and "{}" not in self.hint:
+            from kvctl.output import suggest
 
-            self.hint = self.hint.replace("KEY", word(key))
+            self.hint = suggest(self.hint.replace("KEY", "{}"), *[key] * self.hint.count("KEY"))
+        self.key = key
         return self
 
     def __str__(self) -> str:

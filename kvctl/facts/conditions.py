@@ -21,7 +21,7 @@ from kvctl.facts.health import (
 )
 from kvctl.facts.quorums import of_cluster
 from kvctl.facts.shape import progress, progress_text
-from kvctl.output import tally
+from kvctl.output import suggest, tally
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.types import NodeId
 
@@ -41,8 +41,8 @@ def ring_ready(cluster: ClusterReport) -> str:
     gone = [node for node in ring.leaving if node in silent(cluster)]
     if gone:
         return (
-            f"{gone[0]} has handed over its partitions, but is down and leaves when it is back. If "
-            f"it is lost for good: kvctl cluster force-remove {gone[0]}"
+            f"{gone[0]} has handed over its partitions, but is down and leaves when it is back. "
+            + suggest("If it is lost for good: kvctl cluster force-remove {}", gone[0])
         )
     if ring.leaving:
         return f"{', '.join(ring.leaving)} has handed over its partitions and is yet to leave"

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from kvctl.client.errors import Invalid, KvError, NoSuchObject, Refused
 from kvctl.facts.health import silent
 from kvctl.facts.quorums import of_cluster
+from kvctl.output import suggest
 from kvnode.protocol import newcomers
 from kvnode.protocol.names import name_problem
 from kvnode.protocol.requests import Change, ChangeKind, ClusterReport
@@ -30,7 +31,11 @@ def newcomer_problem(cluster: ClusterReport, node: str) -> KvError | None:
     if waits is None:
         return NoSuchObject(
             f"no node {node} waits outside this cluster",
-            f"kvctl node add {node}, or kvnode run --name {node} --join HOST:PORT of a member",
+            suggest(
+                "kvctl node add {}, or kvnode run --name {} --join HOST:PORT of a member",
+                node,
+                node,
+            ),
         )
     return None
 
@@ -41,7 +46,8 @@ def member_problem(cluster: ClusterReport, node: str) -> KvError | None:
         return None
     if any(one.member.id == node for one in cluster.outside):
         return NoSuchObject(
-            f"{node} is no member: it waits outside, and owns nothing", f"kvctl node stop {node}"
+            f"{node} is no member: it waits outside, and owns nothing",
+            suggest("kvctl node stop {}", node),
         )
     return NoSuchObject(f"the cluster has no member {node}", "kvctl node ls")
 
@@ -64,7 +70,7 @@ def removal_problem(cluster: ClusterReport, node: str) -> KvError | None:
     if node not in silent(cluster):
         return Refused(
             f"{node} answers: data that only this node has would be lost",
-            f"kvctl cluster leave {node}",
+            suggest("kvctl cluster leave {}", node),
         )
     members = len(cluster.ring.members)
     # Only nodes that reach each other can decide on anything.
@@ -74,7 +80,7 @@ def removal_problem(cluster: ClusterReport, node: str) -> KvError | None:
     if up >= majority(members) and not gave_all:
         return Refused(
             f"{up} of {members} members are up, a majority: nothing need be lost",
-            f"kvctl cluster replace {node} NEW, or kvctl cluster leave {node}",
+            suggest("kvctl cluster replace {} NEW, or kvctl cluster leave {}", node, node),
         )
     return None
 

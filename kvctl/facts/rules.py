@@ -36,7 +36,7 @@ from kvctl.facts.thresholds import (
     clocks_differ,
     disk_is_short,
 )
-from kvctl.output import tally
+from kvctl.output import suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS
 from kvnode.protocol.requests import ClusterReport
 
@@ -128,7 +128,7 @@ def _members(cluster: ClusterReport, ended: Mapping[str, str]) -> Finding:
     odd += [f"{node} did not answer" for node in quiet if node not in by_state.get(DOWN, ())]
     odd += [f"{node}: {why}" for node, why in ended.items() if node in quiet]
     if odd:
-        ready = f"kvctl node start {quiet[0]}" if quiet else "kvctl node ls --matrix"
+        ready = suggest("kvctl node start {}", quiet[0]) if quiet else "kvctl node ls --matrix"
         return Finding("members", WARN, "; ".join(odd), ready)
     return Finding("members", OK, f"all {len(cluster.ring.members)} members are up")
 
@@ -167,7 +167,9 @@ def _coverage(cluster: ClusterReport) -> Finding:
     text = f"{sum(map(bool, missing))} of {ring.q} partitions miss owners: {', '.join(away)}"
     if nobody:
         text += f"; no owner of {nobody} partitions answers"
-    return Finding("coverage", FAIL if nobody else WARN, text, f"kvctl node start {away[0]}")
+    return Finding(
+        "coverage", FAIL if nobody else WARN, text, suggest("kvctl node start {}", away[0])
+    )
 
 
 def _quorum(cluster: ClusterReport) -> Finding:
@@ -178,7 +180,7 @@ def _quorum(cluster: ClusterReport) -> Finding:
         away = silent(cluster)
         text += "".join(f"; {node} {why}" for node, why in unsure_of(cluster).items())
         return Finding(
-            rule, FAIL, f"{text}; {counts}", f"kvctl node start {away[0]}" if away else ""
+            rule, FAIL, f"{text}; {counts}", suggest("kvctl node start {}", away[0]) if away else ""
         )
     where = ", on one side or the other" if quorums.split else ""
     return Finding(rule, OK, f"all {q} partitions can be read and written{where}; {counts}")
@@ -192,7 +194,7 @@ def _writable(cluster: ClusterReport) -> Finding:
             "writable", OK, f"all {len(reports_of(cluster))} nodes that answer take writes"
         )
     text = "; ".join(f"{r.id}: {r.problem or 'takes no writes'}" for r in stuck)
-    return Finding("writable", WARN, text, f"kvctl node logs {stuck[0].id}")
+    return Finding("writable", WARN, text, suggest("kvctl node logs {}", stuck[0].id))
 
 
 def _hints(cluster: ClusterReport) -> Finding:

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
-from kvctl.output import show
+from kvctl.output import show, suggest
 from kvnode.protocol.reports import MovesView, NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -254,7 +254,7 @@ def _gone_takers(cluster: ClusterReport) -> dict[NodeId, str]:
     return {
         node: (
             f"it is {state}, and is to receive them: "
-            f"kvctl node logs {node}, kvctl node start {node}"
+            + suggest("kvctl node logs {}, kvctl node start {}", node, node)
         )
         for node, state in silent.items()
         if node in takers

@@ -22,6 +22,7 @@ from kvctl.client.errors import Invalid, KvError, LaunchFailed
 from kvctl.facts.health import UP, states
 from kvctl.local.cluster import LOOK_S, START_S, Cluster, NodeSpec, check_ports
 from kvctl.local.processes import Process
+from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 from kvnode.protocol.newcomers import newcomer_problem
 from kvnode.protocol.requests import ClusterReport, Status
@@ -138,7 +139,7 @@ def _wait_known(cluster: Cluster, node: NodeSpec, process: Process) -> None:
         if time.monotonic() > deadline:
             raise LaunchFailed(
                 f"not every member came to know {node.name} within {START_S:.0f} s",
-                f"kvctl node logs {node.name}",
+                suggest("kvctl node logs {}", node.name),
             )
         time.sleep(LOOK_S)
 

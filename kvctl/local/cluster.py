@@ -31,6 +31,7 @@ from kvctl.client.errors import Invalid, KvError, LaunchFailed, NoSuchObject
 from kvctl.local import processes
 from kvctl.local.faultlog import FaultLog, read_faults, write_whole
 from kvctl.local.processes import Process
+from kvctl.output import suggest
 
 STOP_S = 10.0
 """How long a node may take to end after SIGTERM. It allows itself 5 s. Then SIGKILL follows."""
@@ -506,5 +507,5 @@ def _end_of(pid: int) -> str:
     for name in names():
         cluster = load(name)
         if any(p is not None and p.pid == pid for p in map(cluster.process, cluster.running())):
-            return f"kvctl down --name {name}"
+            return suggest("kvctl down --name {}", name)
     return f"end process {pid}"

@@ -26,6 +26,7 @@ from kvctl.local import processes
 from kvctl.local.cluster import Cluster
 from kvctl.local.faultlog import ACTIVE, Fault, FaultLog, write_whole
 from kvctl.local.processes import Process
+from kvctl.output import suggest
 
 KINDS = {"kill": "killed", "stop": "stopped", "wipe": "wiped", "pause": "paused"}
 """Each fault, and what was done to its node."""
@@ -41,7 +42,7 @@ def must_run(cluster: Cluster, targets: Iterable[str], kind: str) -> None:
 
 def _check_runs(target: str, process: Process | None, kind: str) -> None:
     if process is None and kind != "wipe":
-        raise LaunchFailed(f"{target} does not run", f"kvctl fault restart {target}")
+        raise LaunchFailed(f"{target} does not run", suggest("kvctl fault restart {}", target))
 
 
 def inflict(cluster: Cluster, target: str, kind: str, for_s: float | None) -> Fault:

@@ -24,7 +24,7 @@ from kvctl.facts.quorums import Quorums, of_cluster
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
 from kvctl.facts.shape import known, progress, progress_text
 from kvctl.local.faultlog import Fault
-from kvctl.output import Object, Table, View, show, tally, utc
+from kvctl.output import Object, Table, View, show, suggest, tally, utc
 from kvctl.render.shape import progress_json
 from kvnode.protocol.histogram import coarse_counts
 from kvnode.protocol.reports import DoorView, NodeReport
@@ -101,7 +101,7 @@ def status_view(
         above=(*head, *LEGEND),
         below=(
             *(
-                f"{show(node)} ended: {show(why)}. next: kvctl node start {show(node)}"
+                f"{show(node)} ended: {show(why)}. next: " + suggest("kvctl node start {}", node)
                 for node, why in ended.items()
             ),
             *((progress_text(way),) if way.partitions else ()),

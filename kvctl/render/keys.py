@@ -17,10 +17,10 @@ from kvctl.output import (
     cells,
     key_fields,
     show,
+    suggest,
     tally,
     text_or_base64,
     utc,
-    word,
 )
 from kvnode.protocol import requests as m
 from kvnode.protocol.types import MODES
@@ -130,7 +130,7 @@ def get_view(item: Item) -> View:
 def siblings_text(item: Item) -> str:
     """Every sibling, and how to merge them, for stderr."""
     lines = [f"  {utc(s.written_at)}  {s.actor:016x}  {show(s.value)}" for s in item.siblings]
-    merged = f"  kvctl put {word(item.key)} MERGED --context {item.context}"
+    merged = suggest("  kvctl put {} MERGED --context {}", item.key, item.context)
     return "\n".join([*lines, "merge them, then:", merged])
 
 

@@ -8,7 +8,6 @@ expectation of the file.
 from __future__ import annotations
 
 import secrets
-import shlex
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -20,6 +19,7 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, Refused
 from kvctl.facts.conditions import SETTLE_S
 from kvctl.local.cluster import Cluster
+from kvctl.output import suggest
 from kvctl.scenarios import load
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
@@ -174,7 +174,7 @@ def _verdict(scenario: Scenario, case: Case, report: CaseReport, on: str, took_s
         nodes=case.nodes,
         keys=case.load.keys,
         took_s=took_s,
-        replay=f"kvctl scenario run {shlex.quote(case.name)} --seed {case.seed} --on {on}",
+        replay=suggest("kvctl scenario run {} --seed {} --on {}", case.name, case.seed, on),
         unmet=tuple(unmet(scenario, report, writes)),
         on=on.split()[0],
     )

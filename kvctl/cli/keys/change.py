@@ -22,6 +22,7 @@ from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, mode_word, seconds
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import NotFound
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item, Sibling
@@ -133,7 +134,7 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
             story=True,
         )
     except KvError as error:
-        error.hint = f"your text is in {draft}; kvctl put {shlex.quote(key)} --file {draft}"
+        error.hint = f"your text is in {draft}; " + suggest("kvctl put {} --file {}", key, draft)
         raise
     discard(draft)
     return show_receipt(ctl, "put", written, mode, judged=True)

@@ -15,6 +15,7 @@ from kvctl.cli.line.running import Ctl, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Conflict, KvError
 from kvctl.client.items import NotFound
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item
@@ -62,10 +63,8 @@ def show_value(ctl: Ctl, key: str, how: Reading) -> None:
         ctl.show(get_view(item))
     elif not ctl.wants_story:
         if item.is_hash:
-            from kvctl.output import word
-
             ctl.note(
-                f"a hash of a Redis client: redis-cli hgetall {word(item.key)} shows its fields"
+                suggest("a hash of a Redis client: redis-cli hgetall {} shows its fields", item.key)
             )
         print_values([sibling.value for sibling in item.siblings], raw=how.raw)
 
@@ -77,7 +76,7 @@ def absent(ctl: Ctl, item: Item, how: Reading) -> NotFound:
     error = NotFound(f"no value under '{show(item.key)}'", item)
     if how.mode == "strong" and ctl.client().fetch(item.key).found:
         error.message += " in mode strong: the key was written in another mode"
-        error.hint = f"kvctl get {show(item.key)}"
+        error.hint = suggest("kvctl get {}", item.key)
     else:
         from kvctl.cli.line.aliases import NO_KEYS
 
@@ -145,4 +144,4 @@ def show_rows(ctl: Ctl, keys: Sequence[bytes], how: Reading) -> None:
     split = [item for item in items if len(item.siblings) > 1]
     if split and not how.siblings:
         named = ", ".join(show(item.key) for item in split)
-        raise Conflict(f"these keys have siblings: {named}", f"kvctl get {show(split[0].key)}")
+        raise Conflict(f"these keys have siblings: {named}", suggest("kvctl get {}", split[0].key))

@@ -18,6 +18,7 @@ from kvctl.cli.keys.options import Mode, Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, mode_word, seconds
 from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item
@@ -74,10 +75,11 @@ def scan(
 
 def tell_more(ctl: Ctl, prefix: str, last: Item) -> None:
     """Say how to see the keys after the last one that was listed."""
-    from kvctl.output import word
-
-    begin = f"kvctl scan {word(key_bytes(prefix))}" if prefix else "kvctl scan"
-    ctl.note(f"more: {begin} --after {word(last.key)}, or --limit N")
+    if prefix:
+        again = suggest("kvctl scan {} --after {}", key_bytes(prefix), last.key)
+    else:
+        again = suggest("kvctl scan --after {}", last.key)
+    ctl.note(f"more: {again}, or --limit N")
 
 
 def show_count(ctl: Ctl, items: Iterable[Item]) -> None:

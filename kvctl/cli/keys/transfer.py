@@ -25,6 +25,7 @@ import typer
 from kvctl.cli.keys.options import Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.client.errors import Invalid, KvError
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.cli.keys.exportline import Line
@@ -92,7 +93,7 @@ def import_(
                     ctl.note(f"line {number}: {named(error)}")
                     errors.append(error)
         except KeyboardInterrupt:
-            ctl.note(f"stopped: kvctl import {file} --from {work.next_line} goes on")
+            ctl.note(suggest("stopped: kvctl import {} --from {} goes on", file, work.next_line))
             raise
     show_summary(ctl, work, len(errors), dry_run, round((time.monotonic() - started) * 1000))
     if errors:

@@ -19,6 +19,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.words import Usage, count, mode_word, some_seconds
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -217,7 +218,7 @@ def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
     if len(keys) > 1 and not yes and NO_KEYS.get(keys[0]) == NO_KEYS["node"]:
         raise Usage(
             f"this would delete the keys {' and '.join(map(repr, keys[:2]))}, and no node",
-            f"kvctl cluster leave {keys[1]}, or --yes for the keys",
+            suggest("kvctl cluster leave {}, or --yes for the keys", keys[1]),
         )
 
 

@@ -16,6 +16,7 @@ from kvctl.cli.line.command import Ctl, command, group
 from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, NoSuchObject
+from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 
 if TYPE_CHECKING:
@@ -125,7 +126,7 @@ def use(
             known = ", ".join(sorted({*every, *local.names()})) or "none"
             raise NoSuchObject(
                 f"there is no context or local cluster {name}; known: {known}",
-                f"kvctl config set connect HOST:PORT --context {name}",
+                suggest("kvctl config set connect HOST:PORT --context {}", name),
             ) from None
     settings.save(name, every)
     _show_one(ctl, "config.use", name, every.get(name or "", {}))

@@ -15,6 +15,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, byte_count, seconds
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -171,8 +172,10 @@ def _more(turn: Turn, *, applied: bool) -> list[str]:
         )
     elif turn.decision.do == Do.SHRINK and not applied:
         found.append(
-            f"by hand: kvctl cluster leave {turn.decision.node} && kvctl cluster plan && "
-            f"kvctl cluster commit"
+            suggest(
+                "by hand: kvctl cluster leave {} && kvctl cluster plan && kvctl cluster commit",
+                turn.decision.node,
+            )
         )
     if turn.retired:
         found.append(f"{', '.join(turn.retired)} had left, and was ended")

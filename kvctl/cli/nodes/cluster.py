@@ -16,6 +16,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate
 from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.output import Object
@@ -80,7 +81,7 @@ def replace(
     if old == new:
         raise Invalid(
             f"{old} cannot take its own places",
-            f"kvctl node add, then kvctl cluster replace {old} NEW",
+            suggest("kvctl node add, then kvctl cluster replace {} NEW", old),
         )
     _raise(newcomer_problem(told, new))
     _stage(ctl, ChangeKind.REPLACE, old, new, dry_run=dry_run)
@@ -154,7 +155,7 @@ def plan(ctl: Ctl) -> None:
     ctl.show(plan_view(found, cost(found, told), progress(told)))
     if not found.problem:
         printedplan.remember(found.ring.cluster_id, printedplan.Printed(found.id, found.epoch))
-        ctl.note(f"next: kvctl cluster commit {found.id}")
+        ctl.note(suggest("next: kvctl cluster commit {}", found.id))
     elif found.changes:
         raise Conflict(f"this plan cannot be committed: {found.problem}", "kvctl cluster clear")
     else:

@@ -16,6 +16,7 @@ from kvctl.cli.line.words import Usage
 from kvctl.cli.nodes import nodefault
 from kvctl.cli.nodes.localcluster import ClusterName, local_cluster
 from kvctl.client.errors import NoEndpoint, Refused
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -105,7 +106,7 @@ def _heal_inside(
     if wanted and not healed and not found:
         if is_node:
             raise NoSuchObject(
-                f"{wanted} has no fault", f"kvctl node start {wanted}, if it is down"
+                f"{wanted} has no fault", suggest("kvctl node start {}, if it is down", wanted)
             )
         if deaf:
             raise worst(deaf, f"{wanted} was not found, but may still be", "kvctl fault ls")

@@ -32,6 +32,7 @@ from kvctl.cli.nodes.localcluster import (
     quorum_risks,
 )
 from kvctl.client.errors import KvError, Unavailable
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster
@@ -120,7 +121,7 @@ def stats(ctl: Ctl, node: NodeArg) -> None:
 
     _, _, report = _one(ctl, node)
     if report is None:
-        raise Unavailable(f"{node} does not answer", f"kvctl node logs {node}")
+        raise Unavailable(f"{node} does not answer", suggest("kvctl node logs {}", node))
     ctl.show(stats_view(report))
 
 

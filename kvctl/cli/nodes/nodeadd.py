@@ -12,6 +12,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.nodes.localcluster import ClusterName, own_cluster
+from kvctl.output import suggest
 
 
 def register(app: typer.Typer) -> None:
@@ -49,4 +50,4 @@ def add(
     ring = ctl.client(",".join(cluster.addresses)).admin.ring()
     spec, process = addnode.add_next(cluster, ring, node, addnode.Labels(weight, host, rack))
     ctl.show(started_view("node.add", spec, process.pid))
-    ctl.note(f"next: kvctl cluster join {spec.name}")
+    ctl.note(suggest("next: kvctl cluster join {}", spec.name))

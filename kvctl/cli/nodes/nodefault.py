@@ -18,6 +18,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, seconds, share, signed_seconds
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
+from kvctl.output import suggest
 from kvnode import config
 
 if TYPE_CHECKING:
@@ -155,7 +156,7 @@ def _check(fault: Fault, for_ms: int, members: list[str]) -> None:
             )
     problem = problem_of(fault, members) or time_problem(for_ms)
     if problem:
-        raise Invalid(problem, f"kvctl fault {fault.kind} --help")
+        raise Invalid(problem, suggest("kvctl fault {} --help", fault.kind))
 
 
 def partition(

@@ -19,6 +19,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster, ClusterSpec
@@ -126,7 +127,7 @@ def up(
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
-            again = "kvctl up" if name == "local" else f"kvctl up --name {name}"
+            again = "kvctl up" if name == "local" else suggest("kvctl up --name {}", name)
             raise LaunchFailed(
                 f"cluster {name} exists with {differs}, and keeps that",
                 f"{again} starts it as it is; kvctl up --name OTHER makes another one",
@@ -316,7 +317,7 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     """Print what to try next."""
     down = [node.name for node in cluster.spec.nodes if cluster.process(node.name) is None]
     for name in down:
-        ctl.note(f"{name} is down: kvctl node start {name}")
+        ctl.note(f"{name} is down: " + suggest("kvctl node start {}", name))
     if cluster.spec.n > len(cluster.spec.nodes):
         ctl.note(
             f"n={cluster.spec.n} with {len(cluster.spec.nodes)} nodes: a key has only so many "
@@ -325,7 +326,7 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
         port = door.rpartition(":")[2]
-        ctl.note(f"Redis clients can come in, too: redis-cli -p {port}")
+        ctl.note(suggest("Redis clients can come in, too: redis-cli -p {}", port))
     with suppress(KvError):
         _warn_of_another(ctl, cluster)
     ctl.note(

@@ -14,6 +14,7 @@ import typer
 from kvctl.cli.keys.options import Mode, R, W
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, count, mode_word, seconds
+from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.operate.bench import Bench, Plan, Result
@@ -95,7 +96,7 @@ def bench(
         raise
     finally:
         if keep:
-            ctl.note(f"kept: kvctl delete --prefix {run.prefix}")
+            ctl.note(suggest("kept: kvctl delete --prefix {}", run.prefix))
         else:
             clean(ctl, run, live=live)
 
@@ -109,7 +110,7 @@ def clean(ctl: Ctl, run: Bench, *, live: bool) -> None:
         if live:
             _progress("")
         if left:
-            ctl.note(f"some keys of this run remain: kvctl delete --prefix {run.prefix}")
+            ctl.note(suggest("some keys of this run remain: kvctl delete --prefix {}", run.prefix))
 
 
 def _progress(text: str) -> None:

@@ -26,7 +26,7 @@ from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Line, clean
-from kvctl.output import show, utc
+from kvctl.output import show, suggest, utc
 from kvctl.render.faults import ACTIVE, Listed
 
 COLUMNS = (
@@ -153,7 +153,7 @@ class Faults(Page):
                 "ends": end_text(fault, self.board.now_ms()),
                 "state": fault.state,
                 "on": ", ".join(fault.nodes),
-                "heal it": f"kvctl fault heal {fault.id}",
+                "heal it": suggest("kvctl fault heal {}", fault.id),
             }
             self.app.push_screen(TextDialog("Fault", fact_table(facts, self.size.width - 20)))
 
@@ -197,7 +197,7 @@ def fault_lines(fault: Listed, view: ClusterView, width: int) -> list[Line]:
     facts = {"quorums": view.quorums.counts}
     if view.quorums.split:
         facts["sides"] = "; ".join(view.quorums.side_texts)
-    facts["heal it"] = f"x, or kvctl fault heal {fault.id}"
+    facts["heal it"] = suggest("x, or kvctl fault heal {}", fault.id)
     return fact_table(facts, width - NAME)
 
 

@@ -31,7 +31,7 @@ from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line, bar, wrapped
 from kvctl.facts.shape import Cost, Progress, cost, progress, progress_text
-from kvctl.output import show
+from kvctl.output import show, suggest
 from kvctl.render.shape import change_text, plan_head
 from kvnode.protocol.requests import ClusterReport, Plan
 from kvnode.protocol.ring import Ring
@@ -251,7 +251,7 @@ def _plan_lines(details: PlanDetails) -> list[Line]:
     if plan.problem:
         lines.append(((f"this plan cannot be committed: {plan.problem}", "bad"),))
     else:
-        lines.append(((f"$ kvctl cluster commit {plan.id}", "accent"),))
+        lines.append(((suggest("$ kvctl cluster commit {}", plan.id), "accent"),))
     return lines
 
 
