@@ -6,6 +6,7 @@ cluster.py    status, check, nodes, events
 node.py       one node: info and stats
 liveness.py   which node sees which
 repair.py     hints and anti-entropy
+merkle.py     one exchange, as two hash trees side by side
 shape.py      staged changes, plans, their progress, the ring
 faults.py     faults of all kinds
 """

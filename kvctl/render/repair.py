@@ -6,10 +6,13 @@ remaining time where nothing moves.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kvctl.facts.differences import why_differs
 from kvctl.facts.health import Held, held, reports_of, silent, size, span, uncounted
 from kvctl.output import Object, Table, View, aligned, show, utc
-from kvnode.protocol.reports import ExchangeView, NodeReport, RepairView
+from kvctl.render.merkle import keys_covered, trace_json, trace_text
+from kvnode.protocol.reports import ExchangeTrace, ExchangeView, NodeReport, RepairView
 from kvnode.protocol.requests import ClusterReport
 
 EXCHANGES_SHOWN = 20
@@ -126,10 +129,13 @@ def repair_view(cluster: ClusterReport) -> View:
     return View("repair.status", data, table, nodes)
 
 
-def partition_view(cluster: ClusterReport, partition: int) -> View:
-    """The view of `explain --partition`: the root of each owner.
+def partition_view(
+    cluster: ClusterReport, partition: int, traces: Sequence[ExchangeTrace] = (), width: int = 80
+) -> View:
+    """The view of `explain --partition`: the root of each owner, and the trees of the last exchange.
 
-    If the roots differ, it also says why, and what will end that.
+    If the roots differ, it also says why, and what will end that. Of the `traces`, the last one that
+    repaired a key is drawn, or else the last one.
     """
     reports = {report.id: report for report in reports_of(cluster)}
     owners = cluster.ring.owner_ids(partition)
@@ -151,6 +157,14 @@ def partition_view(cluster: ClusterReport, partition: int) -> View:
     }
     word = "all owners hold the same" if alike else show(str(why))
     below = (word, *([f"{', '.join(untold)} did not answer"] if untold else []))
+    trace = max(traces, key=lambda t: (t.keys_repaired > 0, t.ended_ms), default=None)
+    data["exchange"] = None
+    if trace is not None:
+        keys = keys_covered(trace, cluster.ring, cluster.reports)
+        data["exchange"] = trace_json(trace, keys)
+        which = "exchange that repaired a key" if trace.keys_repaired else "exchange"
+        title = f"the last {which}, at {utc(trace.ended_ms)}:"
+        below = (*below, "", title, "", *trace_text(trace, keys, width))
     rows = tuple((show(owner), root or "-") for owner, root in roots.items())
     return View(
         "explain.partition", data, Table(("NODE", "ROOT"), rows, below=below), data["owners"]

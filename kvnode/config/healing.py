@@ -68,6 +68,28 @@ EXCHANGE_BUSY_MS = 500
 """A partition is not exchanged with a second owner while its exchange with the first was heard of
 in this time."""
 
+TRACE_PATHS = 4
+"""Paths from the root to a leaf that the trace of an exchange follows. Others are only counted."""
+
+TRACE_BRANCHES_MAX = 1 + 3 * TRACE_PATHS
+"""Branches in a trace: the root, and three levels below it in the deepest tree."""
+
+TRACE_KEYS_A_PATH = 3
+"""Keys that a trace names at the end of each path. Others are only counted."""
+
+TRACE_KEYS_MAX = TRACE_PATHS * TRACE_KEYS_A_PATH
+"""Keys in a trace."""
+
+TRACE_KEY_BYTES = 64
+"""Bytes of a key in a trace. A longer key is cut, so a trace takes under 4 KB."""
+
+TRACES_MAX = 256
+"""Partitions whose last exchange a node remembers, and as many for the last one that repaired a key.
+With more the oldest are forgotten."""
+
+TRACES_TOLD = 2
+"""Traces in one list of events: the newest."""
+
 # ---- what is known to differ -------------------------------------------------------------------
 
 NEEDS_REPAIR_MAX = 65_536

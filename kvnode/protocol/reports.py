@@ -6,8 +6,11 @@ costs a scan to get.
 
 from __future__ import annotations
 
-from msgspec import Struct
+from typing import Annotated
 
+from msgspec import Meta, Struct
+
+from kvnode import config
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Digest, Text
@@ -57,6 +60,50 @@ class ExchangeView(Struct, frozen=True, array_like=True, gc=False):
     keys_repaired: int
     bytes_sent: int
     """Bytes sent by both sides: hashes, keys and records."""
+
+
+class TracedBranch(Struct, frozen=True, array_like=True, gc=False):
+    """A span of leaves that differed, with the first bytes of the hashes of its parts on each side."""
+
+    start: int
+    size: int
+    ours: Annotated[bytes, Meta(max_length=256)]
+    theirs: Annotated[bytes, Meta(max_length=256)]
+
+
+class TracedKey(Struct, frozen=True, array_like=True, gc=False):
+    """A key that differed."""
+
+    key: Annotated[bytes, Meta(max_length=config.TRACE_KEY_BYTES)]
+    """Its first bytes."""
+    length: int
+    leaf: int
+    way: Text
+    """`sent` to the peer, `received` from it, or `register`: left to the repair of registers."""
+
+
+class ExchangeTrace(Struct, frozen=True, array_like=True, gc=False):
+    """What one exchange compared and sent, as recorded by the node that began it. The counts are of
+    the whole exchange; `branches` and `keys` are a few paths from the root down.
+    """
+
+    node: NodeId
+    peer: NodeId
+    partition: int
+    ended_ms: int
+    """When it ended, by the wall clock of `node`."""
+    took_ms: float
+    root: Digest
+    """The first bytes of the root of `node` at the beginning."""
+    branches: Annotated[tuple[TracedBranch, ...], Meta(max_length=config.TRACE_BRANCHES_MAX)]
+    """The root first, and each branch after its parent. Empty if the roots were equal."""
+    keys: Annotated[tuple[TracedKey, ...], Meta(max_length=config.TRACE_KEYS_MAX)]
+    nodes_compared: int
+    keys_compared: int
+    keys_repaired: int
+    bytes_sent: int
+    problem: Text = ""
+    """Why it was given up; empty if it was finished."""
 
 
 class RepairView(Struct, frozen=True, array_like=True, gc=False):

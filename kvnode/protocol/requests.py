@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
-from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import TIME_MAX, Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
@@ -120,6 +120,10 @@ class Events(Wire, frozen=True, tag=7):
 
     rid: Rid
     after: Count
+    traces: bool = False
+    """Whether the traces of its newest exchanges are wanted, too."""
+    traces_of: Count | None = None
+    """A partition whose traces are wanted instead."""
 
 
 # Each of the following acts only on the node that is asked. A client that means all nodes asks
@@ -460,6 +464,7 @@ class EventList(Wire, frozen=True, tag=27):
 
     rid: Rid
     events: tuple[Event, ...]
+    traces: tuple[ExchangeTrace, ...] = ()
 
 
 class Done(Wire, frozen=True, tag=28):

@@ -16,6 +16,8 @@ in which one owner is gained for one lost.
 from __future__ import annotations
 
 from binascii import crc_hqx
+from collections.abc import Collection
+from hashlib import blake2b
 from typing import NamedTuple, NewType
 
 from msgspec import Struct
@@ -96,6 +98,17 @@ class Ring(Struct, frozen=True, array_like=True):
         """The owners of a partition, the first owner first."""
         members = self.members
         return tuple(members[i].id for i in self.owners[partition])
+
+    def fallbacks(self, partition: int, holders: Collection[NodeId]) -> tuple[NodeId, ...]:
+        """The members that may stand in for the `holders` of a partition, the first one first.
+
+        Rendezvous hashing (Thaler and Ravishankar 1998) orders them: each node finds the same
+        order, and a member that leaves changes nobody else's place. Members that are leaving are
+        not among them.
+        """
+        rest = [m.id for m in self.members if m.id not in holders and m.id not in self.leaving]
+        rest.sort(key=lambda node: blake2b(f"{partition} {node}".encode(), digest_size=8).digest())
+        return tuple(rest)
 
     def member(self, node: NodeId) -> Member | None:
         """The member of that name; None if there is none."""

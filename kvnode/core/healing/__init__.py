@@ -15,6 +15,7 @@ the first owner asks all others. If they hold exactly that tombstone, each erase
     hintstore.py     the hints of this node; `hintqueue.py` is those for one owner
     antientropy.py   the side that asks in an exchange of hash trees; `exchange.py` is one of them
     leaflist.py      what that side tells of the keys in leaves that differ
+    trace.py         what that side records of an exchange, for `kvctl explain` and the console
     throttle.py      how many bytes a second exchanges may send
     responder.py     the side that answers
     schedule.py      when exchanges begin, and with whom

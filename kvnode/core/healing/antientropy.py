@@ -129,6 +129,7 @@ class AntiEntropy:
         root = span_of(partition, local.routes.ring.q)
         exchange.nodes_compared += 1
         known = local.store.tree.hash(root)[:PREFIX_BYTES]
+        exchange.tracer.begin(root, known)
         self._compare(exchange, (SpanHash(root.start, root.size, known),))
 
     def _compare(self, exchange: Exchange, spans: tuple[SpanHash, ...]) -> None:
@@ -188,9 +189,11 @@ class AntiEntropy:
                 return self._fail(exchange, "malformed answer")
             exchange.nodes_compared += len(parts)
             exchange.bytes_sent += len(branches.hashes)
+            ours = [tree.hash(part)[:PREFIX_BYTES] for part in parts]
+            exchange.tracer.compared(span, ours, branches.hashes)
             for i, part in enumerate(parts):
                 theirs = branches.hashes[i * PREFIX_BYTES : (i + 1) * PREFIX_BYTES]
-                if tree.hash(part)[:PREFIX_BYTES] != theirs:
+                if ours[i] != theirs:
                     few = part.size == 1 or (
                         part.size <= FAN_OUT and len(tree.held_in(part)) <= SPARSE
                     )
@@ -288,6 +291,7 @@ class AntiEntropy:
         if self._local.standing.votes(exchange.partition):
             for key in told.registers:
                 self._on_register(key)
+                exchange.tracer.differed(key, "register")
         self._ship(exchange, told.wanted, theirs)
         if not exchange.writing:
             self._outbox.when_durable(self._on_taken_in, exchange.rid)
@@ -318,6 +322,7 @@ class AntiEntropy:
             exchange.skipped += 1
             return None
         exchange.keys_repaired += 1
+        exchange.tracer.differed(row.key, "received")
         return merged if merged.blob == row.record else None
 
     def _ship(
@@ -343,6 +348,7 @@ class AntiEntropy:
             self._writing[rid] = exchange
             size += len(key) + len(held.blob)
             exchange.keys_repaired += key not in theirs
+            exchange.tracer.differed(key, "sent")
             # An ack, because the record may not be durable here yet.
             self._outbox.ack(
                 exchange.peer,
@@ -403,6 +409,7 @@ class AntiEntropy:
                 f"{exchange.keys_compared} keys compared differed, {exchange.bytes_sent} bytes "
                 f"sent",
             )
+        self._record(exchange, "")
         self.note(
             (exchange.partition, exchange.peer),
             exchange.began,
@@ -422,7 +429,13 @@ class AntiEntropy:
         self._local.event(
             "repair", f"partition {partition} with {peer} given up at {exchange.step}: {why}"
         )
+        if exchange.tracer.branches:  # else nothing was compared
+            self._record(exchange, why)
         self._on_failed((partition, peer), f"an exchange was given up at {exchange.step}: {why}")
+
+    def _record(self, exchange: Exchange, problem: str) -> None:
+        local = self._local
+        local.events.add_trace(exchange.trace(local.me, local.now, local.wall, problem))
 
     # ---- both sides have finished ----------------------------------------------------------
 

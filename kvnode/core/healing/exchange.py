@@ -5,10 +5,13 @@ Promises: values and sums only. Never: sends anything, or reads the store.
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import Struct, field
 
+from kvnode import config
+from kvnode.core.healing.trace import Tracer
 from kvnode.core.values.hashtree import Span
 from kvnode.protocol.messages import ExchangeView, KeysCompared, RepairView, TreeCompared
+from kvnode.protocol.reports import ExchangeTrace
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
@@ -75,6 +78,25 @@ class Exchange(Struct, gc=False):
     keys_compared: int = 0
     keys_repaired: int = 0
     bytes_sent: int = 0
+    tracer: Tracer = field(default_factory=Tracer)
+
+    def trace(self, me: NodeId, now: Millis, wall: WallMillis, problem: str) -> ExchangeTrace:
+        """Its record, once it is over. `problem` says why it was given up."""
+        return ExchangeTrace(
+            node=me,
+            peer=self.peer,
+            partition=self.partition,
+            ended_ms=wall,
+            took_ms=float(now - self.since),
+            root=self.tracer.root,
+            branches=tuple(self.tracer.branches),
+            keys=tuple(self.tracer.keys),
+            nodes_compared=self.nodes_compared,
+            keys_compared=self.keys_compared,
+            keys_repaired=self.keys_repaired,
+            bytes_sent=self.bytes_sent,
+            problem=problem[: config.TEXT_CHARS_MAX],
+        )
 
     def view(self) -> ExchangeView:
         """How far it has come."""

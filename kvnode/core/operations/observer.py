@@ -242,7 +242,11 @@ class Observer:
 
     def on_events(self, client: Address, ask: Events) -> None:
         """What happened here."""
-        self._local.outbox.send(client, EventList(ask.rid, self._local.events.after(ask.after)))
+        log = self._local.events
+        traces = log.traces_after(ask.after) if ask.traces else ()
+        if ask.traces_of is not None:
+            traces = log.traces_of(ask.traces_of)
+        self._local.outbox.send(client, EventList(ask.rid, log.after(ask.after), traces))
 
     # ---- silence ---------------------------------------------------------------------------
 

@@ -9,8 +9,6 @@ both, and needs W of each: `asked` names all of them, `sides` the two sets.
 
 from __future__ import annotations
 
-from hashlib import blake2b
-
 from kvnode.protocol.ring import Partition, Ring, Step, hash_slot, shift_of
 from kvnode.protocol.types import NodeId
 
@@ -114,24 +112,12 @@ class Routes:
         )
 
     def fallbacks(self, partition: Partition) -> tuple[NodeId, ...]:
-        """The members that may stand in for an owner of a partition, the first one first.
-
-        Rendezvous hashing (Thaler and Ravishankar 1998) orders them: each node finds the same
-        order, and a member that leaves changes nobody else's place. Members that are leaving are
-        not among them.
-        """
+        """The members that may stand in for an owner of a partition, the first one first."""
         found = self._fallbacks.get(partition)
         if found is None:
-            holders = self.holders(partition)
-            rest = [
-                member
-                for member in self.members
-                if member not in holders and member not in self.leaving
-            ]
-            rest.sort(
-                key=lambda member: blake2b(f"{partition} {member}".encode(), digest_size=8).digest()
+            found = self._fallbacks[partition] = self.ring.fallbacks(
+                partition, self.holders(partition)
             )
-            found = self._fallbacks[partition] = tuple(rest)
         return found
 
     def partition(self, key: bytes) -> Partition:
