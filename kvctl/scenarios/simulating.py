@@ -33,6 +33,8 @@ class Wanted(Struct, frozen=True, kw_only=True):
 
     nodes: int = 5
     minutes: int = 10
+    seconds: int | None = None
+    """The length of a run, in place of `minutes`."""
     profile: str = "rough"
     mode: str = "eventual"
     clients: str = NATIVE
@@ -54,6 +56,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
             rate=self.rate,
             reshape=self.reshape,
             clients=self.clients,
+            seconds=self.seconds,
         )
         faults = set(range(len(whole.faults))) if self.faults is None else numbers(self.faults)
         ops = {op.number for op in whole.ops} if self.ops is None else numbers(self.ops)
@@ -61,8 +64,9 @@ class Wanted(Struct, frozen=True, kw_only=True):
 
     def replay(self, seed: int, faults: str | None = None, ops: str | None = None) -> str:
         """The command that runs this seed again."""
+        length = f"--seconds {self.seconds}" if self.seconds else f"--minutes {self.minutes}"
         words = [
-            f"kvctl simulate --seed {seed} --nodes {self.nodes} --minutes {self.minutes}",
+            f"kvctl simulate --seed {seed} --nodes {self.nodes} {length}",
             f"--profile {self.profile} --mode {self.mode} --rate {self.rate}",
         ]
         words += [f"--clients {self.clients}"] if self.clients != NATIVE else []

@@ -2,6 +2,7 @@
 
 python -m tests.mutants.seeds short 1..40
 python -m tests.mutants.seeds simulate hostile quorum 2min 1..5
+python -m tests.mutants.seeds simulate rough transactions 1..50
 """
 
 from __future__ import annotations
@@ -35,11 +36,12 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
     mode = "quorum" if "quorum" in how else "eventual"
-    clients = "redis" if "redis" in how else "native"
+    clients = next((word for word in how if word in ("redis", "transactions")), "native")
+    dense = {"seconds": 4, "rate": 32} if clients == "transactions" else {}
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)
 
     def simulate(seed: int) -> list[Violation]:
-        case = draw(seed, profile, minutes=minutes, mode=mode, clients=clients)
+        case = draw(seed, profile, minutes=minutes, mode=mode, clients=clients, **dense)
         judged = campaign.run(case).judgement
         return [
             *judged.violations,

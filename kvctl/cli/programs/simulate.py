@@ -25,6 +25,10 @@ if TYPE_CHECKING:
 
 SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
+CLIENTS = ("native", "redis", "transactions")
+MINUTES, RATE = 10, 20
+TRANSACTIONS_SECONDS, TRANSACTIONS_RATE = 4, 32
+"""Defaults for `--clients transactions`, whose runs are short and dense."""
 
 
 def register(app: typer.Typer) -> None:
@@ -36,16 +40,23 @@ def simulate(
     ctl: Ctl,
     seed: Annotated[str, typer.Option(metavar="N|A..B", help="A seed, or a range of seeds.")] = "1",
     nodes: Annotated[int, typer.Option(metavar="N", help="Nodes of the cluster.")] = 5,
-    minutes: Annotated[int, typer.Option(metavar="N", help="Simulated minutes of work.")] = 10,
+    minutes: Annotated[
+        int | None, typer.Option(metavar="N", help="Simulated minutes of work (default: 10).")
+    ] = None,
+    seconds: Annotated[
+        int | None, typer.Option(metavar="N", help="The same in seconds (transactions: 4).")
+    ] = None,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
     mode: Annotated[
         str | None,
         typer.Option("--mode", metavar="MODE", help="eventual (default), quorum or strong."),
     ] = None,
     clients: Annotated[
-        str, typer.Option(metavar="C", help="native, or redis in mode strong.")
+        str, typer.Option(metavar="C", help="native; redis or transactions in mode strong.")
     ] = "native",
-    rate: Annotated[int, typer.Option(metavar="N", help="Operations a second.")] = 20,
+    rate: Annotated[
+        int | None, typer.Option(metavar="N", help="Operations a second (20; transactions: 32).")
+    ] = None,
     reshape: Annotated[
         bool, typer.Option("--reshape", help="Let nodes join, leave and be replaced.")
     ] = False,
@@ -70,11 +81,12 @@ def simulate(
     seeds = _seeds(seed)
     wanted = Wanted(
         nodes=_within("nodes", nodes, NODES_MAX),
-        minutes=_within("minutes", minutes, MINUTES_MAX),
+        minutes=_within("minutes", MINUTES if minutes is None else minutes, MINUTES_MAX),
+        seconds=_seconds(seconds, minutes, clients),
         profile=_word("profile", profile, PROFILES),
         mode=_mode(mode, clients),
-        clients=_word("clients", clients, ("native", "redis")),
-        rate=_within("rate", rate, RATE_MAX),
+        clients=_word("clients", clients, CLIENTS),
+        rate=_rate(rate, clients),
         reshape=reshape,
         faults=_list("faults", faults),
         ops=_list("ops", ops),
@@ -88,17 +100,20 @@ def simulate(
         if ctl.form == "jsonl":  # a run of hours should show its lines while it runs
             ctl.show(_view([verdict], clients))
             sys.stdout.flush()
+    _conclude(ctl, verdicts, clients)
+    if not all(verdict.passed for verdict in verdicts):
+        if shrink:
+            _shrink(ctl, seeds[0], wanted)
+        raise typer.Exit(1)
+
+
+def _conclude(ctl: Ctl, verdicts: list[Verdict], clients: str) -> None:
     if ctl.form != "jsonl":
         ctl.show(_view(verdicts, clients))
-    if clients == "redis" and len(seeds) > 1:
+    if clients != "native" and len(verdicts) > 1:
         ctl.note(_in_all(verdicts))
-    failed = [verdict for verdict in verdicts if not verdict.passed]
-    for verdict in failed[:20]:
+    for verdict in [verdict for verdict in verdicts if not verdict.passed][:20]:
         ctl.note(verdict.explain())
-    if failed and shrink:
-        _shrink(ctl, seeds[0], wanted)
-    if failed:
-        raise typer.Exit(1)
 
 
 def _run(seeds: range, wanted: object, cores: int) -> Iterator[Verdict]:
@@ -162,7 +177,7 @@ def _cells(verdict: Verdict, clients: str) -> dict[str, object]:
     return {
         "SEED": verdict.seed,
         "VERDICT": verdict.word,
-        **(redis if clients == "redis" else native),
+        **(native if clients == "native" else redis),
         "FAULTS": sum(report.faults.values()),
         "SIM S": (report.sim_ms or 0) // 1000,
         "EVENTS": report.events,
@@ -203,11 +218,25 @@ def _seeds(text: str) -> range:
 
 
 def _mode(mode: str | None, clients: str) -> str:
-    if clients != "redis":
+    if clients not in CLIENTS[1:]:
         return _word("mode", "eventual" if mode is None else mode, tuple(MODES))
     if mode not in (None, "strong"):
-        raise Usage("--clients redis are judged in mode strong: leave --mode out")
+        raise Usage(f"--clients {clients} are judged in mode strong: leave --mode out")
     return "strong"
+
+
+def _seconds(seconds: int | None, minutes: int | None, clients: str) -> int | None:
+    if seconds is None:
+        return TRANSACTIONS_SECONDS if clients == "transactions" and minutes is None else None
+    if minutes is not None:
+        raise Usage("--minutes and --seconds both say how long a run is: give one of them")
+    return _within("seconds", seconds, MINUTES_MAX * 60)
+
+
+def _rate(rate: int | None, clients: str) -> int:
+    if rate is None:
+        return TRANSACTIONS_RATE if clients == "transactions" else RATE
+    return _within("rate", rate, RATE_MAX)
 
 
 def _within(name: str, number: int, most: int) -> int:

@@ -9,5 +9,7 @@ reshaping.py   operators who add, remove and replace nodes meanwhile, and a watc
 sides.py       the two sides of a network partition, and what each could serve
 registers.py   histories of mode `strong`, ready to be judged
 redis.py       Redis clients: their commands, and the verdict on the replies
+workloads.py   bank transfers, list-append and renames: what transactions are sent, and when
+transactions.py  the clients that send them, and the verdict on their replies
 shrink.py      the smallest case that still fails
 """

@@ -20,11 +20,12 @@ from kvnode.protocol.authors import Name, judged
 from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_to_retry
 from kvnode.protocol.types import ALL, Record
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.case import AN_OWNER, REDIS, Case, Kind, PlannedOp
+from kvnode.sim.cases.case import AN_OWNER, REDIS, TRANSACTIONS, Case, Kind, PlannedOp
 from kvnode.sim.cases.redis import RedisClients, judge_commands
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
+from kvnode.sim.cases.transactions import TransactionClients, judge_transactions
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.story import Replicas
@@ -227,7 +228,7 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
     settings = Settings(repair_interval_ms=case.repair_interval_ms)
     world = World(case.seed, nodes=case.nodes, n=case.n, settings=settings, tell=tell)
-    clients = RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)
+    clients = _clients(world, case)
     breaker = Breaker(world, case.faults)
     operators, watch = Operators(world, case.changes), Watch(world, lost=case.disks_lost)
     broken: list[Violation] = []
@@ -243,10 +244,10 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         healed_ms = int(world.now_ms - mended)
         if case.load.mode == "strong":
             world.run_until(lambda: world.voting, HEALS_WITHIN_MS)
-            if isinstance(clients, RedisClients):
-                clients.read_all(JUDGE, broken)
-            else:
+            if isinstance(clients, Clients):
                 read_registers(world, case, broken)
+            else:
+                clients.read_all(JUDGE, broken)
     except AssertionError as error:
         broken.append(Violation(_whose(error), b"", str(error) or _where(error)))
     final = world.final()  # before the reads, which would mend what they find
@@ -264,8 +265,12 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         clients.outcomes,
         breaker.counts,
     )
-    if isinstance(clients, RedisClients):
-        judgement = judge_commands(clients.history, case.faults)
+    if not isinstance(clients, Clients):
+        judgement = (
+            judge_commands(clients.history, case.faults)
+            if isinstance(clients, RedisClients)
+            else judge_transactions(clients.histories)
+        )
         judgement.violations[:0] = broken
         report = replace(report, judgement=judgement, sides=[])
     return replace(
@@ -276,6 +281,12 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         events=world.timeline.happened,
         sim_ms=int(millis(world.timeline.now - START)),
     )
+
+
+def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients:
+    if case.load.speaks == TRANSACTIONS:
+        return TransactionClients(world, case)
+    return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)
 
 
 def read_registers(ground: Ground, case: Case, broken: list[Violation]) -> None:

@@ -16,7 +16,7 @@ from kvnode.protocol import faults as inside
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER = "any", "owner"
-NATIVE, REDIS = "native", "redis"
+NATIVE, REDIS, TRANSACTIONS = "native", "redis", "transactions"
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):
@@ -119,7 +119,7 @@ class Load(Struct, frozen=True, kw_only=True):
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library would send them."""
     speaks: str = NATIVE
-    """The protocol of the clients: `native` or `redis`."""
+    """The clients: `native`, `redis` on single keys, or Redis clients with `transactions`."""
 
 
 class Reshape(Struct, frozen=True, kw_only=True):

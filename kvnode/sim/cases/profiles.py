@@ -14,9 +14,20 @@ from __future__ import annotations
 from random import Random
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from kvnode.sim.cases.case import NATIVE, REDIS, Case, Load, PlannedFault, Reshape, plan
+from kvnode.sim.cases.case import (
+    NATIVE,
+    REDIS,
+    TRANSACTIONS,
+    Case,
+    Load,
+    PlannedFault,
+    Reshape,
+    plan,
+)
 from kvnode.sim.cases.redis import plan_commands
+from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
 from kvnode.sim.world.clock import derive
 
 
@@ -68,6 +79,10 @@ PROFILES = {
         skews_ms=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000),
     ),
 }
+PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions}
+"""Clients -> how their operations are drawn."""
+DENSER = 6
+"""Runs with transactions are short: their faults and changes come and go so many times as fast."""
 
 
 def draw(
@@ -80,12 +95,15 @@ def draw(
     rate: int = 20,
     reshape: bool = False,
     clients: str = NATIVE,
+    seconds: int | None = None,
 ) -> Case:
     """The case of a seed. With `reshape` the shape of the cluster changes, whatever the profile
-    says.
+    says. `seconds` takes the place of `minutes`.
     """
     weather = PROFILES[profile]
-    lasts_ms = minutes * 60_000
+    pace = DENSER if clients == TRANSACTIONS else 1
+    runs_ms = minutes * 60_000 if seconds is None else seconds * 1_000
+    lasts_ms = runs_ms * pace
     shape = derive(seed, f"shape {profile}")
     wiped = nodes >= 3 and weather.wipes > 0 and shape.randrange(weather.wipes) == 0
     change = derive(seed, f"reshapes {profile}")
@@ -99,7 +117,7 @@ def draw(
         clients=shape.choice((3, 8, 16)),
         keys=shape.choice((5, 20, 100)),
         rate=rate,
-        mode="strong" if clients == REDIS else mode,
+        mode=mode if clients == NATIVE else "strong",
         speaks=clients,
         value_bytes=shape.choice((0, 0, 100, 1_000)),
         timeout_ms=shape.choice((500, 2_000)),
@@ -119,17 +137,20 @@ def draw(
                 at_ms=at_ms, lasts_ms=shape.randint(500, 5_000), kind="wipe", nodes=(victim,)
             )
         )
-    planned = plan_commands if clients == REDIS else plan
+    faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
+    ops = PLANS[clients](derive(seed, "operations"), load, runs_ms)
+    if clients == TRANSACTIONS and weather.kinds:
+        faults += plan_strikes(derive(seed, "strikes"), ops, nodes)
     return Case(
         name=profile,
         seed=seed,
         nodes=nodes,
         n=min(3, nodes),
         load=load,
-        lasts_ms=lasts_ms,
-        ops=planned(derive(seed, "operations"), load, lasts_ms),
+        lasts_ms=runs_ms,
+        ops=ops,
         faults=tuple(sorted(faults, key=lambda fault: fault.at_ms)),
-        changes=tuple(changes),
+        changes=tuple(replace(one, at_ms=one.at_ms // pace) for one in changes),
     )
 
 

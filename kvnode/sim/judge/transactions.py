@@ -1,0 +1,149 @@
+"""Transactions as their clients saw them, and a small Redis of several keys that replays them.
+
+Promises: it knows the commands below as Redis documents them. Never: uses `kvnode/core/functions`:
+a mistake there would be made twice, and pass.
+
+A command outside of MULTI is a transaction of one command. A value with a time to live may vanish
+at any moment: when it does is judged for single keys, by `orders.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypeAlias
+
+from msgspec import Struct
+
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.redis import MAYBE_DONE, NO_REPLY, NOT_DONE, ErrorReply, Words
+
+Reply: TypeAlias = "bytes | int | ErrorReply | list[Reply] | None"
+
+READS = (b"GET", b"MGET", b"EXISTS")
+NO_SUCH_KEY = ErrorReply("ERR no such key")
+ANSWERS = ("no such key", "mode", "not an integer")
+"""An error with these words says something of a value, and is judged as an answer."""
+
+
+class Value(NamedTuple):
+    """What a key holds."""
+
+    data: bytes
+    expires: bool = False
+
+
+Store: TypeAlias = dict[bytes, Value]
+
+
+class Transaction(Struct, frozen=True, kw_only=True, eq=False):
+    """Commands that take effect at one moment. Times are tenths of a millisecond."""
+
+    client: str
+    commands: tuple[Words, ...]
+    told: list[Reply] | ErrorReply | None
+    """A reply for each command, or one error for all. None if WATCH stopped it."""
+    invoked: int
+    ended: int
+    watched: Mapping[bytes, bytes | None] = {}
+    """Key -> what its client read after WATCH. The transaction is only done while that is there."""
+    follows: Transaction | None = None
+    """The transaction before it in the same packet."""
+
+    @property
+    def fate(self) -> Fate:
+        """What the client knows."""
+        if isinstance(self.told, list):
+            return Fate.OK
+        unknown = self.told is not None and self.told.text.startswith(MAYBE_DONE)
+        return Fate.UNKNOWN if unknown else Fate.FAILED
+
+    @property
+    def writes(self) -> bool:
+        """Whether it may change a key."""
+        return any(words[0] not in READS for words in self.commands)
+
+    @property
+    def possible(self) -> bool:
+        """Whether it has, or may have, a place in the order."""
+        return self.fate is Fate.OK or (self.fate is Fate.UNKNOWN and self.writes)
+
+    @property
+    def requires(self) -> Transaction | None:
+        """The latest transaction of its packet that is done before it, if it is done itself.
+
+        A connection that breaks leaves a prefix of what it sent. `UNSURE` promises no order.
+        """
+        earlier = self.follows
+        while earlier is not None and not (
+            earlier.fate is Fate.OK or (earlier.told == NO_REPLY and earlier.writes)
+        ):
+            earlier = earlier.follows
+        return earlier
+
+
+def is_answer(reply: Reply) -> bool:
+    """Whether a reply says that its command was carried out. An error that nobody expects does, and
+    then fits no order.
+    """
+    if not isinstance(reply, ErrorReply):
+        return True
+    if reply.text.startswith("ERR") and any(words in reply.text for words in ANSWERS):
+        return True
+    return not reply.text.startswith((*MAYBE_DONE, *NOT_DONE, "EXECABORT"))
+
+
+def replay(transaction: Transaction, before: Store) -> Store | None:
+    """The store after a transaction. None if its client would have been told something else."""
+    if any(_data(before, key) != data for key, data in transaction.watched.items()):
+        return None
+    store = dict(before)
+    replies = [execute(words, store) for words in transaction.commands]
+    return None if transaction.fate is Fate.OK and replies != transaction.told else store
+
+
+def execute(words: Words, store: Store) -> Reply:
+    """Carry out one command on a store, and return its reply."""
+    match words:
+        case (b"GET", key):
+            return _data(store, key)
+        case (b"MGET", *keys):
+            return [_data(store, key) for key in keys]
+        case (b"EXISTS", *keys):
+            return sum(key in store for key in keys)
+        case (b"DEL", *keys):
+            return sum(store.pop(key, None) is not None for key in keys)
+        case (b"GETDEL", key):
+            return store.pop(key).data if key in store else None
+        case (b"SET", key, data) | (b"SET", key, data, b"PX", _):
+            store[key] = Value(data, expires=b"PX" in words[3:])
+            return b"OK"
+        case (b"MSETNX", *pairs) if not store.keys().isdisjoint(pairs[::2]):
+            return 0
+        case (b"MSET" | b"MSETNX" as name, *pairs):
+            store.update(zip(pairs[::2], map(Value, pairs[1::2]), strict=True))
+            return b"OK" if name == b"MSET" else 1
+        case (b"APPEND", key, more):
+            old = store.get(key, Value(b""))
+            store[key] = old._replace(data=old.data + more)
+            return len(store[key].data)
+        case (b"INCRBY", key, amount):
+            old = store.get(key, Value(b"0"))
+            store[key] = old._replace(data=b"%d" % (int(old.data) + int(amount)))
+            return int(store[key].data)
+        case (b"RENAME" | b"RENAMENX" | b"COPY", _, _, *_):
+            return _copy(words, store)
+    raise ValueError(f"the checker does not know {words}")
+
+
+def _copy(words: Sequence[bytes], store: Store) -> Reply:
+    name, source, target, *options = words
+    if source not in store:
+        return 0 if name == b"COPY" else NO_SUCH_KEY
+    if target in store and name != b"RENAME" and b"REPLACE" not in options:
+        return 0
+    store[target] = store[source] if name == b"COPY" else store.pop(source)
+    return b"OK" if name == b"RENAME" else 1
+
+
+def _data(store: Store, key: bytes) -> bytes | None:
+    return store[key].data if key in store else None
