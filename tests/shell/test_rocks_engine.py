@@ -15,6 +15,9 @@ from pathlib import Path
 from threading import Event
 
 import pytest
+
+pytest.importorskip("rocksdict")  # it has no wheel for every Python
+
 import rocksdict
 
 from kvnode import config

@@ -1,0 +1,68 @@
+"""The private names of libraries that kvctl uses exist, and pyproject.toml pins their minor version.
+
+Before a pin is moved, these tests and those of the console must pass with the new version.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+import tomllib
+from importlib import import_module
+from importlib.metadata import version
+
+import pytest
+
+from kvctl.cli.line.conversion import Plain
+from kvctl.cli.line.tree import tree_of
+from tests.harness.source import ROOT, SOURCES, dotted, nodes
+
+PRIVATE = {
+    "textual": {
+        "textual.app": ("_background_screens", "_batch_count", "_driver", "_handle_exception"),
+        "textual.drivers.linux_driver": ("_disable_mouse_support",),
+        "textual.message_pump": ("_parent",),
+        "textual.screen": ("_compositor_refresh", "_css_update_count"),
+    },
+    "textual-serve": {"textual_serve.server": ("_make_app",)},
+    "typer": {"typer.core": ("_runtime_param",)},
+}
+"""Distribution -> its module -> the private names of that module which kvctl uses."""
+
+
+@pytest.mark.parametrize("library", PRIVATE)
+def test_a_library_whose_private_names_are_used_has_them_and_is_pinned(library: str) -> None:
+    """An overridden method that the library has renamed would never be called."""
+    for module, names in PRIVATE[library].items():
+        source = inspect.getsource(import_module(module))
+        assert [name for name in names if not re.search(rf"(def |self\.){name}\b", source)] == []
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    major, minor = map(int, version(library).split(".")[:2])
+    for needs in (project["dependencies"], *project["optional-dependencies"].values()):
+        for need in needs:
+            if need.startswith(f"{library}>"):
+                assert need.startswith(f"{library}>={major}.{minor}"), need
+                assert need.endswith(f",<{major}.{minor + 1}"), need
+
+
+def test_no_other_private_name_of_a_foreign_object_is_used() -> None:
+    """A new one is dropped, or goes into `PRIVATE`."""
+    known = {name for modules in PRIVATE.values() for names in modules.values() for name in names}
+    known |= {"_asdict", "_exit", "_fields", "_make", "_replace"}  # public in the standard library
+    wrong = [
+        f"{path}:{node.lineno} {node.attr}"
+        for path in SOURCES
+        if path.startswith(("kvctl/console/", "kvctl/cli/"))
+        for node in nodes(path)
+        if isinstance(node, ast.Attribute)
+        and re.match("_[a-z]", node.attr)
+        and dotted(node.value) not in ("self", "cls")
+        and node.attr not in known
+    ]
+    assert not wrong, wrong
+
+
+def test_typer_takes_the_quick_conversion() -> None:
+    """Without it each command would load pydantic."""
+    assert all(isinstance(p._runtime_param, Plain) for p in tree_of().commands["exists"].params[:1])
