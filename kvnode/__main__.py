@@ -6,10 +6,14 @@ acknowledged and exits with 0. Never: shows a traceback for a problem that an op
 
 from __future__ import annotations
 
+import sys
+
+if sys.platform == "win32":  # before the imports, of which some would fail
+    sys.exit("kvnode: it runs on Linux and macOS. On Windows, run it inside WSL (wsl --install).")
+
 import argparse
 import logging
 import resource
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn

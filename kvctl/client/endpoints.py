@@ -199,6 +199,9 @@ def _runs(record: Path) -> bool:
     """Whether there is a process of this pid. It may be another one: then connecting will tell."""
     try:
         pid = msgspec.json.decode(record.read_bytes(), type=Recorded).pid
+        if not Path("/proc/self/stat").exists():  # macOS, where launchd reaps what has ended
+            os.kill(pid, 0)
+            return True
         state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
     except (OSError, msgspec.MsgspecError):
         return False

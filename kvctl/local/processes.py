@@ -6,7 +6,7 @@ record says, and it is no zombie. Never: kills by name, or by a pid alone.
 The system uses a pid again after a while, but never with the same start time. On Linux the start is
 counted in ticks since boot, which do not change when the clock is set (`psutil.create_time` is wall
 time, and would then call every node another process). The check and the signal use one pidfd, so
-the process cannot be replaced between them.
+the process cannot be replaced between them. macOS has neither: there psutil tells the start.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -21,8 +22,8 @@ from pathlib import Path
 from msgspec import Struct
 
 POLL_S = 0.01
-PR_SET_PDEATHSIG = 1
-"""See prctl(2)."""
+PARENT_POLL_S = 0.1
+"""How long a worker may outlive its parent."""
 
 
 class Process(Struct, frozen=True):
@@ -53,12 +54,14 @@ def spawn(command: list[str], cwd: Path, stderr: Path) -> Process:
 
 
 def end_with_parent(parent: int) -> None:
-    """Have the kernel kill this process when its parent, the process `parent`, ends."""
-    import ctypes
+    """End this process when its parent, the process `parent`, has ended."""
 
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != parent:  # it ended a moment ago
+    def watch() -> None:
+        while os.getppid() == parent:
+            time.sleep(PARENT_POLL_S)
         os._exit(1)
+
+    threading.Thread(target=watch, name="parent", daemon=True).start()
 
 
 def alive(process: Process) -> bool:
@@ -76,35 +79,35 @@ def stopped(process: Process) -> bool:
 
 def cpu_ms(pid: int) -> int:
     """How long a process has been on a processor, in milliseconds. 0 if that is not known."""
+    import psutil
+
     try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
-    except OSError:
+        times = psutil.Process(pid).cpu_times()
+    except psutil.Error:
         return 0
-    ticks = stat.rpartition(b")")[2].split()[11:13]
-    return sum(map(int, ticks)) * 1000 // os.sysconf("SC_CLK_TCK")
+    return round(float(times.user + times.system) * 1000)
 
 
 def send(process: Process, number: signal.Signals) -> bool:
     """Send a signal to this process. Returns False if it has ended."""
     if not alive(process):
         return False
-    opener = getattr(os, "pidfd_open", None)
-    if opener is None:
-        os.kill(process.pid, number)
-        return True
-    try:
-        handle = opener(process.pid)
-    except ProcessLookupError:
-        return False
+    handle = None
+    with suppress(AttributeError, OSError):  # macOS, an old kernel, or the process has ended
+        handle = os.pidfd_open(process.pid)
     try:
         # Check again: from here on the pidfd belongs to one process.
         if not alive(process):
             return False
-        signal.pidfd_send_signal(handle, number)
+        if handle is None:
+            os.kill(process.pid, number)
+        else:
+            signal.pidfd_send_signal(handle, number)
     except ProcessLookupError:
         return False
     finally:
-        os.close(handle)
+        if handle is not None:
+            os.close(handle)
     return True
 
 

@@ -3,12 +3,14 @@
 Promises: while a reservation lasts, the system gives its ports to nobody else: neither to a process
 that asks for any free port, nor to a connection as its local port. (A node that starts first
 connects to others that do not listen yet.) Never: keeps a port from a node: ZeroMQ sets
-SO_REUSEADDR, and so can listen on a port that is only reserved.
+SO_REUSEADDR, and so can listen on a port that is only reserved. Only Linux allows that: on other
+systems the ports are found free, and not held.
 """
 
 from __future__ import annotations
 
 import socket
+import sys
 from types import TracebackType
 from typing import Self
 
@@ -27,7 +29,6 @@ class Reservation:
         `beside` holds distances: of each port, the ports so far above it are reserved, too.
         Raises `KvError` if there are none.
         """
-        self._count = count
         why: Exception | None = None
         for _ in range(TRIES):
             self._held: list[socket.socket] = []
@@ -35,6 +36,8 @@ class Reservation:
                 first = self._hold(0)
                 for i in range(1, count):
                     self._hold(first + i if in_a_row else 0)
+                self.ports = [_port(held) for held in self._held]
+                """The `count` ports that were asked for, all different."""
                 for port in self.ports:
                     for distance in beside:
                         self._hold(port + distance)
@@ -42,6 +45,8 @@ class Reservation:
                 why = error
                 self.close()
             else:
+                if sys.platform != "linux":
+                    self.close()
                 return
         raise KvError(f"no {count} ports {'in a row ' * in_a_row}are free: {why}")
 
@@ -52,11 +57,6 @@ class Reservation:
         # Only now: a socket that is bound with this option shares a port that somebody else has.
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         return _port(held)
-
-    @property
-    def ports(self) -> list[int]:
-        """The `count` ports that were asked for, all different."""
-        return [_port(held) for held in self._held[: self._count]]
 
     def close(self) -> None:
         """End the reservation."""

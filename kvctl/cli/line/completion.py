@@ -31,11 +31,11 @@ _kvctl() {
     local line
     COMPREPLY=()
     while IFS= read -r line; do
-        if [[ $line == :files ]]; then compopt -o default; return; fi
+        if [[ $line == :files ]]; then compopt -o default 2>/dev/null; return; fi
         COMPREPLY+=("$line")
     done < <(_KVCTL_COMPLETE=bash "$1" "${COMP_LINE:0:COMP_POINT}" 2>/dev/null)
 }
-complete -o nosort -F _kvctl kvctl
+complete -o nosort -F _kvctl kvctl 2>/dev/null || complete -o default -F _kvctl kvctl  # bash 3
 """
 ZSH = """\
 #compdef kvctl

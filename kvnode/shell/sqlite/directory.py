@@ -25,6 +25,7 @@ from kvnode.core.values.store import CUT
 from kvnode.protocol.ring import Ring
 from kvnode.shell.sqlite.format import FORMAT, UNSEALED, decode_meta, encode_meta
 from kvnode.shell.sqlite.wal import wal_frames
+from kvnode.shell.sqlite.worker import FULL_FSYNC
 from kvnode.shell.store import Identity, StoreFailed, StoreLocked
 
 WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"
@@ -131,6 +132,7 @@ class Directory:
             undo.callback(connection.close)
             connection.execute("PRAGMA wal_autocheckpoint=0")
             connection.execute("PRAGMA synchronous=FULL")
+            connection.execute(FULL_FSYNC)
             if connection.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
                 self._check(connection, file)
                 read = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()[1]

@@ -25,6 +25,7 @@ from kvnode.shell.sqlite.format import (
     encode_meta,
     encode_page,
 )
+from kvnode.shell.sqlite.worker import FULL_FSYNC
 
 INDEXED = b"2"
 """Version of the index. Version 1 did not cover registers."""
@@ -44,6 +45,7 @@ def index_table(path: Path) -> int:
             return 0
         table.execute("PRAGMA wal_autocheckpoint=0")
         table.execute("PRAGMA synchronous=FULL")
+        table.execute(FULL_FSYNC)
         table.create_function("leaf_of", 1, leaf_of, deterministic=True)
         table.execute("BEGIN IMMEDIATE")
         table.execute("DELETE FROM places")

@@ -34,6 +34,8 @@ from kvnode.shell.store import StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
+FULL_FSYNC = "PRAGMA fullfsync=ON"
+"""On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""
 LEVELS = {"FULL": 2, "NORMAL": 1, "OFF": 0}
 """Sync level -> what SQLite answers when it is asked for it."""
 
@@ -99,6 +101,7 @@ class Worker:
     def _set_up(self, synchronous: str) -> None:
         self.ask("PRAGMA wal_autocheckpoint=0")
         self.ask("PRAGMA secure_delete=OFF")
+        self.ask(FULL_FSYNC)
         self.ask(f"PRAGMA journal_size_limit={config.WAL_BYTES_KEPT}")
         self.ask(f"PRAGMA synchronous={synchronous}")
         found = self.ask("PRAGMA synchronous"), self.ask("PRAGMA journal_mode")
