@@ -12,6 +12,7 @@ Each folder may import those below it, and no other:
     local       clusters on this machine
     facts       what reports say of a cluster, as pure functions
     client      the Python client;  output.py  what leaves on stdout
+    compat.py   deprecated names, with the modules aio.py, errors.py, merge.py and model.py
 """
 
 from __future__ import annotations
@@ -71,8 +72,10 @@ def __dir__() -> list[str]:
 
 def __getattr__(name: str) -> Any:
     """Import a name when it is first used, because `kvctl --help` should not load ZeroMQ."""
-    if name not in __all__:
-        raise AttributeError(name)
     from importlib import import_module
 
+    if name in import_module("kvctl.compat").MODULES:
+        return import_module(f"kvctl.{name}")
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(_HOMES.get(name, "kvctl.client.errors")), name)

@@ -20,6 +20,9 @@ from __future__ import annotations
 import os
 import sys
 
+if sys.platform == "win32":  # before the imports, of which some would fail
+    sys.exit("kvctl: it runs on Linux and macOS. On Windows, run it inside WSL (wsl --install).")
+
 import kvctl.cli.lean  # noqa: F401 -- before anything loads msgspec
 
 # isort: split
@@ -33,8 +36,6 @@ from kvctl.client.errors import KvError
 
 def main() -> None:
     """The entry point."""
-    if sys.platform != "linux":
-        sys.exit(f"kvctl: {sys.platform} is not supported yet, only Linux is")
     ending.listen()
     try:
         prepare()
@@ -49,8 +50,11 @@ def main() -> None:
 def complete(shell: str, argv: list[str]) -> int:
     """Answer a shell whose user pressed Tab. Whatever goes wrong, the line stays as it is."""
     from kvctl.cli.line.completion import answer
+    from kvctl.cli.line.tree import tree_of
 
     try:
+        if "_" in shell:  # `complete_bash`: a script of `--install-completion` asks
+            tree_of(typer_completes=True).main(args=[], prog_name="kvctl")  # answers, and exits
         print("\n".join(answer(shell, " ".join(argv))))
     except Exception:  # noqa: BLE001 -- there is no place where an error could be shown
         return 1

@@ -29,6 +29,7 @@ from kvctl.client.pool import Pool
 from kvctl.client.pump import CONNECT_S, POLL_MS
 from kvctl.client.requests import Key
 from kvctl.client.session import Session
+from kvctl.compat import DeprecatedMembers
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ Reply = TypeVar("Reply")
 T = TypeVar("T")
 
 
-class Client(Operations):
+class Client(Operations, DeprecatedMembers):
     """A connection to a cluster. Threads may share one; each that waits has connections of its own.
 
         with Client("127.0.0.1:7001") as kv:

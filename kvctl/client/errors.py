@@ -7,7 +7,7 @@ nothing was stored anywhere. Never: lets an exception of a library through.
 
 from __future__ import annotations
 
-from typing import ClassVar, Self
+from typing import Any, ClassVar, Self
 
 from kvnode.protocol.requests import Failed, Story
 from kvnode.protocol.wire import Error
@@ -64,8 +64,8 @@ class NoEndpoint(KvError):
 
     exit = 3
 
-    def __init__(self, message: str, hint: str = "") -> None:
-        super().__init__(message, hint)
+    def __init__(self, message: str, hint: str = "", **outcome: Any) -> None:
+        super().__init__(message, hint, **outcome)
         if hint:
             self.add_note(f"next: {hint}")  # Python shows it below the error
 

@@ -23,6 +23,7 @@ from kvctl.client.items import Item, Written
 from kvctl.client.pump import TRIES
 from kvctl.client.requests import RAISE, Count, Key, no_such_option
 from kvctl.client.session import Call, Session
+from kvctl.compat import deprecated_options
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -221,8 +222,7 @@ class Operations:
         Without a context the tombstone covers every version that the asked owners hold. The options
         are those of `put`.
         """
-        if misspelt:
-            raise no_such_option(Operations.delete, misspelt)
+        older = deprecated_options(Operations.delete, misspelt, no_such_option)
         call = self._do(
             via,
             timeout,
@@ -234,6 +234,7 @@ class Operations:
             context=context,
             if_match=if_match,
             story=story,
+            **older,
         )
         return requests.written_of(call)
 
@@ -261,10 +262,9 @@ class Operations:
         """
         from kvctl.client.merge import merged
 
-        if misspelt:
-            raise no_such_option(Operations.get_merged, misspelt)
+        older = deprecated_options(Operations.get_merged, misspelt, no_such_option)
         left = Budget(self._timeout if timeout is None else requests.seconds_of(timeout))
-        item = self.get(key, r=r, mode=mode, timeout=left())
+        item: Item = self.get(key, r=r, mode=mode, timeout=left(), **older)
         value = merged(item, merge)
         assert value is not None
         if len(item.siblings) > 1:
@@ -421,8 +421,7 @@ class Operations:
         A key that was not written has its error as value. `timeout` is for each key, from when it
         is sent. The other options are those of `put`.
         """
-        if misspelt:
-            raise no_such_option(Operations.put_many, misspelt)
+        older = deprecated_options(Operations.put_many, misspelt, no_such_option)
         values = requests.pairs_of(pairs)
 
         def make(session: Session, ms: int, key: Key) -> m.Put:
@@ -437,6 +436,7 @@ class Operations:
                 if_absent=if_absent,
                 siblings=siblings,
                 story=story,
+                **older,
             )
 
         return self._many(pairs, via, timeout, requests.written_of, make)

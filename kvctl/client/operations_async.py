@@ -19,6 +19,7 @@ from kvctl.client.items import Item, Written
 from kvctl.client.pump import TRIES
 from kvctl.client.requests import RAISE, Count, Key, no_such_option
 from kvctl.client.session import Call, Session
+from kvctl.compat import deprecated_options
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -217,8 +218,7 @@ class AsyncOperations:
         Without a context the tombstone covers every version that the asked owners hold. The options
         are those of `put`.
         """
-        if misspelt:
-            raise no_such_option(AsyncOperations.delete, misspelt)
+        older = deprecated_options(AsyncOperations.delete, misspelt, no_such_option)
         call = await self._do(
             via,
             timeout,
@@ -230,6 +230,7 @@ class AsyncOperations:
             context=context,
             if_match=if_match,
             story=story,
+            **older,
         )
         return requests.written_of(call)
 
@@ -257,10 +258,9 @@ class AsyncOperations:
         """
         from kvctl.client.merge import merged
 
-        if misspelt:
-            raise no_such_option(AsyncOperations.get_merged, misspelt)
+        older = deprecated_options(AsyncOperations.get_merged, misspelt, no_such_option)
         left = Budget(self._timeout if timeout is None else requests.seconds_of(timeout))
-        item = await self.get(key, r=r, mode=mode, timeout=left())
+        item: Item = await self.get(key, r=r, mode=mode, timeout=left(), **older)
         value = merged(item, merge)
         assert value is not None
         if len(item.siblings) > 1:
@@ -417,8 +417,7 @@ class AsyncOperations:
         A key that was not written has its error as value. `timeout` is for each key, from when it
         is sent. The other options are those of `put`.
         """
-        if misspelt:
-            raise no_such_option(AsyncOperations.put_many, misspelt)
+        older = deprecated_options(AsyncOperations.put_many, misspelt, no_such_option)
         values = requests.pairs_of(pairs)
 
         def make(session: Session, ms: int, key: Key) -> m.Put:
@@ -433,6 +432,7 @@ class AsyncOperations:
                 if_absent=if_absent,
                 siblings=siblings,
                 story=story,
+                **older,
             )
 
         return await self._many(pairs, via, timeout, requests.written_of, make)

@@ -20,6 +20,7 @@ from kvctl.cli.line.conversion import quicken
 from kvctl.cli.line.help import SETTINGS, Root
 from kvctl.cli.line.running import Shared
 from kvctl.cli.line.words import Usage, with_every
+from kvctl.compat import has_completion_flag
 from kvnode import __version__
 
 
@@ -44,14 +45,16 @@ def _before(
     settled(context, given | {"header": header})
 
 
-def tree_of(modules: Collection[str] = MODULES) -> Any:
-    """Make the command tree, with the commands of these modules. All of them take half a second."""
+def tree_of(modules: Collection[str] = MODULES, *, typer_completes: bool = False) -> Any:
+    """Make the command tree, with the commands of these modules. All of them take half a second.
+    `typer_completes` adds the deprecated completion of typer, with its two flags.
+    """
     app = typer.Typer(
         cls=Root,
         context_settings=SETTINGS,
         help="kvctl runs a leaderless key-value cluster, uses it, breaks it and watches it.",
         no_args_is_help=True,
-        add_completion=False,
+        add_completion=typer_completes,
         pretty_exceptions_enable=False,
         rich_markup_mode=None,
     )
@@ -73,6 +76,8 @@ def invoke(argv: list[str], shared: Shared, tree: Any = None) -> int:
     at = place_of_command(argv)
     if at is not None:
         argv = translated(argv, at)
+    if has_completion_flag(argv[:at]):
+        tree = tree_of(typer_completes=True)
     tree = tree or tree_of(needed(argv))
     try:
         code = tree.main(

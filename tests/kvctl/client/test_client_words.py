@@ -40,7 +40,8 @@ def kv(node: SmallNode) -> Iterator[Client]:
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_help_shows_what_is_for_keys_and_where_the_rest_is(kind: type[Any]) -> None:
     """Whoever types `help(Client)` looks for get and put, and not for plans and events."""
-    text = pydoc.plain(pydoc.render_doc(kind))
+    text, _, deprecated = pydoc.plain(pydoc.render_doc(kind)).partition("compat.DeprecatedMembers:")
+    assert deprecated.count("(self") <= deprecated.count("Deprecated: use `admin.")
     assert " put(self" in text and "help(kv.admin)" in text
     operators = [name for name in vars(Admin) if not name.startswith("_")]
     assert operators and not [name for name in operators if f" {name}(self" in text]
