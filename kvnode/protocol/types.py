@@ -77,7 +77,26 @@ DEFAULT, MAJORITY, ALL = 0, -1, -2
 """Stand-ins for a number of replicas. The coordinator replaces them by one that fits the owners."""
 
 
-class Version(Struct, frozen=True, array_like=True, gc=False):
+class Intent(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """A transaction's lock on a register, with what it writes there if it commits."""
+
+    id: Actor
+    """Random, and another one in each attempt at the transaction."""
+    began: WallMillis
+    """When its first attempt began. Of two that wait for each other, the older one goes on."""
+    first: WireKey
+    """The key whose intent is the commit record."""
+    until: WallMillis = 0
+    """From when others abort the transaction instead of waiting for it."""
+    write: tuple[Value | None, int, int] | None = None
+    """Value, expiry and `meta` of the next version; None if the key is only read."""
+    committed: bool = False
+    """Set in the first key alone, which has its new value then."""
+    others: tuple[WireKey, ...] = ()
+    """The other keys of a committed transaction."""
+
+
+class Version(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """One value of a key, or a tombstone (`value=None`). It never changes once it is minted."""
 
     actor: Actor
@@ -93,6 +112,10 @@ class Version(Struct, frozen=True, array_like=True, gc=False):
     """Which write of that author it is. Later writes of a key have higher numbers."""
     meta: int = 0
     """What a front door keeps beside a value: its kind, and the flags of a memcached client."""
+    writes: bytes = b""
+    """Of a register: the ids of its latest writes."""
+    intent: Intent | None = None
+    """Of a register: the transaction that has locked it. Taking and dropping a lock keep the dot."""
 
 
 KIND_BITS, FLAG_BITS, LEASE_BITS = 8, 32, 2
@@ -111,6 +134,11 @@ def unpack_meta(meta: int) -> tuple[int, int, int]:
     """The kind, the flags and the lease in a `meta`."""
     above = meta >> KIND_BITS
     return meta % (1 << KIND_BITS), above % (1 << FLAG_BITS), above >> FLAG_BITS
+
+
+def version_token(time: Time, *, exists: bool) -> bytes:
+    """The version of a register as a transaction watches it. Time 0 is that of a missing key."""
+    return b"%d %d" % (time, exists)
 
 
 def expired(version: Version, wall: int) -> bool:
