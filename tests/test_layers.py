@@ -26,6 +26,8 @@ from tests.harness.source import (
     within,
 )
 
+PURE_AUTH = ("kvnode.auth.roles", "kvnode.auth.identities", "kvnode.auth.guard")
+
 
 def allowed_in(path: str) -> tuple[str, ...]:
     """The packages of ours that a file may import."""
@@ -36,18 +38,22 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode.config", "kvnode.protocol")
         case ["kvnode", "core", *_]:
             return ("kvnode.config", "kvnode.protocol", "kvnode.core")
+        case ["kvnode", "auth", *_]:
+            return ("kvnode.config", "kvnode.protocol", "kvnode.auth")
         case ["kvnode", "fronts", *_]:
-            pure = ("kvnode.core.functions", "kvnode.core.values")
+            pure = ("kvnode.core.functions", "kvnode.core.values", *PURE_AUTH)
             return ("kvnode.config", "kvnode.protocol", *pure, "kvnode.fronts")
         case ["kvnode", "shell" | "sim" as side, *_]:
             below = ("kvnode.config", "kvnode.protocol", "kvnode.core", "kvnode.fronts")
-            return (*below, f"kvnode.{side}")
+            return (*below, "kvnode.auth", f"kvnode.{side}")
         case ["kvnode", *_]:
             return ("kvnode",)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
         case ["kvctl", "render", "explain.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
+        case ["kvctl", "client" | "local", *_] | ["kvctl", "cli", "nodes", "auth.py"]:
+            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.auth")
         case _:
             return ("kvctl", "kvnode.config", "kvnode.protocol")
 
@@ -246,6 +252,7 @@ DOORS = ("open", "print", "input", "hash", "id")
 def test_the_core_the_fronts_and_the_protocol_are_pure() -> None:
     """No clock, socket, file, thread, asyncio or logging: the simulator could not replay them."""
     folders = ("kvnode/core/", "kvnode/fronts/", "kvnode/protocol/")
+    folders += tuple(name.replace(".", "/") for name in PURE_AUTH)
     pure = [path for path in NODE if path.startswith(folders)]
     wrong = [
         f"{path}:{line} imports {name}"

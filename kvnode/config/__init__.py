@@ -15,6 +15,7 @@ socket.
     topology.py     how the next ring is chosen, and partitions move to their new owners
     storage.py      commits, flushes, the log
     fronts.py       the front doors: clients of Redis and memcached
+    auth.py         keys and roles: connections without an identity, the log of refusals
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
     textfile.py     the encoding of a text file, by its first bytes
@@ -23,6 +24,7 @@ Code reads all of them as `config.NAME`; the tests and the planted bugs change t
 a simulated run may take is no limit of a node: that stays in `kvnode.sim`.
 """
 
+from kvnode.config.auth import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *

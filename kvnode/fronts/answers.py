@@ -78,12 +78,6 @@ def ping(args: Args) -> Request:
     return Known(args[0] if args else Simple("PONG"))
 
 
-def check_user(name: bytes) -> None:
-    """There is one user, and any password is right for it."""
-    if name != b"default":
-        raise Refused(WRONG_PASSWORD)
-
-
 def check_name(name: bytes, what: str) -> None:
     """Names are printed in lists with spaces between them."""
     if any(not ord("!") <= byte <= ord("~") for byte in name):

@@ -120,7 +120,7 @@ echo          2 fast           0  0 0 connection  Answers the argument
 quit         -1 fast           0  0 0 connection  Closes the connection
 reset         1 fast           0  0 0 connection  Makes the connection as if it were new
 hello        -1 fast           0  0 0 connection  Chooses the version of the protocol
-auth         -2 fast           0  0 0 connection  Accepts the default user, who has no password
+auth         -2 fast           0  0 0 connection  Logs in, on a node with keys
 select        2 fast           0  0 0 connection  Chooses database 0, the only one
 client       -2 -              0  0 0 connection  What the node knows of its clients
 client|id       2 -            0  0 0 connection  The number of this connection

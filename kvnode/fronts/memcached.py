@@ -54,12 +54,16 @@ class MemcachedConnection(Connection):
             if line.words == [b"quit"] or _is_http(line):
                 self._closing = True
                 return
-            if line.words[:1] == [b"stats"]:
-                self._pipeline.add(self._stats(tuple(line.words[1:])), show)
-            else:
-                request, packer = _read(line)
-                self._pipeline.add(request, partial(self._counted, request, packer))
+            self._accept_line(line)
         self._closing = self._lines.broken
+
+    def _accept_line(self, line: CommandLine) -> None:
+        """The only way in for commands: `guarded.py` checks them here."""
+        if line.words[:1] == [b"stats"]:
+            self._pipeline.add(self._stats(tuple(line.words[1:])), show)
+        else:
+            request, packer = _read(line)
+            self._pipeline.add(request, partial(self._counted, request, packer))
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
         return Then(Ask(b"STATS", words), lambda told: Known(self._tally.stats(words, told)))

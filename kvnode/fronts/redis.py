@@ -126,17 +126,20 @@ class RedisConnection(Connection):
         """Bytes from the client."""
         if self._closing:
             return
-        commands = self._requests.feed(data)
+        self._accept_all(self._requests.feed(data))
+        if self._requests.problem is not None and not self._closing:
+            self._pipeline.add(Known(self._requests.problem), self._packer())
+            self._closing = True
+
+    # ---- from a command to a request -----------------------------------------------------------
+
+    def _accept_all(self, commands: list[Command]) -> None:
+        """The only way in for commands: `guarded.py` checks them here."""
         if not (1 < len(commands) <= config.TOGETHER_MAX and self._accept_gets(commands)):
             for command in commands:
                 self._accept(command)
                 if self._closing:
                     return
-        if self._requests.problem is not None:
-            self._pipeline.add(Known(self._requests.problem), self._packer())
-            self._closing = True
-
-    # ---- from a command to a request -----------------------------------------------------------
 
     def _accept_gets(self, commands: list[Command]) -> bool:
         """The short way for a packet of nothing but GET. False if each has to go by itself."""
@@ -297,8 +300,8 @@ class RedisConnection(Connection):
         rest = list(args[1:])
         while rest:
             match [rest[0].upper(), *rest[1:]]:
-                case [b"AUTH", user, _, *rest]:
-                    answers.check_user(user)
+                case [b"AUTH", user, password, *rest]:
+                    self._log_in(user, password)
                 case [b"SETNAME", name, *rest]:
                     answers.check_name(name, "Client names")
                 case _:
@@ -308,12 +311,15 @@ class RedisConnection(Connection):
         return Known(answers.greeting(version, self.number))
 
     def _auth(self, args: Args) -> Request:
-        if len(args) == 1:
-            return Known(answers.NO_PASSWORD)
         if len(args) > 2:
             return Known(SYNTAX)
-        answers.check_user(args[0])
+        self._log_in(args[0] if len(args) == 2 else None, args[-1])
         return Known(OK)
+
+    def _log_in(self, user: bytes | None, password: bytes) -> None:
+        """A node without keys has one user, and any password is right for it. Raises `Refused`."""
+        if user != b"default":
+            raise Refused(answers.NO_PASSWORD if user is None else answers.WRONG_PASSWORD)
 
     def _select(self, args: Args) -> Request:
         return Known(OK if integer(args[0]) == 0 else answers.NO_DATABASE)

@@ -4,6 +4,7 @@ serve.py       a node from its start to its end: begin here
 loop.py        one thread: reads messages, takes a turn, sends, commits, acknowledges
 transport.py   frames over ZeroMQ. `sharing.py` and `unread.py` keep greedy and deaf clients in bounds
 doors.py       sockets for clients of Redis and memcached
+security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world

@@ -30,6 +30,8 @@ IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
 """The same numbers as ZeroMQ's POLLIN and POLLOUT."""
 MARK = b"front:"
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
+Admit = Callable[[str, socket.socket, Connection], socket.socket]
+"""Gives a new connection of a protocol its login, and returns the socket to use: TLS, perhaps."""
 
 
 def listener_at(host: str, port: int) -> socket.socket:
@@ -141,7 +143,8 @@ class Guest:
 class Doors:
     """All front doors of one node, and who came in."""
 
-    def __init__(self, rng: Random, tell: Tell) -> None:
+    def __init__(self, rng: Random, tell: Tell, admit: Admit | None = None) -> None:
+        """`admit` is given on a node with keys."""
         self._selector = selectors.DefaultSelector()
         own = getattr(self._selector, "fileno", None)
         self._descriptor: list[tuple[int, int]] = [(own(), IN)] if own is not None else []
@@ -156,6 +159,7 @@ class Doors:
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
         self._cursors = Cursors(rng)
+        self._admit = admit
         self._tell = tell
         self._number = 0
         self._now: Millis = 0
@@ -269,6 +273,12 @@ class Doors:
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
             desk = Desk(door.speaks(self._number), self._cursors, self._tell)
+            if self._admit is not None:
+                try:
+                    connection = self._admit(door.protocol, connection, desk.connection)
+                except OSError:  # it has gone already
+                    connection.close()
+                    continue
             guest = Guest(connection, name, desk, door)
             door.connections += 1
             self._guests[connection.fileno()] = self.guests[name] = guest

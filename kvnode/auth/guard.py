@@ -1,0 +1,175 @@
+"""The guard: the one place that decides whether an identity may do something.
+
+Promises: each refusal is counted, and each action of an operator is logged with who did it. However
+many refusals there are, they make few lines of the log. Never: logs a value or a password, or has a
+socket or a clock.
+
+    a frame       ─► `screen` ─┐
+                               ├─► `permits` ─► `roles.py`
+    a door's command ─► `Login` ┘
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import msgspec
+
+from kvnode import config
+from kvnode.auth.identities import Identities, Principal, fingerprint
+from kvnode.auth.roles import NEEDS, Action, Role, action_name, needed
+from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
+from kvnode.protocol.types import Millis
+
+ROUTINE = {
+    role: frozenset(action for action, least in NEEDS.items() if least <= min(role, Role.WRITE))
+    for role in Role
+}
+"""Role -> the actions that it may do and that are not logged: those of nearly every request."""
+REVOKED = "this key is not in the node's list of identities"
+ASK_OPERATOR = "kvctl auth ls, where the cluster's keys are kept"
+OTHERS = "others, which are not told one by one"
+
+
+class Guard:
+    """The decisions of one node."""
+
+    def __init__(self, identities: Identities, counters: Counter[str]) -> None:
+        self.identities = identities
+        """The list in force. A reload replaces it."""
+        self.counters = counters
+        self._actions: list[str] = []
+        """What operators did since the last `take_events`."""
+        self._refusals: Counter[str] = Counter()
+        """Text -> how often. Invariant: at most `REFUSALS_LOG_LINES` texts, and `OTHERS`."""
+        self._log_at: Millis = 0
+
+    def permits(self, who: Principal, action: Action, details: str = "") -> bool:
+        """Whether this identity may do this. `details` go into the log of operators' actions."""
+        least = needed(action)
+        if who.role < least:
+            self.refuse("role", denial(who, action))
+            return False
+        if least == Role.ADMIN:
+            self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
+        return True
+
+    def is_member(self, user: str) -> bool:
+        """Whether a frame from the connection with this public key may speak as a member."""
+        who = self.identities.by_key.get(user)
+        if who is None:
+            self.refuse("key", f"the key {user} is revoked")
+        elif who.role != Role.NODE:
+            self.refuse("role", f"{who.name} has the role {who.role}, and spoke as a member")
+        return who is not None and who.role == Role.NODE
+
+    def screen(self, user: str, messages: list[Message]) -> tuple[list[Message], list[Message]]:
+        """A client's messages that may pass, and the replies to those that may not. `user` is the
+        public key of the connection on which they came.
+        """
+        who = self.identities.by_key.get(user)
+        if who is not None and ROUTINE[who.role].issuperset(map(type, messages)):
+            return messages, []
+        passed: list[Message] = []
+        replies: list[Message] = []
+        for message in messages:
+            kind = type(message)
+            if who is None:
+                self.refuse("key", f"the key {user} is revoked")
+            elif self.permits(who, kind, _details(message) if needed(kind) == Role.ADMIN else ""):
+                passed.append(message)
+                continue
+            if isinstance(message, ClientRequest):
+                why = REVOKED if who is None else denial(who, kind)
+                replies.append(Failed(message.rid, 0, Error.REFUSED, why, ASK_OPERATOR))
+        return passed, replies
+
+    def refuse(self, cause: str, text: str, times: int = 1) -> None:
+        """Count a refusal as `refused_CAUSE`, and keep its text for the log."""
+        self.counters[f"refused_{cause}"] += times
+        room = text in self._refusals or len(self._refusals) < config.REFUSALS_LOG_LINES
+        self._refusals[text if room else OTHERS] += times
+
+    def take_events(self, now: Millis) -> list[tuple[str, str]]:
+        """Kind and text of the events that are due for the log."""
+        events = [("audit", text) for text in self._actions]
+        self._actions.clear()
+        if self._refusals and now >= self._log_at:
+            self._log_at = now + config.REFUSALS_LOG_MS
+            events += [
+                ("refused", f"refused{f' {count} times' if count > 1 else ''}: {text}")
+                for text, count in self._refusals.items()
+            ]
+            self._refusals.clear()
+        return events
+
+
+def denial(who: Principal, action: Action) -> str:
+    """Why this identity may not do this."""
+    return f"{who.name} has the role {who.role}, and {action_name(action)} needs {needed(action)}"
+
+
+def _details(order: Message) -> str:
+    """The arguments of an order, as JSON."""
+    fields = msgspec.structs.asdict(order)
+    shown = {
+        name: repr(value) if isinstance(value, msgspec.Struct) else getattr(value, "name", value)
+        for name, value in fields.items()
+        if name not in ("rid", "timeout_ms", "deadline")
+    }
+    return msgspec.json.encode(shown).decode() if shown else ""
+
+
+class Login:
+    """Who is at the other end of one connection to a front door."""
+
+    def __init__(self, guard: Guard, door: str, host: str) -> None:
+        """`door` is the protocol, `host` the client's address."""
+        self.identity: Principal | None = None
+        self.ever = False
+        """Whether the connection has had an identity."""
+        self.failures = 0
+        """How many wrong passwords it has sent."""
+        self._guard, self._door, self._host = guard, door, host
+
+    def by_password(self, name: bytes, password: bytes) -> bool:
+        """Take the identity with this name and password. False if there is none."""
+        identities = self._guard.identities
+        found = identities.with_password(name, password)
+        if found is None:
+            self.failures += 1
+            # An unknown name is not repeated: it may be a password in the wrong place.
+            known = identities.by_name.get(name.decode("latin-1"))
+            whose = f"the password of {known.name}" if known else "a user name"
+            self.refuse("password", f"got {whose} wrong")
+            return False
+        self.identity, self.ever = found, True
+        return True
+
+    def by_certificate(self, cert: bytes) -> bool:
+        """Take the identity with this certificate, whose key the client has proved to have."""
+        self.identity = self._guard.identities.by_fingerprint.get(fingerprint(cert))
+        if self.identity is None:
+            self.refuse("certificate", f"has the unlisted certificate {fingerprint(cert)}")
+            return False
+        self.ever = True
+        return True
+
+    def permits(self, command: str) -> bool:
+        """Whether this connection may send this command of its door."""
+        if self.identity is None:
+            self.refuse("anonymous", "sent a command without an identity")
+            return False
+        return self._guard.permits(self.identity, (self._door, command), f"from {self._host}")
+
+    def refuse(self, cause: str, what: str) -> None:
+        """Count and log a refusal of this client, who did `what`."""
+        self._guard.refuse(cause, f"the {self._door} client at {self._host} {what}")
+
+    def review(self) -> bool:
+        """Drop the identity if the list in force has changed or removed it. True if so."""
+        who = self.identity
+        if who is None or self._guard.identities.by_name.get(who.name) == who:
+            return False
+        self.identity = None
+        return True

@@ -1,0 +1,148 @@
+"""The list of identities: who is known to a node, by which credentials, and in which role.
+
+Promises: a list is taken whole or not at all, and an error names the line. A credential belongs to
+one identity. Never: holds a secret, or repeats the text of a wrong line, where one may stand.
+
+    # NAME  ROLE   CREDENTIALS
+    n1      node   key=BASE64
+    app     write  key=BASE64 password=SHA256 cert=BASE64
+
+`key` is a public CURVE key. `password` is the SHA-256 of a password for the Redis door; `kvctl auth
+new` draws passwords of 256 bits, so a slow hash would add nothing. `cert` is a client certificate
+for the memcached door, in DER.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+from base64 import b64decode, b64encode
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.auth.roles import ROLES, Role
+from kvnode.protocol.names import valid_name
+
+KEY_BYTES = 32
+"""The length of a CURVE key, and of a SHA-256."""
+CREDENTIALS = ("key", "password", "cert")
+
+
+class AuthProblem(Exception):
+    """Why a key, a certificate or a list of identities cannot be used, as a sentence."""
+
+
+class Principal(Struct, frozen=True):
+    """An identity: one line of the list. A credential that it lacks is empty."""
+
+    name: str
+    role: Role
+    key: bytes = b""
+    password: bytes = b""
+    """The SHA-256 of the password."""
+    cert: bytes = b""
+
+    @property
+    def line(self) -> str:
+        """This identity as a line of the list, without the line end."""
+        texts = key_text(self.key), self.password.hex(), key_text(self.cert)
+        given = [f"{kind}={text}" for kind, text in zip(CREDENTIALS, texts, strict=True) if text]
+        return " ".join([self.name, str(self.role), *given])
+
+
+def key_text(key: bytes) -> str:
+    """A public key as it stands in the list and in the log."""
+    return b64encode(key).decode()
+
+
+def password_hash(password: bytes) -> bytes:
+    """What the list keeps of a password."""
+    return hashlib.sha256(password).digest()
+
+
+def fingerprint(cert: bytes) -> str:
+    """The SHA-256 of a certificate in DER, as `openssl x509 -fingerprint -sha256` prints it."""
+    return hashlib.sha256(cert).digest().hex(":").upper()
+
+
+class Identities:
+    """A whole list, for look-up. It never changes, so threads may share it."""
+
+    def __init__(self, identities: Iterable[Principal]) -> None:
+        self.by_name = {identity.name: identity for identity in identities}
+        self.by_key = {key_text(each.key): each for each in self.by_name.values() if each.key}
+        self.by_fingerprint = {
+            fingerprint(each.cert): each for each in self.by_name.values() if each.cert
+        }
+
+    def with_password(self, name: bytes, password: bytes) -> Principal | None:
+        """The identity of this name, if that is its password. The time taken tells neither."""
+        identity = self.by_name.get(name.decode("latin-1"))
+        listed = identity.password if identity is not None else b""
+        right = hmac.compare_digest(password_hash(password), listed or bytes(KEY_BYTES))
+        return identity if right and listed else None
+
+    @property
+    def digest(self) -> str:
+        """A short hash that is the same for equal lists, whatever their order and comments."""
+        lines = sorted(identity.line for identity in self.by_name.values())
+        return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:12]
+
+
+def parse_identities(text: bytes) -> Identities:
+    """The identities in the text of a list. Raises `AuthProblem`."""
+    if len(text) > config.AUTH_FILE_BYTES_MAX:
+        raise AuthProblem(f"a list has at most {config.AUTH_FILE_BYTES_MAX:,} bytes")
+    identities = []
+    first_at: dict[tuple[str, str | bytes], int] = {}
+    for number, line in enumerate(text.split(b"\n"), 1):
+        words = words_of(line)
+        if not words:
+            continue
+        try:
+            identity = _identity(words)
+        except AuthProblem as problem:
+            raise AuthProblem(f"line {number}: {problem}") from None
+        for kind in ("name", "key", "cert"):
+            value = getattr(identity, kind)
+            if value and (first := first_at.setdefault((kind, value), number)) != number:
+                raise AuthProblem(f"line {number}: this {kind} stands in line {first} already")
+        identities.append(identity)
+    return Identities(identities)
+
+
+def words_of(line: bytes) -> list[str]:
+    """The words of a line, without its comment. The first one is the name."""
+    return [word.decode("latin-1") for word in line.partition(b"#")[0].split()]
+
+
+def _identity(words: list[str]) -> Principal:
+    if len(words) < 3:
+        raise AuthProblem("expected NAME ROLE and at least one of key=, password=, cert=")
+    name, role, *rest = words
+    if not valid_name(name):
+        raise AuthProblem("a name has at most 64 letters, digits and . _ -")
+    if role not in ROLES:
+        raise AuthProblem(f"the role must be one of {', '.join(ROLES)}")
+    found: dict[str, bytes] = {}
+    for word in rest:
+        kind, _, text = word.partition("=")
+        if kind not in CREDENTIALS or kind in found:
+            raise AuthProblem("expected key=, password= or cert=, each at most once")
+        found[kind] = _credential(kind, text)
+    if ROLES[role] == Role.NODE and found.keys() != {"key"}:
+        raise AuthProblem("an identity of role node has a key and nothing else")
+    return Principal(name, ROLES[role], **found)
+
+
+def _credential(kind: str, text: str) -> bytes:
+    try:
+        value = bytes.fromhex(text) if kind == "password" else b64decode(text, validate=True)
+    except ValueError:
+        value = b""
+    if not value or (kind != "cert" and len(value) != KEY_BYTES):
+        forms = {"key": "32 bytes in base64", "password": "a SHA-256 in hex", "cert": "base64"}
+        raise AuthProblem(f"{kind}= must be {forms[kind]}")
+    return value

@@ -1,0 +1,100 @@
+"""Roles, and the least role that each message and each command of a front door needs.
+
+Promises: whatever the table does not name needs the role `node`, which no user of a front door can
+have. So a new message or command is refused until it is entered here, and a test says that it is
+missing. Never: decides about a connection: `guard.py` does.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import TypeAlias
+
+from kvnode.protocol import messages as m
+
+
+class Role(IntEnum):
+    """What an identity may do. Each role includes those before it."""
+
+    READ = 1
+    """Read keys, and look at the cluster."""
+    WRITE = 2
+    """Write and delete keys."""
+    ADMIN = 3
+    """Change the cluster. Each such action is logged with the name of its identity."""
+    NODE = 4
+    """Speak as a member."""
+
+    def __str__(self) -> str:
+        return self.name.lower()
+
+
+ROLES = {str(role): role for role in Role}
+
+Action: TypeAlias = type | tuple[str, str]
+"""The type of a message, or the protocol of a front door and one of its commands."""
+
+REDIS, MEMCACHED = "redis", "memcached"
+
+_MESSAGES: dict[Role, tuple[type, ...]] = {
+    Role.READ: (m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
+    Role.WRITE: (m.Put,),
+    Role.ADMIN: (
+        *(m.DeliverHints, m.DropHints, m.ThrottleHints, m.RunRepair, m.PauseRepair, m.WaiveVotes),
+        *(m.SetFault, m.HealFault),
+        *(m.StageChange, m.ClearStaged, m.CommitPlan, m.CancelMoves, m.ThrottleMoves),
+    ),
+}
+
+_COMMANDS: dict[tuple[str, Role], str] = {
+    (REDIS, Role.READ): """
+        get mget strlen getrange substr lcs getbit bitcount bitpos
+        exists touch type randomkey keys scan ttl pttl expiretime pexpiretime dbsize wait
+        object object|encoding object|freq object|idletime object|refcount object|help
+        hget hmget hgetall hkeys hvals hlen hexists hstrlen hscan
+        multi exec discard watch unwatch
+        ping echo quit reset hello auth select time info readonly readwrite asking
+        client client|id client|getname client|setname client|setinfo client|info client|no-evict
+        client|no-touch client|reply client|tracking client|getredir client|help
+        config config|get config|help function function|list function|help
+        command command|count command|docs command|info command|list command|getkeys command|help
+        cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
+        cluster|myid cluster|countkeysinslot cluster|help
+        kv.mode kv.explain kv.story kv.siblings
+    """,
+    (REDIS, Role.WRITE): """
+        set setnx setex psetex getset getdel getex mset msetnx append setrange setbit
+        incr decr incrby decrby incrbyfloat
+        del unlink rename renamenx copy expire pexpire expireat pexpireat persist
+        hset hmset hsetnx hdel hincrby hincrbyfloat
+    """,
+    (REDIS, Role.ADMIN): """
+        flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
+    """,
+    (MEMCACHED, Role.READ): "get gets me mn stats version verbosity quit",
+    # `mg` writes: it takes the lease of a stale value.
+    (MEMCACHED, Role.WRITE): """
+        set add replace append prepend cas delete incr decr touch gat gats mg ms md ma
+    """,
+    (MEMCACHED, Role.ADMIN): "flush_all stats|reset stats|detail slabs cache_memlimit",
+}
+"""A subcommand stands behind its command and a bar."""
+
+NEEDS: dict[Action, Role] = {
+    **{kind: role for role, kinds in _MESSAGES.items() for kind in kinds},
+    **{(door, name): role for (door, role), names in _COMMANDS.items() for name in names.split()},
+}
+"""Action -> the least role that may do it."""
+
+
+def needed(action: Action) -> Role:
+    """The least role that may do this."""
+    return NEEDS.get(action, Role.NODE)
+
+
+def action_name(action: Action) -> str:
+    """An action as people read it: `Put`, `CLIENT KILL`, `flush_all`."""
+    if isinstance(action, type):
+        return action.__name__
+    door, command = action
+    return (command.upper() if door == REDIS else command).replace("|", " ")

@@ -1,0 +1,25 @@
+"""Limits of keys and roles.
+
+Promises: a connection without an identity costs a node little memory, and only for a short time.
+Never: says who may do what (`kvnode/auth/roles.py`).
+"""
+
+from __future__ import annotations
+
+AUTH_FILE_BYTES_MAX = 4 * 1024 * 1024
+"""Largest list of identities, and largest key file. A larger one is refused."""
+
+LOGIN_MS_MAX = 10_000
+"""A connection to a front door that has no identity after this time is closed."""
+
+LOGIN_BYTES_MAX = 4 * 1024
+"""Bytes that a Redis client may send without an identity. Beyond them its connection is closed."""
+
+LOGIN_TRIES_MAX = 3
+"""Wrong passwords after which a connection is closed."""
+
+REFUSALS_LOG_MS = 2_000
+"""Refusals are logged at most this often, equal ones as one line with their number."""
+
+REFUSALS_LOG_LINES = 8
+"""Different refusals that are logged at a time. One more line gives the number of the others."""

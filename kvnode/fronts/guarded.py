@@ -1,0 +1,128 @@
+"""Connections to the front doors of a keyed node: each command passes the guard first.
+
+Promises: a client without an identity is told only that it needs one, and can make the node keep
+only `LOGIN_BYTES_MAX` for it. A refused command is not carried out, and spoils its transaction.
+Never: decides itself (`kvnode/auth/guard.py` does).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvnode import config
+from kvnode.auth.guard import ROUTINE, Login, denial
+from kvnode.auth.roles import MEMCACHED, NEEDS, REDIS
+from kvnode.core.functions import Problem
+from kvnode.core.functions.content import Refused
+from kvnode.fronts import answers
+from kvnode.fronts.asking import Known, Request
+from kvnode.fronts.commands import PARENTS, Spec, look_up
+from kvnode.fronts.connection import Connection
+from kvnode.fronts.memcached import UNKNOWN, MemcachedConnection
+from kvnode.fronts.memctext import CommandLine
+from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.resp import Command
+
+NO_AUTH = Problem("NOAUTH Authentication required.")
+BEFORE_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
+ROUTINE_WORDS = {
+    role: frozenset(
+        spelled.encode()
+        for action in actions
+        if isinstance(action, tuple) and action[0] == REDIS
+        if action[1].partition("|")[0] not in PARENTS | {"auth", "hello", "reset", "exec"}
+        for spelled in (action[1], action[1].upper())
+    )
+    for role, actions in ROUTINE.items()
+}
+"""Role -> the Redis commands that it may send whatever their arguments, as clients spell them. None
+of them can change the identity, so a packet of these is checked at once."""
+
+
+class Guarded(Connection):
+    """A connection that needs an identity."""
+
+    login: Login
+
+
+class GuardedRedis(RedisConnection, Guarded):
+    """A Redis client, who gets its identity by AUTH or HELLO."""
+
+    _anonymous_bytes = 0
+
+    def receive(self, data: bytes) -> None:
+        """Bytes from the client. Without an identity, only as many are parsed as a login needs."""
+        if self.login.identity is None:
+            room = config.LOGIN_BYTES_MAX - self._anonymous_bytes
+            head, data = data[:room], data[room:]
+            self._anonymous_bytes += len(head)
+            super().receive(head)
+        if self.login.identity is not None:
+            self._anonymous_bytes = 0
+            if data:
+                super().receive(data)
+        elif data and not self._closing:
+            self.login.refuse("anonymous", "sent too much without an identity")
+            self._pipeline.add(Known(NO_AUTH), self._packer())
+            self._closing = True
+
+    def _accept_all(self, commands: list[Command]) -> None:
+        who = self.login.identity
+        if who is not None and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands]):
+            return super()._accept_all(commands)
+        for command in commands:
+            problem = self._refusal(command)
+            if problem is None:
+                super()._accept_all([command])
+            else:
+                self._spoilt = True
+                self._pipeline.add(Known(problem), self._packer())
+            if self._closing:
+                break
+        return None
+
+    def _refusal(self, command: Command) -> Problem | None:
+        """Why this connection may not send a command; None if it may."""
+        who, word = self.login.identity, command[0].lower()
+        if word in answers.HTTP or (who is None and word in BEFORE_LOGIN):
+            return None
+        spec = look_up(command)
+        if who is not None and not isinstance(spec, Spec):
+            return spec
+        name = spec.name if isinstance(spec, Spec) else ""
+        if self.login.permits(name):
+            return None
+        return NO_AUTH if who is None else Problem(f"NOPERM {denial(who, (REDIS, name))}")
+
+    def _log_in(self, user: bytes | None, password: bytes) -> None:
+        if not self.login.by_password(b"default" if user is None else user, password):
+            self._closing = self.login.failures >= config.LOGIN_TRIES_MAX
+            raise Refused(answers.WRONG_PASSWORD)
+
+    def _hello(self, args: Sequence[bytes]) -> Request:
+        before = self.version, self.name
+        greeting = super()._hello(args)
+        if self.login.identity is None:
+            self.version, self.name = before
+            return Known(NO_AUTH)
+        return greeting
+
+    def _reset(self, args: Sequence[bytes]) -> Request:
+        self.login.identity = None
+        return super()._reset(args)
+
+
+class GuardedMemcached(MemcachedConnection, Guarded):
+    """A memcached client, who gets its identity by the certificate of its TLS handshake."""
+
+    def _accept_line(self, line: CommandLine) -> None:
+        names = ["|".join(word.decode("latin-1") for word in line.words[:n]) for n in (2, 1)]
+        name = next((name for name in names if (MEMCACHED, name) in NEEDS), None)
+        who = self.login.identity
+        if name is None:
+            line = CommandLine([], None, UNKNOWN)
+        elif not self.login.permits(name):
+            why = denial(who, (MEMCACHED, name)) if who is not None else "no identity"
+            quiet = [b"noreply"] if line.words[-1] == b"noreply" else []
+            line = CommandLine(quiet, None, Problem(f"CLIENT_ERROR {why}"))
+        super()._accept_line(line)
