@@ -199,12 +199,21 @@ def _runs(record: Path) -> bool:
     """Whether there is a process of this pid. It may be another one: then connecting will tell."""
     try:
         pid = msgspec.json.decode(record.read_bytes(), type=Recorded).pid
-        if not Path("/proc/self/stat").exists():  # macOS, where launchd reaps what has ended
-            os.kill(pid, 0)
-            return True
+        if not Path("/proc/self/stat").exists():
+            return _runs_by_psutil(pid)
         state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
     except (OSError, msgspec.MsgspecError):
         return False
     # A process that has ended is listed until its parent asks for it. In a container without an
     # init nobody does.
     return state not in (b"Z", b"X")
+
+
+def _runs_by_psutil(pid: int) -> bool:
+    """Whether a process runs, on a system without /proc. Loading psutil slows every command."""
+    import psutil
+
+    try:
+        return psutil.Process(pid).status() not in ("zombie", "dead")
+    except psutil.Error:
+        return False
