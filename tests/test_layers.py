@@ -50,7 +50,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode",)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
-        case ["kvctl", "render", "explain.py"]:
+        case ["kvctl", "render", "explain.py" | "why.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "client" | "local", *_] | ["kvctl", "cli", "nodes", "auth.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.auth")
@@ -60,7 +60,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
 
 def test_imports_go_down_the_layers_only() -> None:
     """protocol <- core <- fronts <- shell | sim <- kvnode.__main__; kvctl sees the protocol and
-    config, no more. Only `explain` also sees how nodes merge copies, because it foretells that.
+    config, no more. Only `explain` and `why` also see how nodes merge copies, to foretell that.
     """
     wrong = [
         f"{path}:{line} imports {name}, not one of {allowed_in(path)}"

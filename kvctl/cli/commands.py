@@ -16,6 +16,7 @@ GROUPS = {
     },
     "Look": {
         "status": "nodes.status", "check": "nodes.status", "explain": "keys.values",
+        "why": "keys.why",
         "node": "nodes.node", "ring": "nodes.ring", "hints": "nodes.hints",
         "repair": "nodes.repair", "events": "nodes.events", "dashboard": "programs.dashboard",
         "serve": "programs.serve", "report": "programs.report",

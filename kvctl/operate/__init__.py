@@ -1,6 +1,7 @@
 """What `kvctl` does to a running cluster, apart from reading and writing keys.
 
 look.py         a look at the whole cluster, on every side of a split. Read this first
+replicas.py     the copies of one key, on every side of a split
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it

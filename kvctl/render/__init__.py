@@ -2,6 +2,7 @@
 
 keys.py       get, put, delete, scan
 explain.py    where a key lives and what each copy holds; `register.py` is its part for mode `strong`
+why.py        the same copies as sentences with their evidence; `dots.py` names versions for both
 cluster.py    status, check, nodes, events
 node.py       one node: info and stats
 liveness.py   which node sees which

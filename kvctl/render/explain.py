@@ -8,16 +8,23 @@ and hide versions, so that `explain` and `get` agree. Never: trusts what a node 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import reduce
-from itertools import combinations
+from itertools import combinations, islice
 from typing import TypeAlias
 
 import msgspec
 
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64, utc
+from kvctl.render.dots import LEGEND, DotNames, dots_in, seen_by
 from kvctl.render.keys import dot_json
-from kvctl.render.register import is_register, register_json, register_lines, register_read
+from kvctl.render.register import (
+    ballot_names,
+    is_register,
+    register_json,
+    register_lines,
+    register_read,
+)
 from kvnode.core.values.echoes import echoes
 from kvnode.core.values.versions import live, merge
 from kvnode.protocol import requests as m
@@ -62,7 +69,7 @@ def explain_view(key: bytes, told: m.Explained, q: int, wall_ms: int) -> View:
                 "siblings": _versions_json(record_of(r) or (), wall_ms),
                 "digest": r.digest.hex() or None,
             }
-            for r, owner in _hints(told)
+            for r, owner in hints_of(told)
         ],
     }
     table = Table(
@@ -86,7 +93,7 @@ def explain_view(key: bytes, told: m.Explained, q: int, wall_ms: int) -> View:
     )
 
 
-def _hints(told: m.Explained) -> Iterator[tuple[m.ReplicaState, NodeId]]:
+def hints_of(told: m.Explained) -> Iterator[tuple[m.ReplicaState, NodeId]]:
     """Each node that keeps a hint, with the owner that it is for.
 
     An owner may keep one for another owner.
@@ -127,10 +134,11 @@ def replaced(record: Record) -> Record:
 
 def _versions_json(record: Record, wall_ms: int) -> list[Object]:
     over = replaced(record)
-    return [{**_version_json(v, wall_ms), "replaced": v in over} for v in record]
+    return [{**version_json(v, wall_ms), "replaced": v in over} for v in record]
 
 
-def _version_json(version: Version, wall_ms: int) -> Object:
+def version_json(version: Version, wall_ms: int) -> Object:
+    """One version, for programs."""
     value, encoding = (None, "utf-8") if version.value is None else text_or_base64(version.value)
     return {
         "dot": dot_json(version.actor, version.time),
@@ -143,7 +151,8 @@ def _version_json(version: Version, wall_ms: int) -> Object:
     }
 
 
-def _version_text(version: Version) -> str:
+def version_text(version: Version) -> str:
+    """The value of a version, for people."""
     return "(deleted)" if version.value is None else f'"{_short(show(version.value))}"'
 
 
@@ -155,6 +164,7 @@ def _picture(
     key: bytes, told: m.Explained, q: int, records: Records, wall_ms: int
 ) -> Iterator[str]:
     """The ring, the owners with their versions, the hints, and what a read would return."""
+    names, ballots = dot_names(told), ballot_names(told)
     at = min(told.slot * WIDTH // SLOTS, WIDTH - 1)
     yield (
         f"key {show(key)}  slot {told.slot} of {SLOTS}  partition {told.partition} of {q}  epoch "
@@ -172,52 +182,77 @@ def _picture(
             f"{show(replica.node)}  {show(state_of(replica, records[replica.node], wall_ms))}  digest "
             f"{replica.digest.hex()[:12] or '-'}"
         )
-        yield from _versions(records[replica.node] or (), wall_ms)
-        yield from register_lines(replica.register)
+        yield from _versions(records[replica.node] or (), names, wall_ms)
+        yield from register_lines(replica.register, ballots)
         if replica.grave:
             yield f"    the tombstone is still there: {show(replica.grave)}"
-    for holder, owner in _hints(told):
+    for holder, owner in hints_of(told):
         yield (
             f"{show(holder.node)}  keeps a hint for {show(owner)}  digest "
             f"{holder.digest.hex()[:12] or '-'}"
         )
         if holder.node not in records:
-            yield from _versions(record_of(holder) or (), wall_ms)
+            yield from _versions(record_of(holder) or (), names, wall_ms)
+    if any(records.values()):
+        yield f"({LEGEND})"
     yield ""
     if is_register(told):
         yield from register_read(told)
         return
     yield "a read would return now:"
-    answering = [
-        r.node
-        for r in told.replicas
-        if r.state in ("present", "absent") and records[r.node] is not None
-    ]
     for r in range(1, len(told.owners) + 1):
-        yield f"  R={r}  {_returns(r, [records[node] or () for node in answering], wall_ms)}"
+        yield f"  R={r}  {_returns(told, r, wall_ms)}"
 
 
-def _versions(record: Record, wall_ms: int) -> Iterator[str]:
+def dot_names(told: m.Explained) -> DotNames:
+    """The names of all dots in the copies and hints of a key."""
+    states = (*told.replicas, *told.hints)
+    return DotNames(dots_in(v for state in states for v in record_of(state) or ()))
+
+
+def _versions(record: Record, names: DotNames, wall_ms: int) -> Iterator[str]:
     over = replaced(record)
     for v in record:
-        text = f"    {v.actor:016x}/{v.time}  {utc(time_to_wall(v.time))}  {_version_text(v)}"
+        text = f"    {names.of(v)}  {utc(time_to_wall(v.time))}  {version_text(v)}"
         if v in over:
             text += "  replaced by a later write of the same writer"
         elif v.value is not None and expired(v, wall_ms):
             text += f"  expired at {utc(v.expires_at)}"
+        if seen := seen_by(v):
+            text += f"  has seen {_short(' '.join(names[dot] for dot in seen))}"
         yield text
 
 
-def _returns(r: int, held: list[Record], wall_ms: int) -> str:
-    """What a read of any `r` of these copies can return."""
-    if r > len(held):
-        return f"Unavailable: {len(held)} of the owners answer"
-    outcomes: dict[str, None] = {}
-    for count, some in enumerate(combinations(held, r)):
-        if count == SUBSETS_MAX:
-            break
-        values = [_version_text(v) for v in live(reduce(merge, some, ()), wall_ms)]
-        outcomes[" + ".join(dict.fromkeys(values)) or "not found"] = None
-    return "  or  ".join(outcomes) + (
-        "   (depends on who answers first)" if len(outcomes) > 1 else ""
+def _answering(states: Iterable[m.ReplicaState]) -> dict[NodeId, Record]:
+    """The records of those nodes that sent one."""
+    records = {s.node: record_of(s) for s in states if s.state in ("present", "absent")}
+    return {node: record for node, record in records.items() if record is not None}
+
+
+def read_results(told: m.Explained, r: int, wall_ms: int) -> dict[str, tuple[NodeId, ...]]:
+    """What a read of `r` copies in mode `eventual` can return, each with nodes that give this
+    result. Where owners are missing, fallbacks answer with their hints. Empty if the read fails.
+    """
+    owners = _answering(told.replicas)
+    hints = _answering(s for s in told.hints if s.record and s.node not in told.owners)
+    if r <= len(owners):
+        subsets: Iterable[tuple[NodeId, ...]] = combinations(owners, r)
+    else:
+        subsets = ((*owners, *rest) for rest in combinations(hints, r - len(owners)))
+    held = owners | hints
+    results: dict[str, tuple[NodeId, ...]] = {}
+    for nodes in islice(subsets, SUBSETS_MAX):
+        merged: Record = reduce(merge, (held[node] for node in nodes), ())
+        values = dict.fromkeys(version_text(v) for v in live(merged, wall_ms))
+        results.setdefault(" + ".join(values) or "not found", nodes)
+    return results
+
+
+def _returns(told: m.Explained, r: int, wall_ms: int) -> str:
+    """What a read of any `r` copies can return."""
+    results = read_results(told, r, wall_ms)
+    if not results:
+        return f"Unavailable: {len(_answering(told.replicas))} of the owners answer"
+    return "  or  ".join(results) + (
+        "   (depends on who answers first)" if len(results) > 1 else ""
     )

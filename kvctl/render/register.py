@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kvctl.output import Object, show, text_or_base64, utc
+from kvctl.render.dots import Dot, DotNames
 from kvctl.render.keys import dot_json
 from kvnode.protocol import requests as m
 from kvnode.protocol.ring import majority
@@ -42,15 +43,28 @@ def register_json(register: m.RegisterState | None) -> Object | None:
     }
 
 
-def register_lines(register: m.RegisterState | None) -> Iterator[str]:
-    """What an owner promised and accepted, for people."""
+def ballot_names(told: m.Explained) -> DotNames:
+    """The names of all ballots that the owners hold. A higher ballot has a higher number."""
+    return DotNames(dot for r in told.replicas if r.register for dot in _ballots(r.register))
+
+
+def _ballots(register: m.RegisterState) -> list[Dot]:
+    ballots = (register.promised, *([register.accepted] if _accepted(register) else []))
+    return [(ballot.by, ballot.time) for ballot in ballots]
+
+
+def register_lines(
+    register: m.RegisterState | None, names: DotNames | None = None
+) -> Iterator[str]:
+    """What an owner promised and accepted, for people. `names` are those of all owners' ballots."""
     if register is None:
         return
+    names = names or DotNames(_ballots(register))
     version = _accepted(register)
     if version is not None:
-        yield f"    accepted under {_ballot(register.accepted)}  {_value(version)}"
+        yield f"    accepted under {_ballot(register.accepted, names)}  {_value(version)}"
     if version is None or register.promised != register.accepted:
-        yield f"    promised {_ballot(register.promised)}"
+        yield f"    promised {_ballot(register.promised, names)}"
 
 
 def is_register(told: m.Explained) -> bool:
@@ -95,8 +109,8 @@ def _accepted(register: m.RegisterState | None) -> Version | None:
     return record[0] if len(record) == 1 else None
 
 
-def _ballot(ballot: Ballot) -> str:
-    return f"{ballot.by:016x}/{ballot.time}  {utc(time_to_wall(ballot.time))}"
+def _ballot(ballot: Ballot, names: DotNames) -> str:
+    return f"ballot {names[ballot.by, ballot.time]}  {utc(time_to_wall(ballot.time))}"
 
 
 def _value(version: Version) -> str:

@@ -175,8 +175,9 @@ async def test_siblings_stand_side_by_side_whatever_is_in_them() -> None:
             pane = app.screen.query_one("#key").text
             assert "malformed" in pane
             assert "(deleted)" in pane
-            assert "n2 stores a hint for n3" in pane
-            assert "a read would return now" in pane
+            assert "n2 keeps a hint for n3" in pane
+            assert "R=1" in pane
+            assert "siblings: none of their" in pane
 
 
 @awaited

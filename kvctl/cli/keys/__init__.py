@@ -1,4 +1,4 @@
-"""The commands about keys: the group Data of `kvctl -h`, and `explain`.
+"""The commands about keys: the group Data of `kvctl -h`, and `explain` and `why`.
 
 Values that a command prints are data, and go to stdout as they are. What went wrong with a key is
 said on stderr, with the key.
@@ -8,5 +8,6 @@ said on stderr, with the key.
     change.py        incr, ttl, expire and edit, which read a value and write it again
     scan.py          scan and watch
     transfer.py      export and import; `exportline.py` reads one line of an export
+    why.py           why
     options.py       the arguments and options that several of these have
 """

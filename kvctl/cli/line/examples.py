@@ -71,6 +71,10 @@ EXAMPLES = {
         kvctl explain cart:1
         kvctl explain --partition 17
     """,
+    "why": """
+        kvctl why cart:1                            # why this value, or these siblings
+        kvctl why cart:1 -o json
+    """,
     "up": """
         kvctl up
         kvctl up --nodes 3 --base-port 9001 --name test

@@ -1,4 +1,4 @@
-"""One key: its place in the ring, and the versions on each replica side by side; put, merge, delete.
+"""One key: its place in the ring, why it is as it is, and its replicas side by side; put, merge, delete.
 
 Promises: each replica shows what its owner answered when the page was opened; a merge replaces the
 versions on the screen and no others, so concurrent writes stay as siblings. Never: writes without
@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import ClassVar
 
 from msgspec import Struct
@@ -19,6 +20,7 @@ from textual.binding import BindingType
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
+from kvctl.client.errors import KvError
 from kvctl.client.items import Item
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
@@ -29,9 +31,12 @@ from kvctl.console.text.figures import clock
 from kvctl.console.widgets.dialogs import Form
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Cell, Line, clean, fit, text_of, tone_of, width_of, wrapped
+from kvctl.operate.replicas import explain_sides
 from kvctl.output import show, utc
-from kvctl.render.explain import explain_view, record_of, replaced, state_of
-from kvctl.render.register import ANSWERED, is_register, register_lines
+from kvctl.render.dots import DotNames, dots_in, seen_by
+from kvctl.render.explain import dot_names, explain_view, record_of, replaced, state_of
+from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines
+from kvctl.render.why import GRAPH, VALUE, Reason, combined, reason_lines, reasons
 from kvnode.protocol import requests as m
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import Version, expired, time_to_wall
@@ -72,17 +77,22 @@ class KeyDetails(Struct, frozen=True):
     """What the page has fetched."""
 
     explained: m.Explained
-    item: Item
+    item: Item | None
+    """What a read returned; None if it failed."""
     q: int
     wall_ms: int = 0
     """When that was. What had expired by then reads as deleted."""
+    sides: tuple[m.Explained, ...] = ()
+    """The answers of the owners, from which `explained` was put together."""
 
 
 def fetch_details(client: Client, key: bytes) -> KeyDetails:
     """Fetch all replicas of a key, and what a read returns."""
-    explained = client.admin.explain(key)
-    item = client.fetch(key, mode="strong" if is_register(explained) else "eventual")
-    return KeyDetails(explained, item, client.admin.ring().q, time.time_ns() // 1_000_000)
+    sides = tuple(explain_sides(client, key))
+    explained, item = combined(sides), None
+    with suppress(KvError):  # the replicas show why a read fails
+        item = client.fetch(key, mode="strong" if is_register(explained) else "eventual")
+    return KeyDetails(explained, item, client.admin.ring().q, time.time_ns() // 1_000_000, sides)
 
 
 def arg_of(key: bytes) -> str:
@@ -133,7 +143,7 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def _over(self) -> tuple[str, ...]:
         """Return the flags that make a write replace exactly the versions on the screen."""
-        if isinstance(self.answer, str):
+        if isinstance(self.answer, str) or self.answer.item is None:
             return ()
         if is_register(self.answer.explained):
             return ("--mode", "strong", "--if-match", self.answer.item.context)
@@ -142,15 +152,15 @@ class KeyPage(QuestionPage[KeyDetails]):
     @work
     async def action_put(self) -> None:
         """Ask for a value, and write it."""
-        await self._write("Put", self._newest())
+        await self._write("Put", "".join(self._values()[-1:]))
 
     @work
     async def action_merge(self) -> None:
         """Ask for a value that replaces all siblings. The form starts with all of them."""
-        if isinstance(self.answer, str) or len(self.answer.item.siblings) < 2:
+        values = self._values()
+        if len(values) < 2:
             self.board.say("there are no siblings to merge", "dim")
             return
-        values = [v.value.decode("utf-8", "replace") for v in self.answer.item.siblings]
         await self._write(f"Merge {len(values)} siblings", ",".join(values))
 
     async def _write(self, title: str, value: str) -> None:
@@ -164,10 +174,11 @@ class KeyPage(QuestionPage[KeyDetails]):
             return
         await self._done(Action(("put", *self._over(), "--", arg_of(self.key), values["value"])))
 
-    def _newest(self) -> str:
-        if isinstance(self.answer, str) or not self.answer.item.siblings:
-            return ""
-        return self.answer.item.siblings[-1].value.decode("utf-8", "replace")
+    def _values(self) -> list[str]:
+        """Return the values that the read found, the oldest first."""
+        if isinstance(self.answer, str) or self.answer.item is None:
+            return []
+        return [v.value.decode("utf-8", "replace") for v in self.answer.item.siblings]
 
     @work
     async def action_delete(self) -> None:
@@ -207,21 +218,34 @@ def key_lines(key: bytes, details: KeyDetails, width: int) -> list[Line]:
         ),
         (),
     ]
+    why = reasons(key, details.sides or (explained,), details.wall_ms)
+    lines += why_lines([r for r in why if r.topic in (VALUE, GRAPH)], width)
     lines += [sameness(explained), ()]
+    names = ballot_names(explained), dot_names(explained)
     each = max(24, min(COLUMN, (width - 2) // max(1, len(explained.replicas))))
     together = max(1, width // each)
-    columns = [replica_lines(r, each - 2, details.wall_ms) for r in explained.replicas]
+    columns = [replica_lines(r, each - 2, details.wall_ms, *names) for r in explained.replicas]
     for first in range(0, len(columns), together):
         lines += side_by_side(columns[first : first + together], each)
         lines.append(())
-    holders = [
-        (r.node, owner) for r in (*explained.hints, *explained.replicas) for owner in r.hints
-    ]
-    lines += [
-        ((f"{show(node)} stores a hint for {show(owner)}", "warn"),)
-        for node, owner in dict.fromkeys(holders)
-    ]
-    return [*lines, *(part for line in read_lines(key, details) for part in wrapped(line, width))]
+    lines += why_lines([r for r in why if r.topic not in (VALUE, GRAPH)], width)
+    if is_register(explained):
+        lines += [part for line in read_lines(key, details)[1:] for part in wrapped(line, width)]
+    return lines
+
+
+def why_lines(why: Iterable[Reason], width: int) -> list[Line]:
+    """Return the sentences of `kvctl why`, each with its evidence and an empty line."""
+    lines: list[Line] = []
+    for reason in why:
+        tone = "accent" if reason.topic == GRAPH else "plain"
+        head = "dim" if reason.topic == GRAPH else "head"
+        lines += [
+            ((line, tone if line.startswith(" ") else head),)
+            for line in reason_lines(reason, width)
+        ]
+        lines.append(())
+    return lines
 
 
 def sameness(explained: m.Explained) -> Line:
@@ -239,8 +263,14 @@ def sameness(explained: m.Explained) -> Line:
     return ((f"all {len(explained.replicas)} replicas are equal", "good"),)
 
 
-def replica_lines(replica: m.ReplicaState, width: int, wall_ms: int) -> list[Line]:
-    """Describe one replica in a column."""
+def replica_lines(
+    replica: m.ReplicaState,
+    width: int,
+    wall_ms: int,
+    ballots: DotNames | None = None,
+    names: DotNames | None = None,
+) -> list[Line]:
+    """Describe one replica in a column, with the names that ballots and dots have on the page."""
     record = record_of(replica)
     state = state_of(replica, record, wall_ms)
     lines: list[Line] = [
@@ -249,10 +279,10 @@ def replica_lines(replica: m.ReplicaState, width: int, wall_ms: int) -> list[Lin
     ]
     over = replaced(record or ())
     for version in record or ():
-        lines += version_lines(version, width, wall_ms)
+        lines += version_lines(version, width, wall_ms, names)
         if version in over:
             lines.append((("  (replaced by its writer)", "warn"),))
-    for line in register_lines(replica.register):
+    for line in register_lines(replica.register, ballots):
         lines += [((part, "accent"),) for part in chopped(line.strip(), width)]
     if replica.grave:
         text = f"the tombstone is still there: {replica.grave}"
@@ -260,15 +290,17 @@ def replica_lines(replica: m.ReplicaState, width: int, wall_ms: int) -> list[Lin
     return lines
 
 
-def version_lines(version: Version, width: int, wall_ms: int) -> list[Line]:
+def version_lines(
+    version: Version, width: int, wall_ms: int, names: DotNames | None = None
+) -> list[Line]:
     """Describe one version: its dot, its time, its value, and what its writer had seen."""
     at = utc(time_to_wall(version.time))
-    dot = f"{version.actor:016x}"[:8]
+    names = names or DotNames(dots_in([version]))
     if at and len(at) + 2 > width:
         at = at.partition("T")[2]  # without the date, which matters least
     lines: list[Line] = [
         (),
-        ((fit(f"● {dot}/{version.time}", width), "two"),),
+        ((fit(f"● {names.of(version)}", width), "two"),),
         ((f"  {at or '-'}", "dim"),),
     ]
     if version.value is None:
@@ -280,9 +312,8 @@ def version_lines(version: Version, width: int, wall_ms: int) -> list[Line]:
         lines += [(f"  {part}",) for part in parts[:VALUE_LINES]]
         if len(parts) > VALUE_LINES:
             lines.append(((f"  … {len(version.value):,} bytes", "dim"),))
-    if version.past:
-        others = f"{len(version.past)} other version{'s' if len(version.past) > 1 else ''}"
-        lines.append(((f"  has seen {others}", "dim"),))
+    if seen := seen_by(version):
+        lines.append(((f"  has seen {' '.join(names[dot] for dot in seen)}", "dim"),))
     return lines
 
 

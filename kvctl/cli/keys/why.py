@@ -1,0 +1,37 @@
+"""`kvctl why`: why a key has its value, its siblings or its tombstone.
+
+Never: changes the key. It does not even read it, because a read repairs stale copies.
+"""
+
+from __future__ import annotations
+
+import time
+
+import typer
+
+from kvctl.cli.keys.options import KeyArg
+from kvctl.cli.line.command import Ctl, command, key_bytes
+
+WIDTH_MAX = 100
+
+
+def register(app: typer.Typer) -> None:
+    """Add this command."""
+    command(app)(why)
+
+
+def why(ctl: Ctl, key: KeyArg) -> None:
+    """Say why a key has its value, with the evidence.
+
+    Also why it has siblings, with its versions as a graph; which owner is behind; why a tombstone is
+    still there; and what a read with R=1 would return. It repairs nothing.
+    """
+    import shutil
+
+    from kvctl.operate.replicas import explain_sides
+    from kvctl.render.why import why_view
+
+    raw = key_bytes(key)
+    sides = explain_sides(ctl.client(), raw)
+    width = min(WIDTH_MAX, shutil.get_terminal_size((WIDTH_MAX, 0)).columns)
+    ctl.show(why_view(raw, sides, time.time_ns() // 1_000_000, width))
