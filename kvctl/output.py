@@ -16,9 +16,10 @@ import os
 import re
 import sys
 import unicodedata
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, TextIO, TypeAlias
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Generic, TextIO, TypeAlias, TypeVar
 
+import msgspec
 from msgspec import Struct
 
 FORMATS = ("table", "wide", "json", "jsonl", "yaml", "tsv", "name")
@@ -28,6 +29,9 @@ NAMES = ("id", "key", "name", "node", "rule", "holder", "partition", "observer",
 FIELD = re.compile(r"\{(\w+(?:\.\w+)*)\}")
 
 Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
+T = TypeVar("T")
+SPOOL_BYTES = 4 * 1024 * 1024
+"""How much of a long listing in JSON or YAML is kept in memory. The rest waits in a file."""
 
 # C0, DEL, C1, line and paragraph separators: escaped without asking the Unicode tables.
 _SUSPECT = re.compile(r"[^ -~]")
@@ -65,6 +69,19 @@ class View(Struct, frozen=True):
     """What people get instead of a table."""
     brief: str | None = None
     """A sentence that people get instead of the table, unless they ask for it with `-o wide`."""
+
+
+class Stream(Struct, Generic[T], frozen=True):
+    """A reply with any number of rows, which come one by one. As JSON it is `count` and `items`."""
+
+    command: str
+    items: Iterable[T]
+    line: Callable[[T], Mapping[str, Json]]
+    """An item as an object."""
+    row: Callable[[T], tuple[str, ...]]
+    """An item as the cells of `columns`, and maybe more of them, which only the table has."""
+    columns: tuple[str, ...]
+    table: Callable[[list[tuple[str, ...]]], Table]
 
 
 # ---- escaping ------------------------------------------------------------------------------
@@ -209,7 +226,8 @@ def utc(wall_ms: int | None) -> str | None:
     import datetime
 
     try:
-        time = datetime.datetime.fromtimestamp(wall_ms / 1000, datetime.UTC)
+        time = datetime.datetime.fromtimestamp(wall_ms // 1000, datetime.UTC)
+        time += datetime.timedelta(milliseconds=wall_ms % 1000)
     except (OverflowError, ValueError, OSError):
         return None
     return time.isoformat(timespec="milliseconds").replace("+00:00", "Z")
@@ -267,6 +285,62 @@ def write(
         case _:
             for line in rows_of(view):
                 print(FIELD.sub(lambda field, of=line: _field(of, field[1]), form), file=stream)  # type: ignore[misc]
+
+
+def write_stream(rows: Stream[T], form: str, stream: TextIO, *, header: bool | None = None) -> str:
+    """Print rows in this format. Only a table, which aligns its columns, holds them all in memory.
+
+    Returns what `unknown_field` says of the first row; then nothing was printed.
+    """
+    if form in ("table", "wide"):
+        table = rows.table([rows.row(item) for item in rows.items])
+        write(View(rows.command, {}, table), form, stream, header=header)
+    elif form in ("json", "yaml"):
+        _write_document(rows.command, map(rows.line, rows.items), form, stream)
+    elif form == "tsv":
+        if header:
+            print("\t".join(rows.columns), file=stream)
+        for item in rows.items:
+            print("\t".join(rows.row(item)[: len(rows.columns)]), file=stream)
+    else:
+        table = Table((), ())
+        for number, item in enumerate(rows.items):
+            view = View(rows.command, rows.line(item), table)
+            if not number and (problem := unknown_field(view, form)):
+                return problem
+            write(view, form, stream)
+    return ""
+
+
+def _write_document(
+    command: str, lines: Iterable[Mapping[str, Json]], form: str, stream: TextIO
+) -> None:
+    """Print `count`, `items` and `schema` as `write` would.
+
+    Sorted keys put the count before the items, so these wait in a temporary file. A listing that
+    fails half way thus prints no document at all.
+    """
+    import shutil
+    import tempfile
+
+    count = 0
+    with tempfile.SpooledTemporaryFile(SPOOL_BYTES, "w+", encoding="utf-8", newline="") as items:
+        for count, line in enumerate(lines, 1):
+            if form == "yaml":
+                items.write("\n" + "\n".join(yaml([line], "  ")))
+            else:
+                text = "\n" + msgspec.json.format(to_json(line), indent=2)
+                items.write("," * (count > 1) + text.replace("\n", "\n    "))
+        if form == "yaml":
+            head = f"count: {count}\nitems:{'' if count else ' []'}"
+            tail = f"\nschema: {schema(command)}\n"
+        else:
+            head = f'{{\n  "count": {count},\n  "items": ['
+            tail = "\n  " * (count > 0) + f'],\n  "schema": "{schema(command)}"\n}}\n'
+        stream.write(head)
+        items.seek(0)
+        shutil.copyfileobj(items, stream)
+        stream.write(tail)
 
 
 def rows_of(view: View) -> Sequence[Mapping[str, Json]]:

@@ -14,20 +14,37 @@ from msgspec import Struct
 
 from kvctl.client.errors import Conflict, KvError
 from kvnode.protocol.requests import Story
-from kvnode.protocol.types import Past, Record, decode_record, time_to_wall
-
-KIND_MASK, HASH = 0xFF, 1
-"""Where a version's `meta` has the kind of its value, and the kind that is a hash of a Redis client."""
+from kvnode.protocol.types import (
+    HASH,
+    Past,
+    Record,
+    decode_record,
+    pack_meta,
+    time_to_wall,
+    unpack_meta,
+)
 
 
 class Sibling(Struct, frozen=True):
-    """One present value of a key."""
+    """One present value of a key. `put` takes it in place of bytes, and then copies it whole."""
 
     value: bytes
     actor: int
     time: int
     expires_at: int = 0
     """When the value expires, in wall milliseconds; 0 for never."""
+    meta: int = 0
+    """What the Redis and memcached ports keep beside the value: see `is_hash` and `flags`."""
+
+    @property
+    def is_hash(self) -> bool:
+        """Whether this is a hash of a Redis client. `value` is then its fields, as a msgpack map."""
+        return unpack_meta(self.meta)[0] == HASH
+
+    @property
+    def flags(self) -> int:
+        """The 32 bits that a memcached client has stored with the value."""
+        return unpack_meta(self.meta)[1]
 
     @property
     def written_at(self) -> int:
@@ -62,7 +79,7 @@ class Item:
         for v in self.record:
             if v.value is not None:
                 newest.pop(v.value, None)
-                newest[v.value] = Sibling(v.value, v.actor, v.time, v.expires_at)
+                newest[v.value] = Sibling(v.value, v.actor, v.time, v.expires_at, v.meta)
         return tuple(newest.values())
 
     @property
@@ -73,7 +90,7 @@ class Item:
     @property
     def is_hash(self) -> bool:
         """Whether a Redis client has made this a hash. Its value is then all fields, packed."""
-        return any(v.meta & KIND_MASK == HASH for v in self.record if v.value is not None)
+        return any(sibling.is_hash for sibling in self.siblings)
 
     @property
     def value(self) -> bytes | None:
@@ -93,6 +110,11 @@ class Item:
         """When the last of the values expires, in wall milliseconds; 0 if one never does."""
         ends = [sibling.expires_at for sibling in self.siblings]
         return max(ends) if ends and all(ends) else 0
+
+    def changed_to(self, value: bytes) -> Sibling:
+        """Other bytes with the expiry of this item, and the kind and flags of its newest value."""
+        kind, flags, _ = unpack_meta(self.siblings[-1].meta if self.siblings else 0)
+        return Sibling(value, 0, 0, self.expires_at, pack_meta(kind, flags, 0))
 
     @cached_property
     def context(self) -> str:

@@ -142,7 +142,7 @@ class Operations:
     def put(
         self,
         key: Key,
-        value: bytes,
+        value: requests.Value,
         *,
         w: Count = None,
         mode: str = "eventual",
@@ -162,6 +162,7 @@ class Operations:
             kv.put("session:7", b"...", ttl=60)                       expires after a minute
             kv.put("cart:1", b"milk,eggs", context=item.context)      replaces what was read
             kv.put("leader", b"me", if_absent=True, mode="strong")    only the first one succeeds
+            kv.put("copy", item.siblings[0])                          with its expiry, kind and flags
 
         w          how many replicas must hold it: a number, "one", "quorum" (the default) or "all"
         mode       "eventual" (the default), "quorum" or "strong"; a key keeps to one of them
@@ -189,7 +190,7 @@ class Operations:
             timeout,
             requests.put,
             key,
-            requests.a_value(value),
+            requests.to_put(value),
             w,
             mode,
             ttl,
@@ -268,18 +269,9 @@ class Operations:
         value = merged(item, merge)
         assert value is not None
         if len(item.siblings) > 1:
-            requests.written_of(
-                self._do(
-                    None,
-                    left(),
-                    requests.put,
-                    key,
-                    value,
-                    mode=mode,
-                    context=item.context,
-                    expires_at=item.expires_at,
-                )
-            )
+            whole, seen = item.changed_to(value), item.context
+            call = self._do(None, left(), requests.put, key, whole, mode=mode, context=seen)
+            requests.written_of(call)
         return value
 
     def update(
@@ -305,7 +297,8 @@ class Operations:
         In mode "strong" no update is ever lost. In the other modes two clients that write at the
         same moment may both succeed, and their values are siblings.
 
-        The value expires after `ttl` seconds; without a `ttl`, when the old value would have.
+        The value expires after `ttl` seconds; without a `ttl`, when the old value would have. It
+        keeps its memcached flags. A Redis hash stays one: `Invalid` if the new value is no hash.
         `timeout` is for all attempts together. The other options are those of `put`.
         """
         from kvctl.client.merge import merged
@@ -327,12 +320,11 @@ class Operations:
                     left(),
                     requests.put,
                     key,
-                    value,
+                    None if value is None else item.changed_to(value),
                     w=w,
                     mode=mode,
                     if_match=item.context,
                     ttl=ttl,
-                    expires_at=0 if value is None else item.expires_at,
                 )
                 return requests.written_of(call)
             except Conflict as error:
@@ -429,7 +421,7 @@ class Operations:
                 session,
                 ms,
                 key,
-                requests.a_value(values[key]),
+                requests.to_put(values[key]),
                 w=w,
                 mode=mode,
                 ttl=ttl,
@@ -505,6 +497,7 @@ class Operations:
         *,
         r: Count = None,
         after: Key = b"",
+        deleted: bool = False,
         timeout: float | None = None,
         **misspelt: Never,
     ) -> Iterator[Item]:
@@ -513,7 +506,8 @@ class Operations:
             for item in kv.scan("cart:", limit=100):
                 print(item.key, item.value)
 
-        With `after` the first item is that of the next key. `timeout` is for each page. `r` is as
+        With `after` the first item is that of the next key. With `deleted` there are also items
+        without a value, of keys that still have a tombstone. `timeout` is for each page. `r` is as
         in `get`.
         """
         if misspelt:
@@ -521,5 +515,6 @@ class Operations:
         pages = requests.Pages(prefix, limit, r, after)
         while not pages.done:
             call = self._do(None, timeout, pages.ask)
-            for item in pages.take(call.outcome):  # noqa: UP028 -- `async def` has no `yield from`
+            items = pages.take(call.outcome, deleted=deleted)
+            for item in items:  # noqa: UP028 -- `async def` has no `yield from`
                 yield item

@@ -138,7 +138,7 @@ class AsyncOperations:
     async def put(
         self,
         key: Key,
-        value: bytes,
+        value: requests.Value,
         *,
         w: Count = None,
         mode: str = "eventual",
@@ -158,6 +158,7 @@ class AsyncOperations:
             kv.put("session:7", b"...", ttl=60)                       expires after a minute
             kv.put("cart:1", b"milk,eggs", context=item.context)      replaces what was read
             kv.put("leader", b"me", if_absent=True, mode="strong")    only the first one succeeds
+            kv.put("copy", item.siblings[0])                          with its expiry, kind and flags
 
         w          how many replicas must hold it: a number, "one", "quorum" (the default) or "all"
         mode       "eventual" (the default), "quorum" or "strong"; a key keeps to one of them
@@ -185,7 +186,7 @@ class AsyncOperations:
             timeout,
             requests.put,
             key,
-            requests.a_value(value),
+            requests.to_put(value),
             w,
             mode,
             ttl,
@@ -264,18 +265,9 @@ class AsyncOperations:
         value = merged(item, merge)
         assert value is not None
         if len(item.siblings) > 1:
-            requests.written_of(
-                await self._do(
-                    None,
-                    left(),
-                    requests.put,
-                    key,
-                    value,
-                    mode=mode,
-                    context=item.context,
-                    expires_at=item.expires_at,
-                )
-            )
+            whole, seen = item.changed_to(value), item.context
+            call = await self._do(None, left(), requests.put, key, whole, mode=mode, context=seen)
+            requests.written_of(call)
         return value
 
     async def update(
@@ -301,7 +293,8 @@ class AsyncOperations:
         In mode "strong" no update is ever lost. In the other modes two clients that write at the
         same moment may both succeed, and their values are siblings.
 
-        The value expires after `ttl` seconds; without a `ttl`, when the old value would have.
+        The value expires after `ttl` seconds; without a `ttl`, when the old value would have. It
+        keeps its memcached flags. A Redis hash stays one: `Invalid` if the new value is no hash.
         `timeout` is for all attempts together. The other options are those of `put`.
         """
         from kvctl.client.merge import merged
@@ -323,12 +316,11 @@ class AsyncOperations:
                     left(),
                     requests.put,
                     key,
-                    value,
+                    None if value is None else item.changed_to(value),
                     w=w,
                     mode=mode,
                     if_match=item.context,
                     ttl=ttl,
-                    expires_at=0 if value is None else item.expires_at,
                 )
                 return requests.written_of(call)
             except Conflict as error:
@@ -425,7 +417,7 @@ class AsyncOperations:
                 session,
                 ms,
                 key,
-                requests.a_value(values[key]),
+                requests.to_put(values[key]),
                 w=w,
                 mode=mode,
                 ttl=ttl,
@@ -501,6 +493,7 @@ class AsyncOperations:
         *,
         r: Count = None,
         after: Key = b"",
+        deleted: bool = False,
         timeout: float | None = None,
         **misspelt: Never,
     ) -> AsyncIterator[Item]:
@@ -509,7 +502,8 @@ class AsyncOperations:
             for item in kv.scan("cart:", limit=100):
                 print(item.key, item.value)
 
-        With `after` the first item is that of the next key. `timeout` is for each page. `r` is as
+        With `after` the first item is that of the next key. With `deleted` there are also items
+        without a value, of keys that still have a tombstone. `timeout` is for each page. `r` is as
         in `get`.
         """
         if misspelt:
@@ -517,5 +511,6 @@ class AsyncOperations:
         pages = requests.Pages(prefix, limit, r, after)
         while not pages.done:
             call = await self._do(None, timeout, pages.ask)
-            for item in pages.take(call.outcome):
+            items = pages.take(call.outcome, deleted=deleted)
+            for item in items:
                 yield item

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict
 
 from kvctl.client.call import GRACE_S
 from kvctl.client.errors import Invalid, KvError
-from kvctl.client.items import Item, NotFound, Written
+from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
@@ -23,7 +23,8 @@ from kvnode.protocol.types import ALL, DEFAULT, MAJORITY, MODES, NodeId, Past
 from kvnode.protocol.wire import Condition
 
 Key: TypeAlias = str | bytes
-Pairs: TypeAlias = Mapping[str, bytes] | Mapping[bytes, bytes] | Mapping[Key, bytes]
+Value: TypeAlias = bytes | Sibling
+Pairs: TypeAlias = Mapping[str, Value] | Mapping[bytes, Value] | Mapping[Key, Value]
 Count: TypeAlias = int | str | None
 
 
@@ -217,11 +218,16 @@ def a_value(value: bytes) -> bytes:
     return bytes(value)
 
 
+def to_put(value: Value) -> Value:
+    """The value of a put, which is never None. Raises `Invalid` unless it is bytes or a sibling."""
+    return value if isinstance(value, Sibling) else a_value(value)
+
+
 def put(
     session: Session,
     timeout_ms: int,
     key: Key,
-    value: bytes | None,
+    value: Value | None,
     w: Count = None,
     mode: str = "eventual",
     ttl: float | None = None,
@@ -231,14 +237,14 @@ def put(
     if_absent: bool = False,
     if_match: str | None = None,
     siblings: bool = False,
-    expires_at: int = 0,
-    meta: int = 0,
 ) -> m.Put:
     """The message for a put, or for a delete if `value` is None. Raises `Invalid`.
 
-    Without a `ttl` the value expires at `expires_at`, in wall milliseconds, unless that is 0.
-    meta: the kind and flags of a value that is copied.
+    A sibling is written with its kind and flags, and without a `ttl` also with its expiry.
     """
+    expires_at = meta = 0
+    if isinstance(value, Sibling):
+        expires_at, meta, value = value.expires_at, value.meta, value.value
     condition, token = Condition.NONE, context
     if context is not None or if_absent or if_match is not None or siblings:
         condition, token = _condition(context, if_match, if_absent=if_absent, siblings=siblings)
@@ -247,7 +253,7 @@ def put(
     past = None
     lasts_ms = 0 if ttl is None else _ttl_ms(ttl)
     if expires_at and not lasts_ms:
-        lasts_ms = max(1, expires_at - session.wall_ms())
+        lasts_ms = min(max(1, expires_at - session.wall_ms()), config.TTL_MS_MAX)
     strong = mode == "strong"
     if not strong:
         # In mode `strong` a context is a condition, and each version follows the one before it.
@@ -362,7 +368,7 @@ def several(keys: Iterable[Key]) -> Iterable[Key]:
     return keys
 
 
-def pairs_of(pairs: Pairs) -> Mapping[Any, bytes]:
+def pairs_of(pairs: Pairs) -> Mapping[Any, Value]:
     """Keys with their values. Raises `Invalid` if it is no mapping."""
     if not isinstance(pairs, Mapping):
         raise Invalid(f"this takes a dict of keys and values, not {type(pairs).__name__}")
@@ -412,14 +418,16 @@ class Pages:
             timeout_ms=timeout_ms,
         )
 
-    def take(self, outcome: object) -> list[Item]:
-        """The items of a page that have a value. Raises the error the request failed with."""
+    def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:
+        """The items of a page that have a value, or with `deleted` all of them. Raises the error
+        the request failed with.
+        """
         if isinstance(outcome, KvError):
             raise outcome
         assert isinstance(outcome, m.Scanned)
         registers = set(outcome.registers)
         items = [Item(row.key, row.record, register=row.key in registers) for row in outcome.rows]
-        items = [item for item in items if item.found]
+        items = [item for item in items if deleted or item.found]
         if self._left is not None:
             items = items[: self._left]
             self._left -= len(items)

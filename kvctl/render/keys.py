@@ -23,7 +23,7 @@ from kvctl.output import (
     utc,
 )
 from kvnode.protocol import requests as m
-from kvnode.protocol.types import MODES
+from kvnode.protocol.types import MODES, unpack_meta
 
 MIN_VALUE = 10
 """How many cells a value has at least, however narrow the terminal."""
@@ -234,21 +234,31 @@ def change_view(kind: str, item: Item, wall_ms: int) -> View:
     )
 
 
-def export_line(item: Item) -> Object:
-    """The line of NDJSON from which `import` can write this key again."""
+def export_line(item: Item, beside: Sequence[Sibling] = ()) -> Object:
+    """The line of NDJSON from which `import` can write this key again.
+
+    beside: values that were written in another mode, if the key is a register.
+    """
     key = key_fields(item.key)
     line: Object = {"key": key["key"]}
     if key["key_encoding"] != "utf-8":
         line["key_encoding"] = key["key_encoding"]
     if item.register:
         line["register"] = True
-    values = []
-    for s in item.siblings:
-        text, encoding = text_or_base64(s.value)
-        value: Object = {"value": text}
-        if encoding != "utf-8":
-            value["encoding"] = encoding
-        if s.expires_at:
-            value["expires_at"] = utc(s.expires_at)
-        values.append(value)
+    values = [export_value(sibling) for sibling in item.siblings]
+    if beside:
+        line["beside"] = [export_value(sibling) for sibling in beside]
     return line | values[0] if len(values) == 1 else line | {"siblings": values}
+
+
+def export_value(sibling: Sibling) -> Object:
+    """The fields of one value in a line of an export. Those that have their default are left out."""
+    text, encoding = text_or_base64(sibling.value)
+    optional = {
+        "encoding": encoding != "utf-8" and encoding,
+        "expires_at": utc(sibling.expires_at or None),
+        "kind": sibling.is_hash and "hash",
+        "flags": sibling.flags,
+        "lease": unpack_meta(sibling.meta)[2],
+    }
+    return {"value": text} | {name: value for name, value in optional.items() if value}

@@ -16,7 +16,7 @@ from kvnode import config
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import TIME_MAX, Actor, Ballot, NodeId, Past, Time, Value, WireKey
+from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
 # ---- client -> node ------------------------------------------------------------------------
@@ -78,7 +78,7 @@ class Put(Wire, frozen=True, tag=3):
     args: tuple[Blob, ...] = ()
     meta: Count = 0
     """The kind of the value and a memcached client's flags, as in `Version.meta`."""
-    expires_at: Annotated[int, Meta(ge=0, le=TIME_MAX >> 16)] = 0
+    expires_at: Annotated[int, Meta(ge=0, le=(1 << 63) - 1)] = 0
     """Wall ms at which a copied value expires. It goes before `ttl_ms`, which a sender also gives
     for nodes that do not know this field."""
 

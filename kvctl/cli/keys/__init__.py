@@ -7,7 +7,10 @@ said on stderr, with the key.
     get.py           what `get` does. It needs no typer, so that `kvctl get KEY` starts quickly
     change.py        incr, ttl, expire and edit, which read a value and write it again
     scan.py          scan and watch
-    transfer.py      export and import; `exportline.py` reads one line of an export
     why.py           why
+    transfer.py      export and import
+    exportfile.py    what an export holds, and its file with header and trailer
+    exportline.py    the fields of one key in an export, or in any file that is imported
+    importfile.py    tells the form of a file, and reads JSON; `importtable.py` reads CSV and TSV
     options.py       the arguments and options that several of these have
 """

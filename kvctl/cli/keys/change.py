@@ -10,19 +10,20 @@ import os
 import shlex
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
+import msgspec
 import typer
 
-from kvctl.cli.keys.get import undecided
 from kvctl.cli.keys.options import KeyArg, KeyMode
-from kvctl.cli.keys.values import seconds_left, show_receipt
+from kvctl.cli.keys.values import only_value, show_receipt, to_change
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, mode_word, seconds
 from kvctl.client.errors import Conflict, Invalid, KvError
-from kvctl.client.items import NotFound
 from kvctl.output import suggest
+from kvnode.protocol.limits import hash_fields
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item, Sibling
@@ -68,6 +69,11 @@ def ttl(ctl: Ctl, key: KeyArg) -> None:
     ctl.show(View("ttl", data, Table(("TTL_S", "EXPIRES"), (row,)), brief=brief))
 
 
+def seconds_left(expires_at: int) -> float | None:
+    """The time to live of a value that expires then, in wall milliseconds. None for never."""
+    return max(0.001, expires_at / 1000 - time.time()) if expires_at else None
+
+
 def expire(
     ctl: Ctl,
     key: KeyArg,
@@ -79,42 +85,22 @@ def expire(
     lifetime = None if after == "never" else seconds(after)
     item, mode = to_change(ctl, key, None)
     (value,) = only_value(ctl, item).siblings
+    lasting = msgspec.structs.replace(value, expires_at=0)
     written = ctl.writer().put(
-        item.key, value.value, if_match=item.context, mode=mode, ttl=lifetime, story=True
+        item.key, lasting, if_match=item.context, mode=mode, ttl=lifetime, story=True
     )
     show_receipt(ctl, "put", written, mode, judged=True)
-
-
-def to_change(ctl: Ctl, key: str, mode: str | None) -> tuple[Item, str]:
-    """Read a key that is to be written again, and say in which mode. Without a `mode` it is the one
-    that the key was written in.
-    """
-    item = ctl.client().fetch(key_bytes(key), mode=mode or "eventual")
-    if mode is None and item.register:
-        mode = "strong"  # only this mode reads what a condition can be judged by
-        item = ctl.client().fetch(item.key, mode=mode)
-    return item, mode or "eventual"
-
-
-def only_value(ctl: Ctl, item: Item) -> Item:
-    """The item, if it has exactly one value. Raises `NotFound` or `Conflict`."""
-    from kvctl.output import show
-
-    if not item.found:
-        raise NotFound(f"no value under '{show(item.key)}'", item)
-    if len(item.siblings) > 1:
-        raise undecided(item, listed=not ctl.wants_story)
-    return item
 
 
 def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     """Change a value in $VISUAL or $EDITOR. Siblings are shown together, to be merged.
 
     Nothing is written if the text is unchanged. If somebody else has written the key meanwhile, your
-    text is kept in a file.
+    text is kept in a file. A hash of a Redis client is edited as a JSON object.
     """
     item, mode = to_change(ctl, key, None if mode is None else mode_word(mode))
-    before = editable(item.siblings)
+    as_json = hash_as_json(item)
+    before = as_json or editable(item.siblings)
     draft = Path(tempfile.mkdtemp(prefix="kvctl-edit-")) / "value"
     draft.write_bytes(before)
     after = typed(draft, before)
@@ -124,20 +110,37 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
             return ctl.note("unchanged: nothing was written")
         if any(line.startswith((START, END)) for line in after.splitlines()):
             raise Conflict("the text still has the marks between siblings: leave one value")
-        ends = {sibling.expires_at for sibling in item.siblings}
-        written = ctl.writer().put(
-            item.key,
-            after,
-            if_match=item.context,
-            mode=mode,
-            ttl=seconds_left(max(ends)) if ends and all(ends) else None,
-            story=True,
-        )
+        value = item.changed_to(hash_from_json(after) if as_json else after)
+        written = ctl.writer().put(item.key, value, if_match=item.context, mode=mode, story=True)
     except KvError as error:
-        error.hint = f"your text is in {draft}; " + suggest("kvctl put {} --file {}", key, draft)
+        error.hint = f"your text is in {draft}"
+        if not any(sibling.meta for sibling in item.siblings):  # a put would drop kind and flags
+            error.hint += "; " + suggest("kvctl put {} --file {} --mode {}", key, draft, mode)
         raise
     discard(draft)
     return show_receipt(ctl, "put", written, mode, judged=True)
+
+
+def hash_as_json(item: Item) -> bytes:
+    """The fields of a hash as a JSON object. Empty for another value, or if a field is no text."""
+    if len(item.siblings) != 1 or not item.is_hash:
+        return b""
+    try:
+        fields = {k.decode(): v.decode() for k, v in hash_fields(item.siblings[0].value).items()}
+    except UnicodeDecodeError:
+        return b""
+    return msgspec.json.format(msgspec.json.encode(fields)) + b"\n"
+
+
+def hash_from_json(text: bytes) -> bytes:
+    """The packed hash with the fields of this JSON object. Raises `Invalid`."""
+    try:
+        fields = msgspec.json.decode(text, type=dict[str, str])
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise Invalid(f"a hash is a JSON object whose values are text in quotes: {error}") from None
+    if not fields:
+        raise Invalid("a hash has at least one field: delete the key instead")
+    return msgspec.msgpack.encode({k.encode(): v.encode() for k, v in fields.items()})
 
 
 def editable(siblings: tuple[Sibling, ...]) -> bytes:

@@ -1,141 +1,251 @@
-"""Lines of NDJSON for `kvctl import`: each names a key and what to write under it. Pure.
+"""The fields of one key in a file for `kvctl import`, from a JSON object or a row of a table. Pure.
 
-Promises: it reads whatever `kvctl export` writes. Whatever is wrong with a line is said in a
-sentence, with the key if there is one. Never: guesses. An unknown field is an error, because it may
-be a known one with a typing mistake.
+Promises: it reads whatever `kvctl export` writes. Each field is honoured, or the line is refused in
+a sentence, with the key if there is one. Never: guesses. An unknown field is an error, because it
+may be a known one with a typing mistake.
 """
 
 from __future__ import annotations
 
 import base64
-import binascii
 import datetime
+import json
+import re
+from collections.abc import Collection, Mapping
+from typing import Any, NoReturn
 
-import msgspec
 from msgspec import Struct
 
 from kvctl.client.errors import Invalid
+from kvctl.client.items import Sibling
+from kvctl.client.requests import key_bytes
+from kvnode import config
+from kvnode.config.tomlfile import nearest
+from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.types import FLAG_BITS, HASH, LEASE_BITS, STRING, pack_meta
 
-LINE_BYTES_MAX = 16 * 1024 * 1024
+LINE_CHARS_MAX = 6 * config.FRAME_BYTES_MAX + 1024 * 1024
+"""No export has a longer line: a key's values fit into one frame, and a byte takes at most six
+characters."""
+DEPTH_MAX = 64
+"""How deep a value that is a JSON object or array may be nested."""
 EXCERPT = 60
 """How many characters of a bad line are shown."""
-
-
-class SiblingLine(Struct, forbid_unknown_fields=True):
-    """One of several values of a key."""
-
-    value: str
-    encoding: str = "utf-8"
-    expires_at: str | int | None = None
-
-
-class RawLine(Struct, forbid_unknown_fields=True):
-    """A line as it was read."""
-
-    key: str
-    key_encoding: str = "utf-8"
-    value: str | None = None
-    encoding: str = "utf-8"
-    expires_at: str | int | None = None
-    siblings: list[SiblingLine] | None = None
-    register: bool = False
-    """Whether the key was a register, and is to be written in mode `strong` again."""
-
-
-class ToWrite(Struct, frozen=True):
-    """A value, and how many seconds it lives from now. None means for ever."""
-
-    value: bytes
-    ttl_s: float | None
+VALUE_FIELDS = ("value", "encoding", "expires_at", "kind", "flags", "lease")
+COLUMNS = ("key", "key_encoding", "register", *VALUE_FIELDS)
+FIELDS = (*COLUMNS, "siblings", "beside")
+KINDS = {"string": STRING, "hash": HASH}
+_TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_SECONDS, _MILLISECONDS = (1e9, 1e11), (1e12, 1e14)
+"""Unix times from 2001 to 5138 in either unit. The ranges lie apart, so a number tells its unit."""
 
 
 class Line(Struct, frozen=True):
     """A key and its values. There are none if all of them have expired."""
 
     key: bytes
-    values: tuple[ToWrite, ...]
+    values: tuple[Sibling, ...]
     register: bool = False
-
-    @property
-    def plain(self) -> bool:
-        """Whether this is one value that lives for ever. Such lines are written in batches."""
-        return len(self.values) == 1 and self.values[0].ttl_s is None
+    """Whether the key is to be written in mode `strong`."""
+    beside: int = 0
+    """How many values of another mode stood beside the register. They cannot be written."""
 
 
-_decoder = msgspec.json.Decoder(RawLine)
+class Members(tuple[tuple[str, Any], ...]):
+    """The members of a JSON object in their order, with those whose name is there twice."""
+
+    __slots__ = ()
 
 
-def parse(raw: bytes, wall_ms: int) -> Line:
-    """Read a line. Values that have expired by now are left out. Raises `Invalid`."""
-    if len(raw) >= LINE_BYTES_MAX:
-        raise Invalid(f"this line is longer than {LINE_BYTES_MAX} bytes: {excerpt(raw[:1000])}")
+class Number(str):
+    """A JSON number as it is spelt, so that `1.50` and long ones lose nothing."""
+
+    __slots__ = ()
+
+
+def _no_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is no JSON value")
+
+
+DECODER = json.JSONDecoder(
+    object_pairs_hook=Members, parse_int=Number, parse_float=Number, parse_constant=_no_constant
+)
+
+
+def parse(text: str, wall_ms: int) -> Line:
+    """Read a JSON object. Values that have expired by now are left out. Raises `Invalid`."""
+    if len(text) >= LINE_CHARS_MAX:
+        raise Invalid(f"this line is longer than {LINE_CHARS_MAX} characters: {excerpt(text)}")
+    if not is_text(text):
+        raise Invalid(f"this line is not UTF-8 text; save the file as UTF-8: {excerpt(text)}")
     try:
-        line = _decoder.decode(raw)
-    except msgspec.ValidationError as error:
-        raise Invalid(f"this line is not of an export: {error}: {excerpt(raw)}") from None
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        why = str(error).removeprefix("JSON is malformed: ")
-        raise Invalid(f"this line is not valid JSON, {why}: {excerpt(raw)}") from None
+        found = DECODER.decode(text)
+    except (ValueError, RecursionError) as error:
+        raise Invalid(
+            f"this line is not valid JSON, {json_problem(error)}: {excerpt(text)}"
+        ) from None
     try:
-        return _line(line, wall_ms)
+        fields = _fields(found, FIELDS)
     except Invalid as error:
-        error.message = f"key '{excerpt(line.key.encode())}': {error.message}"
-        raise
+        raise Invalid(f"{error.message}: {excerpt(text)}") from None
+    return from_fields(fields, wall_ms)
 
 
-def excerpt(raw: bytes) -> str:
+def json_problem(error: ValueError | RecursionError) -> str:
+    """Why a text is no JSON, as half a sentence."""
+    if isinstance(error, RecursionError):
+        return f"it is nested more than {DEPTH_MAX} deep"
+    if not isinstance(error, json.JSONDecodeError):
+        return str(error)
+    near = error.doc[error.pos : error.pos + 1]
+    if not near.isascii():
+        return f"it has the character {near!a} where JSON allows none"
+    return error.msg.lower().removesuffix(" at").removesuffix(" starting")
+
+
+def is_text(text: str) -> bool:
+    """Whether no byte of a text failed to decode."""
+    return text.isascii() or not re.search("[\ud800-\udfff]", text)
+
+
+def excerpt(text: str) -> str:
     """The beginning of a text."""
-    text = raw.decode("utf-8", "replace").strip()
+    text = text[: 10 * EXCERPT].strip()
     return text if len(text) <= EXCERPT else text[:EXCERPT] + "…"
 
 
-def _line(line: RawLine, wall_ms: int) -> Line:
-    key = _bytes(line.key, line.key_encoding, "key")
-    if line.value is not None and line.siblings is not None:
-        raise Invalid("it has a value and siblings: only one of them can be meant")
-    if line.siblings is None:
-        if line.value is None:
+def from_fields(fields: Mapping[str, object], wall_ms: int) -> Line:
+    """Read known fields by their names. None stands for one that is left out. Raises `Invalid`."""
+    key = fields.get("key")
+    if not isinstance(key, str):
+        raise Invalid("it has no `key`" if key is None else "a key is text in quotes")
+    try:
+        return _line(key_bytes(_bytes(key, fields.get("key_encoding"), "key")), fields, wall_ms)
+    except Invalid as error:
+        error.message = f"key '{excerpt(key)}': {error.message}"
+        raise
+
+
+def _fields(found: object, known: Collection[str]) -> dict[str, object]:
+    """The members of an object by their names in lower case."""
+    if not isinstance(found, Members):
+        raise Invalid('this is no object such as {"key": "a", "value": "b"}')
+    fields: dict[str, object] = {}
+    for given, value in found:
+        name = given.lower()
+        if name not in known:
+            raise Invalid(f"unknown field `{excerpt(given)}` ({nearest(given, known)})")
+        if name in fields:
+            raise Invalid(f"the field `{name}` is there twice")
+        fields[name] = value
+    return fields
+
+
+def _line(key: bytes, fields: Mapping[str, object], wall_ms: int) -> Line:
+    if fields.get("siblings") is None:
+        if fields.get("value") is None:
             raise Invalid("it has neither a value nor siblings")
-        siblings = [SiblingLine(line.value, line.encoding, line.expires_at)]
+        values = [_value(fields)]
+    elif fields.get("value") is not None:
+        raise Invalid("it has a value and siblings: only one of them can be meant")
     else:
-        siblings = line.siblings
-        if not siblings:
-            raise Invalid("the list of siblings is empty")
-    if line.register and len(siblings) > 1:
-        raise Invalid("a register has one value")
-    values = (
-        ToWrite(_bytes(s.value, s.encoding, "value"), _ttl_s(s.expires_at, wall_ms))
-        for s in siblings
-    )
-    alive = tuple(each for each in values if each.ttl_s is None or each.ttl_s > 0)
-    return Line(key, alive, line.register)
+        values = _values(fields, "siblings", shared=fields)
+    register = _truth(fields.get("register"))
+    if register and len(values) > 1:
+        raise Invalid("a register has one value: keep one, or leave `register` out to keep all")
+    beside = [] if fields.get("beside") is None else _values(fields, "beside", shared={})
+    if beside and not register:
+        raise Invalid("only a register has values `beside` it: make them siblings")
+    if len(values) > config.SIBLINGS_MAX:
+        raise Invalid(
+            f"it has {len(values)} siblings; puts can leave {config.SIBLINGS_MAX} at most"
+        )
+    alive = tuple(each for each in values if not 0 < each.expires_at <= wall_ms)
+    return Line(key, alive, register, len(beside))
 
 
-def _bytes(text: str, encoding: str, what: str) -> bytes:
-    match encoding:
-        case "utf-8":
+def _values(fields: Mapping[str, object], name: str, shared: Mapping[str, object]) -> list[Sibling]:
+    """The values in a list. shared: fields that hold for each value that does not have its own."""
+    listed = fields[name]
+    if not isinstance(listed, list) or not listed:
+        raise Invalid(f"the list of {name} is empty, or no list")
+    return [_value({**shared, **_fields(each, VALUE_FIELDS)}) for each in listed]
+
+
+def _value(fields: Mapping[str, object]) -> Sibling:
+    given, encoding = fields.get("value"), fields.get("encoding")
+    if given is None:
+        raise Invalid("a sibling has no value")
+    value = _bytes(given if isinstance(given, str) else _as_json(given), encoding, "value")
+    kind = "string" if fields.get("kind") is None else str(fields["kind"]).lower()
+    if kind not in KINDS:
+        raise Invalid(f"kind must be {' or '.join(KINDS)}, not {excerpt(kind)!r}")
+    flags, lease = _bits(fields, "flags", FLAG_BITS), _bits(fields, "lease", LEASE_BITS)
+    meta = pack_meta(KINDS[kind], flags, lease)
+    if problem := meta and meta_problem(value, meta):
+        raise Invalid(problem)
+    return Sibling(value, 0, 0, _expiry(fields.get("expires_at")), meta)
+
+
+def _as_json(found: object, depth: int = 0) -> str:
+    """A value that is no string, as JSON text without spaces."""
+    if depth >= DEPTH_MAX:
+        raise Invalid(f"the value is nested more than {DEPTH_MAX} deep")
+    if isinstance(found, Members):
+        return "{" + ",".join(f"{_as_json(k)}:{_as_json(v, depth + 1)}" for k, v in found) + "}"
+    if isinstance(found, list):
+        return "[" + ",".join(_as_json(each, depth + 1) for each in found) + "]"
+    return found if isinstance(found, Number) else json.dumps(found, ensure_ascii=False)
+
+
+def _bytes(text: str, encoding: object, what: str) -> bytes:
+    match "utf-8" if encoding is None else str(encoding).lower():
+        case "utf-8" | "utf8":
+            if not is_text(text):
+                raise Invalid(f"the {what} has half of a surrogate pair, which is no character")
             return text.encode()
         case "base64":
             try:
                 return base64.b64decode(text, validate=True)
-            except (binascii.Error, ValueError) as error:
+            except ValueError as error:
                 raise Invalid(f"the {what} is not base64: {error}") from None
-        case _:
-            raise Invalid(f"the {what}'s encoding must be utf-8 or base64, not {encoding!r}")
+        case other:
+            raise Invalid(f"the {what}'s encoding must be utf-8 or base64, not {excerpt(other)!r}")
 
 
-def _ttl_s(expires_at: str | int | None, wall_ms: int) -> float | None:
-    """The time to live from now on, not above 0 if it is over. None for ever."""
-    if expires_at is None:
-        return None
-    if isinstance(expires_at, int):
-        at_ms = expires_at
-    else:
-        try:
-            at = datetime.datetime.fromisoformat(expires_at)
-        except ValueError:
-            raise Invalid(f"expires_at is not an RFC 3339 time: {expires_at!r}") from None
-        if at.tzinfo is None:
-            raise Invalid(f"expires_at has no time zone: {expires_at!r}")
-        at_ms = int(at.timestamp() * 1000)
-    return (at_ms - wall_ms) / 1000
+def _truth(given: object) -> bool:
+    truth = given is not None and _TRUTHS.get(str(given).lower())
+    if truth is None:
+        raise Invalid(f"register must be true or false, not {excerpt(str(given))!r}")
+    return truth
+
+
+def _bits(fields: Mapping[str, object], name: str, bits: int) -> int:
+    if fields.get(name) is None:
+        return 0
+    text = str(fields[name])
+    if not re.fullmatch("[0-9]{1,10}", text) or int(text) >> bits:
+        raise Invalid(f"{name} is a whole number from 0 to {2**bits - 1}, not {excerpt(text)!r}")
+    return int(text)
+
+
+def _expiry(given: object) -> int:
+    """A time of expiry in wall milliseconds; 0 for never."""
+    if given is None:
+        return 0
+    text = excerpt(str(given))
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
+        for (low, high), unit_ms in ((_SECONDS, 1000), (_MILLISECONDS, 1)):
+            if low <= float(text) < high:
+                return round(float(text) * unit_ms)
+        raise Invalid(
+            f"expires_at {text} is no Unix time in seconds or milliseconds; it is a moment, not a "
+            f"duration, and is left out for never"
+        )
+    try:
+        at = datetime.datetime.fromisoformat(text.upper().replace(" UTC", "Z"))
+    except ValueError:
+        raise Invalid(f"expires_at is not a time such as 2031-05-04T10:00:00Z: {text!r}") from None
+    if at.tzinfo is None:
+        raise Invalid(f"expires_at has no time zone, such as Z or +02:00: {text!r}")
+    return max(1, round(at.timestamp() * 1000))

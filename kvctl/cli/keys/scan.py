@@ -22,7 +22,6 @@ from kvctl.output import suggest
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item
-    from kvctl.output import Object
 
 ON_A_TERMINAL = 100
 """How many keys a terminal gets unless `--limit` says otherwise."""
@@ -93,28 +92,21 @@ def show_count(ctl: Ctl, items: Iterable[Item]) -> None:
 
 def show_items(ctl: Ctl, items: Iterator[Item], *, keys_only: bool) -> None:
     """Print the items, each as soon as it comes where the format allows that."""
-    from kvctl.output import View, key_fields, schema, to_json
+    from kvctl.output import Stream, key_fields
     from kvctl.render.keys import scan_json, scan_row, scan_table
 
-    def told(item: Item) -> Object:
-        return dict(key_fields(item.key)) if keys_only else scan_json(item)
-
-    shown = 1 if keys_only else 2
-    match ctl.form:
-        case "tsv":
-            for item in items:
-                print("\t".join(scan_row(item)[:shown]))
-        case "jsonl":
-            for item in items:
-                print(to_json({**told(item), "schema": schema("scan")}))
-        case "json":
-            rows = [told(item) for item in items]
-            ctl.show(View("scan", {"items": rows, "count": len(rows)}, scan_table(())))
-        case form:
-            width = shutil.get_terminal_size().columns
-            fit = width if form == "table" and sys.stdout.isatty() else None
-            rows_ = [scan_row(item) for item in items]
-            ctl.show(View("scan", {}, scan_table(rows_, fit=fit, keys_only=keys_only)))
+    fit = (
+        shutil.get_terminal_size().columns if ctl.form == "table" and sys.stdout.isatty() else None
+    )
+    rows = Stream(
+        command="scan",
+        items=items,
+        line=lambda item: key_fields(item.key) if keys_only else scan_json(item),
+        row=scan_row,
+        columns=("KEY",) if keys_only else ("KEY", "VALUE"),
+        table=lambda rows: scan_table(rows, fit=fit, keys_only=keys_only),
+    )
+    ctl.show_stream(rows)
 
 
 def watch(

@@ -1,42 +1,39 @@
-"""`kvctl export` and `kvctl import`: keys and values as NDJSON, one key on each line.
+"""`kvctl export` and `kvctl import`: keys and values in a file, one key on each line.
 
 Promises: what `export` writes, `import` takes. A bad line is named on stderr by its number, its key
 and its text, and the others are written. A value that has expired meanwhile is not written, and
 counted apart. Exit 0 only if every other line was acknowledged. Never: more than a few hundred lines
 in memory.
 
-    {"key","key_encoding"?,"value","encoding"?,"expires_at"?}     or "siblings": [{"value",...}, ...]
-    {"key","key_encoding"?,"value","encoding"?,"register":true}   a register: written in mode `strong`
-
 A register replaces whatever register there is, as a plain key does. If a key exists in the other
 form, as a register instead of a plain key or the reverse, it stays as it is, and its line fails.
+The fields of a line are in `exportline.py`.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import IO, TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from kvctl.cli.keys.options import Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
+from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Invalid, KvError
-from kvctl.output import suggest
+from kvctl.output import Object, Stream, Table, View, schema, show, suggest, tally, to_json
 
 if TYPE_CHECKING:
+    from kvctl.cli.keys.exportfile import Exported
     from kvctl.cli.keys.exportline import Line
+    from kvctl.cli.keys.importfile import ImportEntry
     from kvctl.client.blocking import Client
-    from kvctl.client.items import Written
-    from kvctl.client.requests import Key
 
-CHUNK = 512
-"""How many puts are sent in one batch."""
-BOM = b"\xef\xbb\xbf"
-"""What some editors write at the beginning of a file. It says nothing."""
+CHUNK, CHUNK_BYTES = 512, 4 * 1024 * 1024
+"""A batch of puts is sent once it has so many keys, or so many bytes of values."""
 
 
 def register(app: typer.Typer) -> None:
@@ -45,23 +42,58 @@ def register(app: typer.Typer) -> None:
     command(app)(export)
 
 
-def export(ctl: Ctl, prefix: Prefix = "") -> None:
-    """Print keys and values as NDJSON, for `kvctl import`. They are in byte order."""
-    from kvctl.output import View, to_json
+def export(
+    ctl: Ctl,
+    prefix: Prefix = "",
+    file: Annotated[
+        str | None,
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="FILE",
+            help="Write this file, whole or not at all, with a checksum. FILE.gz is compressed.",
+        ),
+    ] = None,
+) -> None:
+    """Print keys and values as JSON Lines, for `kvctl import`. They are in byte order."""
+    from kvctl.cli.keys.exportfile import exported, write_export
     from kvctl.render.keys import export_line, scan_row, scan_table
 
-    items = ctl.client().scan(key_bytes(prefix))
-    with counting(ctl, "exported") as tick:
-        match ctl.form_given:
-            case None | "jsonl":
-                for item in items:
-                    print(to_json(export_line(item)))
-                    tick(1)
-            case "json":
-                lines = [export_line(item) for item in items]
-                ctl.show(View("export", {"items": lines, "count": len(lines)}, scan_table(())))
-            case _:
-                ctl.show(View("export", {}, scan_table([scan_row(item) for item in items])))
+    if file == "":
+        raise Usage("--file needs the name of a file")
+    client, started = ctl.client(), time.monotonic()
+
+    def counted(tick: Callable[[int], None]) -> Iterator[Exported]:
+        for one in exported(client, key_bytes(prefix)):
+            if one.beside:
+                what = "a register with values of another mode beside it, which import cannot write"
+                ctl.note(f"key '{show(one.item.key)}': {what}")
+            tick(1)
+            yield one
+
+    with counting("exported", prints=file in (None, "-")) as tick:
+        lines = (export_line(*one) for one in counted(tick))
+        if file is not None:
+            count, checksum = write_export(file, key_bytes(prefix), lines)
+        elif ctl.form_given in (None, "jsonl"):
+            sys.stdout.flush()
+            sys.stdout.buffer.writelines(f"{to_json(line)}\n".encode() for line in lines)
+        else:
+            rows = Stream(
+                command="export",
+                items=counted(tick),
+                line=lambda one: export_line(*one),
+                row=lambda one: scan_row(one.item),
+                columns=scan_table(()).columns,
+                table=scan_table,
+            )
+            ctl.show_stream(rows)
+    if file is not None and file != "-":
+        took_ms = round((time.monotonic() - started) * 1000)
+        data: Object = {"file": file, "count": count, "sha256": checksum, "took_ms": took_ms}
+        table = Table(("FILE", "COUNT", "SHA256"), ((show(file), str(count), checksum),))
+        brief = f"ok  {tally(count, 'key')} exported to {show(file)}"
+        ctl.show(View("export.file", data, table, brief=brief))
 
 
 def import_(
@@ -76,47 +108,59 @@ def import_(
         bool, typer.Option("--dry-run", help="Read every line, report bad ones, write nothing.")
     ] = False,
 ) -> None:
-    """Write the keys of an NDJSON file. Bad lines are reported and skipped: exit 9.
+    """Write the keys of an export, a JSON array, or a CSV or TSV file. It may be gzipped.
 
-    What has expired since the export is not written. After Ctrl-C, --from goes on.
+    Bad lines are reported and skipped: exit 9. What has expired is not written. After Ctrl-C,
+    --from goes on.
     """
+    from kvctl.cli.keys.importfile import entries
+
     work = Importing(None if dry_run else ctl.client(), begin)
     started = time.monotonic()
-    errors: list[KvError] = []
+    failed, kind, maybe_applied = 0, KvError, False
     with ExitStack() as stack:
         source = sys.stdin.buffer if file == "-" else stack.enter_context(open(file, "rb"))
-        tick = stack.enter_context(counting(ctl, "read" if dry_run else "imported"))
+        tick = stack.enter_context(counting("read" if dry_run else "imported"))
         try:
-            for number, error in work.run(source):
+            for entry, error in work.run(entries(source, file, ctl.note)):
                 tick(1)
                 if error is not None:
-                    ctl.note(f"line {number}: {named(error)}")
-                    errors.append(error)
-        except KeyboardInterrupt:
-            ctl.note(suggest("stopped: kvctl import {} --from {} goes on", file, work.next_line))
+                    item = f", item {entry.item}" if entry.item else ""
+                    ctl.note(f"line {entry.line}{item}: {named(error)}")
+                    # A bad line decides the exit code: it stays bad, the others may succeed later.
+                    kind = type(error) if not failed or isinstance(error, Invalid) else kind
+                    maybe_applied |= error.applied == "maybe"
+                    failed += 1
+        except Invalid as error:
+            done = (
+                f"{tally(work.imported, 'key')} imported"
+                if work.imported
+                else "nothing was written"
+            )
+            error.message = f"{'stdin' if file == '-' else file}: {error.message} ({done})"
             raise
-    show_summary(ctl, work, len(errors), dry_run, round((time.monotonic() - started) * 1000))
-    if errors:
-        # A bad line decides the exit code: it stays bad, and the others may succeed next time.
-        kind = next((type(e) for e in errors if isinstance(e, Invalid)), type(errors[0]))
-        raise kind(
-            f"{len(errors)} of {work.imported + work.expired + len(errors)} lines were not imported",
+        except KeyboardInterrupt:
+            ctl.note(
+                f"stopped: {suggest('kvctl import {} --from {}', file, work.next_line)} goes on"
+            )
+            raise
+    show_summary(ctl, work, failed, dry_run, round((time.monotonic() - started) * 1000))
+    if failed:
+        summary = kind(
+            f"{failed} of {work.imported + work.expired + failed} lines were not imported",
             "correct these lines and import them again",
-            maybe_applied=any(error.applied == "maybe" for error in errors),
         )
+        summary.applied = "maybe" if maybe_applied else "no"
+        raise summary
 
 
 def named(error: KvError) -> str:
     """What is wrong with a line, with its key. A line that cannot be read names it itself."""
-    from kvctl.output import show
-
     return error.message if error.key is None else f"key '{show(error.key)}': {error.message}"
 
 
 def show_summary(ctl: Ctl, work: Importing, failed: int, dry_run: bool, took_ms: int) -> None:
     """Print how many lines were written, and how many were not."""
-    from kvctl.output import Object, Table, View, schema, tally, to_json
-
     figures = {
         "imported": work.imported,
         "failed": failed,
@@ -142,91 +186,71 @@ class Importing:
         self._client = client
         """None for a trial, which writes nothing."""
         self._begin = begin
-        self._chunk: dict[bytes, tuple[int, Line]] = {}
+        self._chunk: dict[bytes, tuple[ImportEntry, Line]] = {}
+        self._chunk_bytes = 0
         self.next_line = begin
         """All lines before this one are done."""
         self.imported = 0
         self.expired = 0
 
-    def run(self, source: IO[bytes]) -> Iterator[tuple[int, KvError | None]]:
-        """Write every line, and yield what became of it, in any order."""
-        from kvctl.cli.keys.exportline import parse
-
-        number = 0
-        for number, raw in lines_of(source):
-            if number < self._begin or not raw.strip():
+    def run(self, entries: Iterable[ImportEntry]) -> Iterator[tuple[ImportEntry, KvError | None]]:
+        """Write every entry, and yield what became of it, in any order."""
+        for entry in entries:
+            if entry.line < self._begin:
                 continue
             try:
-                line = parse(raw, time.time_ns() // 1_000_000)
+                line = entry.parsed(time.time_ns() // 1_000_000)
             except Invalid as error:
-                yield number, error
+                yield entry, error
                 continue
-            if not line.values:
+            if not line.values and not line.beside:
                 self.expired += 1
-                yield number, None
+                yield entry, None
                 continue
             # Two lines with one key must be written in order, so they never share a batch.
-            if not line.plain or line.key in self._chunk or len(self._chunk) >= CHUNK:
-                yield from self._flush(number)
-            if line.plain:
-                self._chunk[line.key] = (number, line)
-            else:
-                yield self._told(number, self._one_by_one(line))
-        yield from self._flush(number + 1)
+            full = len(self._chunk) >= CHUNK or self._chunk_bytes >= CHUNK_BYTES
+            if full or line.key in self._chunk:
+                yield from self._flush()
+                self.next_line = entry.line
+            self._chunk[line.key] = (entry, line)
+            self._chunk_bytes += sum(len(each.value) for each in line.values)
+        yield from self._flush()
 
-    def _flush(self, next_line: int) -> Iterator[tuple[int, KvError | None]]:
-        """Write a batch of plain lines at once."""
-        chunk, self._chunk = self._chunk, {}
-        results: dict[Key, Written | KvError] = {}
-        for mode in ("eventual", "strong"):
-            pairs: dict[Key, bytes] = {
-                key: line.values[0].value
-                for key, (_, line) in chunk.items()
-                if line.register == (mode == "strong")
-            }
-            if pairs and self._client is not None:
-                results |= self._client.put_many(pairs, mode=mode)
-        self.next_line = next_line
-        for key, (number, _) in chunk.items():
-            result = results.get(key)
-            yield self._told(number, result if isinstance(result, KvError) else None)
+    def _flush(self) -> Iterator[tuple[ImportEntry, KvError | None]]:
+        """Write a batch."""
+        chunk, self._chunk, self._chunk_bytes = self._chunk, {}, 0
+        errors = self._write([line for _, line in chunk.values()])
+        for key, (entry, line) in chunk.items():
+            error = errors.get(key)
+            if error is None and line.beside:
+                left = f"{tally(line.beside, 'value')} beside it cannot be: a key has one mode"
+                error = Invalid(f"its register is written, but {left}").about(key)
+            self.imported += error is None
+            yield entry, error
 
-    def _one_by_one(self, line: Line) -> KvError | None:
-        """Write a line that has siblings or a time to live.
-
-        The first value replaces what is there, and the others stand beside it.
+    def _write(self, lines: list[Line]) -> dict[bytes, KvError]:
+        """Write the first value of each line over what is there, then the second ones beside those,
+        and so on. Returns the errors by their keys.
         """
-        if self._client is None:
-            return None
-        mode = "strong" if line.register else "eventual"
-        try:
-            for i, each in enumerate(line.values):
-                self._client.put(line.key, each.value, mode=mode, ttl=each.ttl_s, siblings=i > 0)
-        except KvError as error:
-            return error
-        return None
-
-    def _told(self, number: int, error: KvError | None) -> tuple[int, KvError | None]:
-        self.imported += error is None
-        return number, error
-
-
-def lines_of(source: IO[bytes]) -> Iterator[tuple[int, bytes]]:
-    """Every line with its number. Of one that is too long, only the beginning."""
-    from kvctl.cli.keys.exportline import LINE_BYTES_MAX
-
-    number = 0
-    while raw := source.readline(LINE_BYTES_MAX):
-        number += 1
-        yield number, raw.removeprefix(BOM) if number == 1 else raw
-        while len(raw) == LINE_BYTES_MAX and not raw.endswith(b"\n"):
-            raw = source.readline(LINE_BYTES_MAX)
+        errors: dict[bytes, KvError] = {}
+        place = 0
+        while self._client is not None and lines:
+            lines = [line for line in lines if place < len(line.values) and line.key not in errors]
+            for mode, strong in (("eventual", False), ("strong", True)):
+                pairs = {line.key: line.values[place] for line in lines if line.register == strong}
+                results = self._client.put_many(pairs, mode=mode, siblings=place > 0)
+                errors |= {key: e for key in pairs if isinstance(e := results[key], KvError)}
+            place += 1
+        return errors
 
 
 @contextmanager
-def counting(ctl: Ctl, what: str) -> Iterator[Callable[[int], None]]:
-    """Show a count on stderr while the command runs, on a terminal only."""
-    if not sys.stderr.isatty():
+def counting(what: str, *, prints: bool = False) -> Iterator[Callable[[int], None]]:
+    """Show a count on stderr while the command runs, on a terminal only.
+
+    prints: the command prints data meanwhile. If that goes to the terminal, there is no count.
+    """
+    if not sys.stderr.isatty() or (prints and sys.stdout.isatty()):
         yield lambda _: None
         return
     from rich.console import Console
@@ -234,6 +258,6 @@ def counting(ctl: Ctl, what: str) -> Iterator[Callable[[int], None]]:
 
     console = Console(stderr=True)
     columns = (SpinnerColumn(), TextColumn("{task.completed:,.0f} " + what), TimeElapsedColumn())
-    with Progress(*columns, console=console, transient=True) as progress:
+    with Progress(*columns, console=console, transient=True, redirect_stdout=False) as progress:
         task = progress.add_task(what, total=None)
         yield lambda n: progress.advance(task, n)

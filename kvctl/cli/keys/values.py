@@ -68,7 +68,10 @@ def put(
         typer.Argument(metavar="VALUE|-", show_default=False, help="The value, or - for stdin."),
     ] = None,
     file: Annotated[
-        str | None, typer.Option("--file", "-f", metavar="FILE", help="Take the value from a file.")
+        str | None,
+        typer.Option(
+            "--file", "-f", metavar="FILE", help="Take the value from a file; - is stdin."
+        ),
     ] = None,
     w: W = None,
     mode: Mode = "eventual",
@@ -124,10 +127,10 @@ def given_value(value: str | None, file: str | None) -> bytes:
     """
     if (value is None) == (file is None):
         raise Usage("put takes a VALUE, - for stdin, or --file FILE", "kvctl put KEY VALUE")
-    if file is not None:
+    if file is not None and file != "-":
         with Path(file).open("rb") as source:
             raw = source.read(VALUE_BYTES_READ + 1)
-    elif value == "-":
+    elif "-" in (value, file):
         raw = sys.stdin.buffer.read(VALUE_BYTES_READ + 1)
     else:
         raw = key_bytes(value or "")
@@ -286,29 +289,50 @@ def cp(
         bool, typer.Option("--if-absent", help="Only if TO has no value.")
     ] = False,
     w: W = None,
-    mode: Mode = "eventual",
+    mode: Annotated[
+        str | None,
+        typer.Option(
+            metavar="MODE",
+            help="eventual, quorum or strong, for both keys.",
+            show_default="eventual; strong for a register, a hash or a value with flags",
+        ),
+    ] = None,
 ) -> None:
-    """Copy a value to another key, with the time when it expires."""
-    mode, client = mode_word(mode), ctl.writer()
-    item = client.get(key_bytes(source), mode=mode)
-    if len(item.siblings) > 1:
-        raise undecided(item, listed=not ctl.wants_story)
-    (only,) = item.siblings
+    """Copy a value to another key, with its expiry. A hash stays a hash, and flags are kept."""
+    client, given = ctl.writer(), None if mode is None else mode_word(mode)
+    item, mode = to_change(ctl, source, given)
+    (only,) = only_value(ctl, item).siblings
+    if given is None:
+        # Redis and memcached clients can change registers only.
+        there = client.fetch(key_bytes(target), r="one")
+        strong = there.register or (item.register and only.meta != 0 and not there.found)
+        mode = "strong" if strong else "eventual"
     written = client.put(
-        key_bytes(target),
-        only.value,
-        w=count(w, "w"),
-        mode=mode,
-        ttl=seconds_left(only.expires_at),
-        if_absent=if_absent,
-        story=True,
+        key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True
     )
     show_receipt(ctl, "put", written, mode, judged=if_absent)
 
 
-def seconds_left(expires_at: int) -> float | None:
-    """The time to live of a value that expires then, in wall milliseconds. None for never."""
-    return max(0.001, expires_at / 1000 - time.time()) if expires_at else None
+def to_change(ctl: Ctl, key: str, mode: str | None) -> tuple[Item, str]:
+    """Read a key that is to be written again, and say in which mode. Without a `mode` it is the one
+    that the key was written in.
+    """
+    item = ctl.client().fetch(key_bytes(key), mode=mode or "eventual")
+    if mode is None and item.register:
+        mode = "strong"  # only this mode reads what a condition can be judged by
+        item = ctl.client().fetch(item.key, mode=mode)
+    return item, mode or "eventual"
+
+
+def only_value(ctl: Ctl, item: Item) -> Item:
+    """The item, if it has exactly one value. Raises `NotFound` or `Conflict`."""
+    from kvctl.output import show
+
+    if not item.found:
+        raise NotFound(f"no value under '{show(item.key)}'", item)
+    if len(item.siblings) > 1:
+        raise undecided(item, listed=not ctl.wants_story)
+    return item
 
 
 def explain(

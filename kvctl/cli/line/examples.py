@@ -60,11 +60,12 @@ EXAMPLES = {
         kvctl shell --connect 10.0.0.1:7001
     """,
     "export": """
-        kvctl export > all.jsonl
+        kvctl export --file all.jsonl.gz            # atomic, and with a checksum
         kvctl export cart: > carts.jsonl
     """,
     "import": """
-        kvctl import all.jsonl
+        kvctl import all.jsonl.gz
+        kvctl import prices.csv                     # with the columns key and value
         kvctl import all.jsonl --dry-run            # reads every line and writes nothing
     """,
     "explain": """
@@ -77,7 +78,7 @@ EXAMPLES = {
     """,
     "up": """
         kvctl up
-        kvctl up --nodes 3 --base-port 9001 --name test
+        kvctl up --nodes 3 --base-port 7101 --name test
     """,
     "down": """
         kvctl down                                  # kvctl up starts it again, with its data

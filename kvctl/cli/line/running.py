@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvctl import output
 from kvctl.cli.line.settings import Setting, read_setting
@@ -19,7 +19,7 @@ from kvctl.client.errors import Refused
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
-    from kvctl.output import View
+    from kvctl.output import Stream, View
     from kvnode.protocol.requests import ClusterReport, Story
 
 
@@ -176,6 +176,12 @@ class Ctl:
         if problem:
             raise Usage(problem)
         output.write(view, self.form, sys.stdout, header=self.shared.header)
+
+    def show_stream(self, rows: Stream[Any]) -> None:
+        """Print any number of rows on stdout, without holding them all. Raises `Usage` as `show`."""
+        problem = output.write_stream(rows, self.form, sys.stdout, header=self.shared.header)
+        if problem:
+            raise Usage(problem)
 
     def note(self, text: str) -> None:
         """Print anything else on stderr."""

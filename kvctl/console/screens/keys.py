@@ -213,7 +213,7 @@ def value_lines(item: Item, width: int) -> list[Line]:
 def row_of(view: ClusterView, item: Item) -> table.Row:
     """Return the table row of a key."""
     values = item.siblings
-    shown = " | ".join(show(v.value[:VALUE_CHARS]) for v in values) or "(deleted)"
+    shown = " | ".join(show(v.value[:VALUE_CHARS]) or "(empty)" for v in values) or "(deleted)"
     part, owners = "-", "-"
     if view.ring is not None:
         at = partition_of(item.key, view.ring.q)

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import csv
+import gzip
+import io
+import json
+import tempfile
 from pathlib import Path
-from random import Random
+from random import Random, SystemRandom
 
+from kvctl.cli.keys.exportfile import write_export
+from kvctl.cli.keys.exportline import Line
+from kvctl.cli.keys.importfile import entries
 from kvctl.client.endpoints import ConfigFile
+from kvctl.client.errors import Invalid
 from kvnode.config.tomlfile import TomlError, convert, read_toml
 
+WALL = 1_790_000_000_000
+LETTERS = "ab ,;\t\"'\n\r\\{}[]#ü😀"
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-be")
 PIECES = (*(bytes([c]) for c in b"[]{}\"'\\,;.=:\t\r\n\0\xff"), b"\xef\xbb\xbf", b"[" * 3000)
 
@@ -30,3 +41,76 @@ def fuzz_toml(seed: int, folder: Path) -> None:
         convert(read_toml(folder / "f"), ConfigFile)
     except TomlError as error:
         assert len(str(error).splitlines()) == 1, f"seed {seed}: {error}"
+
+
+class Pipe(io.BytesIO):
+    """Bytes that can be read only once, a few at a time."""
+
+    def seekable(self) -> bool:
+        return False
+
+    def read1(self, size: int | None = -1, /) -> bytes:
+        return super().read1(min(size or 0, 4093))
+
+
+def read(data: bytes, name: str = "f", *, piped: bool = False) -> list[Line | str]:
+    """What import makes of a file: for each entry its line, or why it is refused."""
+    found: list[Line | str] = []
+    for entry in entries((Pipe if piped else io.BytesIO)(data), name, lambda _: None):
+        try:
+            found.append(entry.parsed(WALL))
+        except Invalid as error:
+            found.append(error.message)
+    return found
+
+
+def pairs_in(data: bytes, name: str = "f", *, piped: bool = False) -> list[tuple[str, str] | str]:
+    """The key and the first value of each entry, or why it is refused."""
+    return [
+        line if isinstance(line, str) else (line.key.decode(), line.values[0].value.decode())
+        for line in read(data, name, piped=piped)
+    ]
+
+
+def fuzz_import(seed: int, folder: Path) -> None:
+    """Any pairs in any form are read back exactly. Damaged, the file is read or refused; an export
+    with a trailer is never read as other pairs.
+    """
+    rng = Random(seed)
+    pairs = [
+        (f"k{n}{rng.choice(LETTERS)}k", "".join(rng.choices(LETTERS, k=rng.randrange(9))))
+        for n in range(rng.randint(1, 5))
+    ]
+    objects = [{"key": key, "value": value} for key, value in pairs]
+    form = rng.choice(("lines", "array", "indented", ",", ";", "export"))
+    if form == "export":
+        write_export(str(folder / "f"), b"", objects)
+        text = (folder / "f").read_text(encoding="utf-8")
+    elif form == "array":
+        text = json.dumps(objects, indent=rng.choice((None, 2)), ensure_ascii=False)
+    elif form in ",;":
+        table = io.StringIO()
+        csv.writer(table, delimiter=form).writerows([("Key", "Value"), *pairs])
+        text = table.getvalue()
+    else:
+        text = "\n".join(
+            json.dumps(one, indent=2 if form == "indented" else None) for one in objects
+        )
+    data = text.encode(rng.choice(ENCODINGS))
+    data, piped = gzip.compress(data, mtime=0) if rng.random() < 0.2 else data, rng.random() < 0.5
+    assert pairs_in(data, piped=piped) == pairs, f"seed {seed}"
+    try:
+        found = read(damaged(rng, data), "f.csv", piped=piped)
+    except Invalid:
+        return
+    if form == "export" and found and all(isinstance(line, Line) for line in found):
+        assert found == read(data), f"seed {seed}"
+
+
+if __name__ == "__main__":
+    first = SystemRandom().randrange(10**9)
+    print(f"files: seeds from {first}", flush=True)
+    with tempfile.TemporaryDirectory() as scratch:
+        for one_seed in range(first, first + 20_000):
+            fuzz_toml(one_seed, Path(scratch))
+            fuzz_import(one_seed, Path(scratch))

@@ -7,14 +7,10 @@ import json
 import subprocess
 
 import msgspec
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl import output
-from kvctl.cli.keys.exportline import LINE_BYTES_MAX, parse
-from kvctl.cli.keys.transfer import lines_of
-from kvctl.client.errors import Invalid
 from kvctl.client.items import Item, Written
 from kvctl.output import Table, View, aligned, escape, show, to_json, utc, word
 from kvctl.render import cluster as render_cluster
@@ -380,66 +376,6 @@ def test_status_json_is_the_contract_s() -> None:
 # ---- NDJSON --------------------------------------------------------------------------------
 
 
-@given(
-    st.binary(min_size=1, max_size=30),
-    st.lists(st.binary(max_size=30), min_size=1, max_size=3, unique=True),
-)
-def test_an_exported_line_imports_as_what_it_was(key: bytes, values: list[bytes]) -> None:
-    """Any bytes, one value or several."""
-    line = parse(to_json(render.export_line(item(*values, key=key))).encode(), WALL)
-    assert line.key == key
-    assert [v.value for v in line.values] == values
-    assert line.plain == (len(values) == 1)
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        b"{",
-        b"[]",
-        b"1",
-        b'{"key":"a"}',
-        b'{"value":"b"}',
-        b'{"key":"a","value":"b","siblings":[]}',
-        b'{"key":"a","siblings":[]}',
-        b'{"key":"a","value":"b","encoding":"rot13"}',
-        b'{"key":"a","value":1}',
-        b'{"key":"a","value":"!","encoding":"base64"}',
-        b'{"key":"a","value":"b","expires_at":"soon"}',
-        b'{"key":"a","value":"b","expires_at":"2026-01-01T00:00:00"}',
-        b'{"key":"a","valeu":"b"}',
-        b"\xff",
-        b'{"key":"\\ud800","value":"b"}',
-        b'{"key":"a","value":"b","expires_at":true}',
-    ],
-)
-def test_every_bad_line_is_a_sentence(line: bytes) -> None:
-    """No line makes the import fall over."""
-    with pytest.raises(Invalid):
-        parse(line, WALL)
-
-
-def test_a_time_of_expiry_becomes_a_time_to_live() -> None:
-    """What has expired already is not written: it would replace what is there."""
-    line = parse(b'{"key":"a","value":"b","expires_at":"2026-09-21T14:13:30Z"}', WALL)
-    assert line.values[0].ttl_s == 10.0
-    assert parse(b'{"key":"a","value":"b","expires_at":1}', WALL).values == ()
-    both = b'{"key":"a","siblings":[{"value":"b","expires_at":1},{"value":"c"}]}'
-    assert [each.value for each in parse(both, WALL).values] == [b"c"]
-
-
-def test_a_bad_line_is_told_with_its_key_or_its_text() -> None:
-    """Whoever has to correct it finds it."""
-    with pytest.raises(Invalid, match=r"^key 'cart:7': it has neither a value nor siblings$"):
-        parse(b'{"key":"cart:7"}', WALL)
-    with pytest.raises(Invalid, match=r"^key 'a': it has a value and siblings"):
-        parse(b'{"key":"a","value":"b","siblings":[]}', WALL)
-    with pytest.raises(Invalid, match=r"^this line is not valid JSON, .*: nonsense, "):
-        parse(b"nonsense, not JSON", WALL)
-    with pytest.raises(Invalid, match=r"^this line is not of an export: .*`\$\.value`"):
-        parse(b'{"key":"a","value":1}', WALL)
-
-
 def test_an_empty_list_says_so() -> None:
     """A head without a row looks like a failure."""
     for view, text in (
@@ -449,19 +385,6 @@ def test_an_empty_list_says_so() -> None:
     ):
         assert view.table.below == (text,)
         assert shown(view, "tsv") == "", "a script reads no row"
-
-
-def test_a_line_that_is_too_long_costs_one_line() -> None:
-    """The next one is read from its beginning. A mark at the start of the file says nothing."""
-    long = b"x" * (2 * LINE_BYTES_MAX + 5)
-    lines = list(lines_of(io.BytesIO(b"\xef\xbb\xbfone\n" + long + b"\nthree\n")))
-    assert [(number, raw[:5]) for number, raw in lines] == [
-        (1, b"one\n"),
-        (2, b"xxxxx"),
-        (3, b"three"),
-    ]
-    with pytest.raises(Invalid, match="longer than"):
-        parse(lines[1][1], WALL)
 
 
 def test_views_are_json_already() -> None:

@@ -1,0 +1,197 @@
+"""What an export holds, and its file: a header line, a line for each key, and a trailer.
+
+Promises: a register is exported with a value that was chosen. The file is there whole or not at
+all. `Seals` notices a file that was cut or changed since. Never: a snapshot; each key is read at a
+moment of its own.
+
+    {"created_at":"2031-05-04T10:00:00.000Z","format":"kvctl.export","prefix":"","version":2}
+    {"key":"a","value":"1"}
+    {"count":1,"format":"kvctl.export","sha256":"..."}
+
+The checksum is that of the lines between header and trailer, each in UTF-8 and ended by one line
+feed. So it still holds when an editor has saved the file with CRLF or as UTF-16.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import os
+import shutil
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import islice
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+
+from kvctl.client.errors import Invalid, KvError
+from kvctl.client.items import Item, Sibling
+from kvctl.output import Json, Object, show, to_json, utc
+from kvnode.protocol.types import decode_record
+
+if TYPE_CHECKING:
+    from kvctl.client.blocking import Client
+
+FORMAT, VERSION = "kvctl.export", 2
+"""Version 1 has no header, and no `kind`, `flags`, `lease` or `beside` in its lines."""
+BATCH = 256
+"""How many keys of a scan are held while their registers are read."""
+AS_IT_IS = "export again; to import the file as it is, delete its header and trailer lines"
+
+
+class Exported(NamedTuple):
+    """A key as it is exported."""
+
+    item: Item
+    beside: tuple[Sibling, ...] = ()
+    """Values that were written in another mode, if the key is a register."""
+
+
+def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
+    """Every key with a value, in byte order. Raises the error of a key that cannot be read.
+
+    A scan shows what a register accepted last, which may never be chosen. So registers are read
+    again in mode `strong`. So are tombstones: one may be such a proposal, over a chosen value.
+    """
+    items = client.scan(prefix, deleted=True)
+    while batch := list(islice(items, BATCH)):
+        unsure = [i.key for i in batch if i.register or any(v.value is None for v in i.record)]
+        reads = client.get_many(unsure, mode="strong") if unsure else {}
+        for item in batch:
+            chosen = reads.get(item.key)
+            if isinstance(chosen, KvError):
+                chosen = client.fetch(item.key, mode="strong")
+            if chosen is not None and chosen.found:
+                chosen.register = True
+                yield Exported(chosen, _plain_values(client, item))
+            elif item.register:
+                if plain := _plain_values(client, item):
+                    item = Item(item.key, b"")
+                    item.siblings = plain
+                    yield Exported(item)
+            elif item.found:
+                yield Exported(item)
+
+
+def _plain_values(client: Client, scanned: Item) -> tuple[Sibling, ...]:
+    """The values in a scanned register that are not the register's, but stand beside it."""
+    if len(scanned.record) < 2:
+        return ()
+    copies = (copy.record for copy in client.admin.explain(scanned.key).replicas if copy.record)
+    dots = {(v.actor, v.time) for record in copies for v in decode_record(record)}
+    return tuple(s for s in scanned.siblings if (s.actor, s.time) in dots)
+
+
+def write_export(path: str, prefix: bytes, lines: Iterable[Json]) -> tuple[int, str]:
+    """Write these lines between a header and a trailer. Returns their count and their checksum."""
+    now = utc(time.time_ns() // 1_000_000)
+    header: Object = {
+        "format": FORMAT,
+        "version": VERSION,
+        "created_at": now,
+        "prefix": show(prefix),
+    }
+    count, digest = 0, hashlib.sha256()
+    with ExitStack() as stack:
+        file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path))
+        if path.lower().endswith(".gz"):
+            file = stack.enter_context(gzip.GzipFile("", "wb", 6, file))
+        file.write(f"{to_json(header)}\n".encode())
+        for line in lines:
+            raw = f"{to_json(line)}\n".encode()
+            digest.update(raw)
+            file.write(raw)
+            count += 1
+        trailer: Object = {"format": FORMAT, "count": count, "sha256": digest.hexdigest()}
+        file.write(f"{to_json(trailer)}\n".encode())
+    return count, digest.hexdigest()
+
+
+@contextmanager
+def _replacing(path: str) -> Iterator[IO[bytes]]:
+    """A file that takes the place of this one once it is whole and on disk."""
+    if path == "-":
+        yield sys.stdout.buffer
+        return
+    if Path(path).exists() and not Path(path).is_file():  # a pipe or a device is not replaced
+        with Path(path).open("wb") as file:
+            yield file
+        return
+    target = Path(path).resolve()
+    draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
+    try:
+        with draft.open("xb") as file:
+            if target.exists():
+                shutil.copymode(target, draft)
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        draft.replace(target)
+        folder = os.open(target.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+    except OSError as error:
+        raise KvError(f"{path} cannot be written: {error.strerror}") from error
+    finally:
+        if draft.exists():
+            draft.unlink()
+
+
+def seal_in(line: str) -> dict[str, Any] | None:
+    """The fields of a header or a trailer; None for any other line."""
+    if FORMAT not in line:
+        return None
+    try:
+        found = msgspec.json.decode(line, type=dict[str, Any])
+    except (ValueError, RecursionError):
+        return None
+    return found if found.get("format") == FORMAT and "key" not in found else None
+
+
+class Seals:
+    """Checks the headers and trailers among the lines of a file. Exports may follow each other."""
+
+    def __init__(self) -> None:
+        self._begun = 0
+        """The line of the header that has no trailer yet; 0 if there is none."""
+        self._count = 0
+        self._digest = hashlib.sha256()
+
+    def takes(self, number: int, line: str) -> bool:
+        """Whether this line is a header or a trailer, and no key. Raises `Invalid`."""
+        seal = seal_in(line)
+        if seal is None:
+            if self._begun:
+                self._count += 1
+                self._digest.update(line.strip().encode("utf-8", "replace") + b"\n")
+            return False
+        if "version" in seal:
+            self.end()
+            if seal["version"] != VERSION:
+                text = f"the export has version {seal['version']!r:.20}; this kvctl reads 1 and 2"
+                raise Invalid(text, "use the kvctl that wrote it, or a newer one")
+            self._begun, self._count, self._digest = number, 0, hashlib.sha256()
+            return True
+        if not self._begun:
+            raise Invalid(f"line {number} is the trailer of an export without its header", AS_IT_IS)
+        if seal.get("count") != self._count:
+            told = f"{seal.get('count')!r:.20}"
+            raise Invalid(
+                f"the export has {self._count} keys, but its trailer says {told}", AS_IT_IS
+            )
+        if seal.get("sha256") != self._digest.hexdigest():
+            raise Invalid("the export was changed or damaged: its checksum differs", AS_IT_IS)
+        self._begun = 0
+        return True
+
+    def end(self) -> None:
+        """No more lines of this export come. Raises `Invalid` if its trailer is missing."""
+        if self._begun:
+            text = f"the export was cut off: it has no trailer after {self._count} lines"
+            raise Invalid(text, AS_IT_IS)

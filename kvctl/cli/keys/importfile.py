@@ -1,0 +1,317 @@
+"""The file of `kvctl import`: tells its form by its content, checks it, and reads its records.
+
+Promises: JSON Lines, a JSON array, indented JSON objects, CSV and TSV are read, each also gzipped,
+with CRLF or a BOM, or in UTF-16. What is wrong with the file as a whole is one error, before the
+first record is handed out. Never: holds more than one record in memory.
+
+    bytes ─► gunzip ─► decode ─► first lines tell the form ─► read all, to check ─► read again
+
+A pipe is copied to a temporary file while it is checked. Plain JSON Lines from a pipe are not
+checked first: each line stands alone, and the program that writes them may never end.
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import re
+import tempfile
+import zlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
+
+from kvctl.cli.keys import exportline, importtable
+from kvctl.cli.keys.exportfile import Seals, seal_in
+from kvctl.cli.keys.exportline import DECODER, Line, Members, excerpt, json_problem
+from kvctl.client.errors import Invalid
+from kvctl.output import SPOOL_BYTES
+from kvnode.config.textfile import BOM, binary_format, encoding_of
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
+
+Lines: TypeAlias = Iterable[tuple[int, str]]
+"""Lines with their numbers."""
+HEAD_LINES = 50
+"""How many lines that are not empty tell the form of a file. A header stands among them."""
+PIECE_CHARS = 64 * 1024
+"""How much of a JSON document is read at once."""
+READS = "import reads JSON Lines, a JSON array, and CSV or TSV with the columns key and value"
+EXPORT = "kvctl export --file FILE writes what import reads"
+_SPACE = f" \t\r\n{BOM}\x1a\x1e"
+"""What may stand between records: also the end-of-file mark of DOS, and the separator of RFC 7464."""
+_SPACES = re.compile(f"[{_SPACE}]*")
+_JSON = re.compile(r"""\{\s*(["'}\u201c]|\w+\s*:|$)|\[\s*([\[\]{"]|$)""")
+_FOREIGN = (
+    (r"\*\d+\s+\$\d+\s", "Redis' protocol (RESP)", "redis-cli -p PORT --pipe < FILE"),
+    (r"(set|add) \S+ \d+ \d+ \d+\s", "memcached's protocol", "nc HOST PORT < FILE"),
+    (
+        r"(?i)(set|setex|mset|hset|hmset) \S+ ",
+        "a list of Redis commands",
+        "redis-cli -p PORT < FILE",
+    ),
+    (r"KEY {2,}VALUE", "a table that kvctl printed for people", EXPORT),
+    (r"count: \d+\s+items:", "the YAML that kvctl printed", EXPORT),
+    (r"<[?!\w]", "XML or HTML", READS),
+    (r"(?i)(insert into|create table|-- )", "SQL", READS),
+    (r"(---|(- )?[\w.-]+:)\s", "YAML", READS),
+    (r"(\[[\w. -]+\]\s|(export )?[\w.:-]+ ?=)", "a TOML, INI or .env file", READS),
+)
+"""How other forms begin, their names, and what to do with them."""
+
+
+class ImportEntry(NamedTuple):
+    """One key of a file, not parsed yet."""
+
+    line: int
+    content: str | dict[str, object] | Invalid
+    """A JSON text, the cells of a row by their columns, or what is wrong with the row."""
+    item: int = 0
+    """Its place in a JSON array, whose items may all stand on one line."""
+
+    def parsed(self, wall_ms: int) -> Line:
+        """The key and its values. Raises `Invalid`."""
+        if isinstance(self.content, Invalid):
+            raise self.content
+        if isinstance(self.content, str):
+            return exportline.parse(self.content, wall_ms)
+        return exportline.from_fields(self.content, wall_ms)
+
+
+def entries(file: IO[bytes], name: str, note: Callable[[str], None]) -> Iterator[ImportEntry]:
+    """The entries of a file. Raises `Invalid` if it cannot be imported.
+
+    note: is told what was assumed of the file.
+    """
+    with _Rewindable(file) as source:
+        try:
+            read, check_first = _form(source, name, note)
+            if check_first or file.seekable():
+                for _ in read(source.text()):
+                    continue
+            yield from read(source.text(last=True))
+        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+            raise Invalid(f"the gzip file was cut off or is damaged: {error}") from None
+        except UnicodeDecodeError as error:
+            text = f"the file begins as {error.encoding.upper()}, but does not go on so"
+            raise Invalid(f"{text}: {error.reason}", "save it as UTF-8") from None
+
+
+def _form(
+    source: _Rewindable, name: str, note: Callable[[str], None]
+) -> tuple[Callable[[IO[str]], Iterator[ImportEntry]], bool]:
+    """The reader for a file, and whether the file must be checked whole before it is used."""
+    stream = source.text()
+    pieces = enumerate(iter(lambda: stream.readline(PIECE_CHARS), ""), 1)
+    head = list(islice(((n, t.lstrip(BOM)) for n, t in pieces if t.strip(_SPACE)), HEAD_LINES))
+    texts = [text.strip(_SPACE) for _, text in head]
+    if not texts:
+        return _json_lines, False
+    if _JSON.match(texts[0]):
+        if _is_document(texts):
+            return _json_document, True
+        if re.search(r'"schema": ?"kvctl\.', texts[0]) and not texts[0].startswith('{"key"'):
+            raise Invalid("this is the JSON output of a kvctl command, not an export", EXPORT)
+        return _json_lines, source.gzipped or seal_in(texts[0]) is not None
+    if any(text.startswith("{") and re.search(r'"key"\s*:', text) for text in texts):
+        return _json_lines, False
+    if "\0" in "".join(texts):
+        raise Invalid("this is binary data, not text", READS)
+    layout = importtable.layout_of(head, name)
+    if layout is None:
+        for pattern, form, hint in _FOREIGN:
+            if re.match(pattern, "\n".join(texts[:3]) + "\n"):
+                raise Invalid(f"this looks like {form}", hint)
+        text = f"this is text without JSON or a header `key,value`: {excerpt(texts[0])}"
+        raise Invalid(text, READS)
+    if not layout.header:
+        note("there is no header line: the first column is the key, the second one the value")
+    elif layout.header > head[0][0]:
+        note(f"the header is line {layout.header}: what stands above it is taken as a title")
+    return lambda text: (ImportEntry(*row) for row in importtable.rows(_lines(text), layout)), True
+
+
+def _is_document(texts: Sequence[str]) -> bool:
+    """Whether JSON that begins with these lines is an array or is indented, and not JSON Lines."""
+    if texts[0].startswith("["):
+        return not (texts[0].endswith("]") and len(texts) > 1 and texts[1].startswith("{"))
+    if re.match(r'\{\s*"count"\s*:\s*\d+\s*,\s*"items"', texts[0]):
+        return True
+    return "}" not in texts[0] and len(texts) > 1 and texts[1].startswith('"')
+
+
+def _lines(text: IO[str]) -> Lines:
+    """Every line with its number. Of one that is too long, only the beginning."""
+    number, most = 0, exportline.LINE_CHARS_MAX
+    while line := text.readline(most):
+        number += 1
+        yield number, line
+        while len(line) == most and not line.endswith(("\n", "\r")):
+            line = text.readline(most)
+
+
+def _json_lines(text: IO[str]) -> Iterator[ImportEntry]:
+    seals = Seals()
+    for number, line in _lines(text):
+        if len(line) < exportline.LINE_CHARS_MAX:
+            line = line.strip(_SPACE)
+        if line and not seals.takes(number, line):
+            yield ImportEntry(number, line)
+    seals.end()
+
+
+def _json_document(text: IO[str]) -> Iterator[ImportEntry]:
+    """The objects of arrays, of the output of `export -o json`, or that follow each other."""
+    document = _Document(text)
+    while document.more():
+        if wrapper := document.take(r'\{\s*"count"\s*:\s*(\d{1,18})\s*,\s*"items"\s*:\s*\['):
+            count = 0
+            for count, entry in enumerate(document.items(), 1):  # noqa: B007 -- it is read below
+                yield entry
+            if not document.take(r',\s*"schema"\s*:\s*"kvctl\.export/v1"\s*\}'):
+                raise Invalid("this is the JSON output of a kvctl command, not an export", EXPORT)
+            if count != int(wrapper[1]):
+                raise Invalid(f"the export has {count} items, but its `count` says {wrapper[1]}")
+        elif document.take(r"\["):
+            yield from document.items()
+        else:
+            line, found, raw = document.value()
+            names = [name for name, _ in found] if isinstance(found, Members) else []
+            if "key" not in map(str.lower, names):
+                has = ", ".join(f"`{excerpt(name)}`" for name in names[:5]) or excerpt(raw)
+                text_ = f"line {line} begins JSON that is no object with a `key`: it has {has}"
+                raise Invalid(text_, 'make it an array of {"key": ..., "value": ...}')
+            yield ImportEntry(line, raw)
+
+
+class _Document:
+    """A JSON text that is read piece by piece, one value at a time."""
+
+    def __init__(self, text: IO[str]) -> None:
+        self._text = text
+        self._buffer = ""
+        self._at = 0
+        self._line = 1
+        """The number of the line in which `_at` is."""
+
+    def _fill(self) -> bool:
+        """Read at least as much again as is held. False at the end of the text."""
+        piece = self._text.read(max(PIECE_CHARS, len(self._buffer) - self._at))
+        self._buffer, self._at = self._buffer[self._at :] + piece, 0
+        return bool(piece)
+
+    def _move(self, to: int) -> None:
+        self._line += self._buffer.count("\n", self._at, to)
+        self._at = to
+
+    def more(self) -> bool:
+        """Skip white space, and say whether anything follows."""
+        while True:
+            spaces = _SPACES.match(self._buffer, self._at)
+            assert spaces is not None
+            self._move(spaces.end())
+            if len(self._buffer) - self._at > 1000 or not self._fill():
+                return self._at < len(self._buffer)
+
+    def take(self, pattern: str) -> re.Match[str] | None:
+        """Skip what matches this short pattern, if that comes next."""
+        self.more()
+        found = re.compile(pattern).match(self._buffer, self._at)
+        if found:
+            self._move(found.end())
+        return found
+
+    def value(self) -> tuple[int, object, str]:
+        """The next value: its first line, what it is, and its text. Raises `Invalid`."""
+        self.more()
+        while True:
+            try:
+                found, end = DECODER.raw_decode(self._buffer, self._at)
+            except (ValueError, RecursionError) as error:
+                line, cut = self._line, False
+                if isinstance(error, json.JSONDecodeError):
+                    line += self._buffer.count("\n", self._at, error.pos)
+                    cut = error.msg.startswith("Unterminated") or error.pos > len(error.doc) - 16
+                if cut and len(self._buffer) - self._at >= exportline.LINE_CHARS_MAX:
+                    most = exportline.LINE_CHARS_MAX
+                    raise Invalid(f"line {line}: an item has more than {most} characters") from None
+                if not cut or not self._fill():
+                    end_ = ", where the file ends: it may be cut off" * cut
+                    raise Invalid(
+                        f"line {line} is not valid JSON, {json_problem(error)}{end_}"
+                    ) from None
+            else:
+                line, raw = self._line, self._buffer[self._at : end]
+                self._move(end)
+                return line, found, raw
+
+    def items(self) -> Iterator[ImportEntry]:
+        """The items of an array whose bracket was just taken. Raises `Invalid`."""
+        item = 0
+        while not self.take(r"\]"):
+            if not self.more():
+                raise Invalid("the JSON array has no closing ]: the file was cut off")
+            if item and not self.take(","):
+                raise Invalid(f"line {self._line} is not valid JSON: a comma or ] is missing")
+            if item and self.take(r"\]"):  # a comma after the last item means nothing else
+                return
+            line, _, raw = self.value()
+            item += 1
+            yield ImportEntry(line, raw, item)
+
+
+class _Rewindable(io.RawIOBase):
+    """A file or a pipe that can be read from its beginning several times."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._start = file.tell() if file.seekable() else None
+        self._copy = tempfile.SpooledTemporaryFile(SPOOL_BYTES)  # noqa: SIM115 -- see `close`
+        """What was read of a pipe."""
+        self._copying = self._start is None
+        self._readers: list[object] = []
+        """The readers on top of this one. Each would close it when it is collected."""
+        self.gzipped = False
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: WriteableBuffer) -> int:
+        into = memoryview(buffer)
+        data = self._copy.read(len(into))
+        if not data:
+            data = getattr(self._file, "read1", self._file.read)(len(into))
+            if self._copying:
+                self._copy.write(data)
+        into[: len(data)] = data
+        return len(data)
+
+    def close(self) -> None:
+        self._copy.close()
+        super().close()
+
+    def _bytes(self) -> io.BufferedReader[_Rewindable] | gzip.GzipFile:
+        self._copy.seek(0)
+        if self._start is not None:
+            self._file.seek(self._start)
+        reader = io.BufferedReader(self, PIECE_CHARS)
+        self._readers.append(reader)
+        return gzip.GzipFile(fileobj=reader) if self.gzipped else reader
+
+    def text(self, *, last: bool = False) -> IO[str]:
+        """The text from its beginning. Raises `Invalid` for a binary format.
+
+        last: it will not be read again, so that no more of a pipe need be kept.
+        """
+        self.gzipped = self.gzipped or self._bytes().read(2) == b"\x1f\x8b"
+        head = self._bytes().read(512)
+        if name := binary_format(head):
+            raise Invalid(f"this is {name}{', gzipped' * self.gzipped}", READS)
+        encoding = encoding_of(head)
+        errors = "surrogateescape" if encoding == "utf-8" else "strict"
+        text = io.TextIOWrapper(self._bytes(), encoding, errors, newline="")
+        self._readers.append(text)
+        self._copying = self._copying and not last
+        return text

@@ -1,0 +1,175 @@
+"""CSV and TSV for `kvctl import`: finds the header and the delimiter, and reads the rows.
+
+Promises: a value is taken as it stands in its cell. A row that can be read in two ways is refused
+with the reason. Never: ignores a column or a cell; takes a header or a title for a key.
+
+    Prices, March            lines above the header are a title
+    Key;Value                any letter case and order; comma, semicolon or tab
+    tea;"2,50"               quotes as in RFC 4180
+
+A table without a header has exactly two columns, and tabs or a name that ends in .csv or .tsv.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from kvctl.cli.keys.exportline import COLUMNS, LINE_CHARS_MAX, excerpt, is_text
+from kvctl.client.errors import Invalid
+from kvnode.config.textfile import BOM
+from kvnode.config.tomlfile import nearest
+
+DELIMITERS = "\t;,"
+ADD_HEADER = "make the first line the names of the columns: key,value"
+_HEADINGS = {"key", "keys", "k", "name", "id", "value", "values", "v", "val", "data", "wert"}
+"""A first row with one of these words is a header, if not the right one."""
+_ESCAPE = re.compile(r"\\([\\ntrN]|x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8})")
+"""What `kvctl scan` and databases write in TSV for a special character, and spreadsheets do not."""
+
+
+class TableLayout(NamedTuple):
+    """How a file's rows are to be read."""
+
+    delimiter: str
+    columns: tuple[str, ...]
+    """Their names in lower case; empty for a column without one."""
+    header: int
+    """The number of the header's line; 0 if there is none."""
+    spaced: bool
+    """Whether a space follows each delimiter."""
+    maybe_scan: bool
+    """Whether `kvctl scan` may have printed the file. In that a quote is a part of the value."""
+
+
+def layout_of(head: Sequence[tuple[int, str]], name: str) -> TableLayout | None:
+    """The layout of a file that begins with these lines; None if it is no table. Raises `Invalid`
+    for a table that cannot be imported. head: numbers and texts of lines that are not empty.
+    """
+    for number, line in head:
+        for delimiter in DELIMITERS:
+            names = _names(_cells(line, delimiter))
+            if "key" in names and "value" in names:
+                _check_columns(names, number)
+                spaced = f"{delimiter} " in line and delimiter != "\t"
+                return TableLayout(delimiter, names, number, spaced, line.strip() == "KEY\tVALUE")
+    (number, first), named = head[0], re.search(r"(?i)\.[ct]sv(\.gz)?$", name)
+    for delimiter in DELIMITERS if named else "\t":
+        cells = _cells(first, delimiter)
+        if len(cells) < 2:
+            continue
+        shown = ", ".join(f"`{excerpt(cell)}`" for cell in cells[:8])
+        if len(cells) > 2 or _HEADINGS.intersection(_names(cells)):
+            raise Invalid(
+                f"no line names the columns `key` and `value`; line {number} has {shown}",
+                ADD_HEADER,
+            )
+        rest = [_cells(line, delimiter) for _, line in head[1:]]
+        titled = len(head) > 2 and head[1][0] > number + 1 and head[2][0] == head[1][0] + 1
+        if titled or (rest and all(len(row) < 2 for row in rest)):
+            raise Invalid(
+                f"there is no header, and line {number} may be a title: {shown}", ADD_HEADER
+            )
+        spaced = delimiter != "\t" and all(f"{delimiter} " in line for _, line in head)
+        maybe_scan = delimiter == "\t" and not first.startswith('"')
+        return TableLayout(delimiter, ("key", "value"), 0, spaced, maybe_scan)
+    if named:
+        text = "no line names the columns `key` and `value`, with a comma, semicolon or tab between"
+        raise Invalid(f"{text}; line {number} is: {excerpt(first)}", ADD_HEADER)
+    return None
+
+
+def _cells(line: str, delimiter: str) -> list[str]:
+    """The cells of the beginning of one line."""
+    text = line[:10_000].rstrip("\r\n")
+    return next(csv.reader([text], delimiter=delimiter, skipinitialspace=True), [])
+
+
+def _names(cells: Iterable[str]) -> tuple[str, ...]:
+    return tuple(re.sub("[ -]", "_", cell.replace(BOM, "").strip().lower()) for cell in cells)
+
+
+def _check_columns(names: Sequence[str], number: int) -> None:
+    if tuple(names) == ("key", "value", "kind", "siblings"):
+        raise Invalid(
+            "this is the listing of `kvctl export -o tsv`, which leaves out expiry and flags",
+            "kvctl export --file FILE writes what import reads",
+        )
+    for name in filter(None, names):
+        if name not in COLUMNS:
+            text = f"line {number}: unknown column `{excerpt(name)}` ({nearest(name, COLUMNS)})"
+            raise Invalid(text, "rename or delete that column")
+        if names.count(name) > 1:
+            raise Invalid(f"line {number}: the column `{name}` is there twice")
+
+
+def rows(
+    lines: Iterable[tuple[int, str]], layout: TableLayout
+) -> Iterator[tuple[int, dict[str, object] | Invalid]]:
+    """The fields of each row, or what is wrong with it, by its first line. Raises `Invalid` where
+    the rest of the file cannot be trusted.
+    """
+    taken: list[str] = []
+    first = 0
+
+    def feed() -> Iterator[str]:
+        nonlocal first
+        for number, line in lines:
+            if not is_text(line):
+                text = f"line {number} is not UTF-8 text; it may be Windows-1252 or Latin-1"
+                raise Invalid(text, 'save the file as UTF-8 ("CSV UTF-8" in Excel)')
+            if number > layout.header:
+                if not taken:
+                    first, line = number, line.lstrip(BOM)
+                taken.append(line)
+                yield line
+
+    csv.field_size_limit(LINE_CHARS_MAX)
+    reader = csv.reader(
+        feed(), delimiter=layout.delimiter, skipinitialspace=layout.spaced, strict=True
+    )
+    try:
+        for cells in reader:
+            raw = "".join(taken)
+            taken.clear()
+            again = layout.header and len(raw) < 1000 and _names(cells) == layout.columns
+            if not again and any(cell.strip(" \t\xa0\x1a") for cell in cells):
+                problem = _row_problem(cells, raw, layout)
+                yield (
+                    first,
+                    Invalid(f"{problem}: {excerpt(raw)}") if problem else _fields(cells, layout),
+                )
+    except csv.Error as error:
+        text = f"line {first}: a quote is not closed, or text follows it ({error})"
+        raise Invalid(text, 'put such a cell in quotes, and write each " in it as ""') from None
+
+
+def _fields(cells: Sequence[str], layout: TableLayout) -> dict[str, object]:
+    named = zip(layout.columns, cells, strict=False)
+    return {name: c if name in ("key", "value") else c.strip() or None for name, c in named if name}
+
+
+def _row_problem(cells: Sequence[str], raw: str, layout: TableLayout) -> str:
+    """Why a row cannot be taken as it stands; empty if it can."""
+    columns = layout.columns
+    if len(raw) >= LINE_CHARS_MAX:
+        return f"this row is longer than {LINE_CHARS_MAX} characters"
+    if raw.startswith("# "):
+        return "this may be a comment: delete it, or put the key in quotes"
+    if len(cells) <= max(columns.index("key"), columns.index("value")):
+        return f"this row lacks the key or the value, with {layout.delimiter!r} between them"
+    if any(c.strip() for at, c in enumerate(cells) if at >= len(columns) or not columns[at]):
+        return f"a cell has no column: put a value that holds {layout.delimiter!r} in quotes"
+    key = cells[columns.index("key")]
+    if key != key.strip() and f'"{key}"' not in raw:
+        return "the key begins or ends with a space: delete it, or put the key in quotes"
+    if layout.delimiter == "\t" and _ESCAPE.search(raw):
+        return "in TSV a backslash may be an escape or itself: use CSV, or `kvctl export`"
+    if layout.maybe_scan and re.search(r'(^|\t)"| \| ', raw):
+        return (
+            "`kvctl scan` and spreadsheets mean different things by quotes and ` | `: use `kvctl "
+            "export`, or begin a spreadsheet's file with the header key<Tab>value"
+        )
+    return ""

@@ -1,0 +1,151 @@
+"""A value is copied whole: a hash stays a hash and memcached's flags stay, on a real node."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kvctl import Client, Invalid
+from kvctl.cli.keys.exportfile import exported
+from kvctl.client.items import Item
+from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvnode.protocol.types import Version, encode_record
+from tests.conftest import Kvctl
+
+
+class Node:
+    """One node, with its command line and its Redis and memcached ports."""
+
+    def __init__(self, kvctl: Kvctl) -> None:
+        kvctl.up(1, "--fronts")
+        self._kvctl = kvctl
+        self.address = kvctl("status", "-o", "json").json["nodes"][0]["address"]
+
+    def __call__(self, *words: str, **more: Any) -> bytes:
+        ran = self._kvctl(*words, **more)
+        assert ran.code == 0, ran.errors
+        return ran.out
+
+    def _say(self, above: int, text: str) -> bytes:
+        port = int(self.address.rpartition(":")[2]) + above
+        with socket.create_connection(("127.0.0.1", port)) as door:
+            door.sendall(f"{text}\r\n".encode())
+            door.shutdown(socket.SHUT_WR)
+            with door.makefile("rb") as replies:
+                return replies.read()
+
+    def redis(self, text: str) -> bytes:
+        return self._say(REDIS_PORTS, text)
+
+    def memcached(self, text: str) -> bytes:
+        return self._say(MEMCACHED_PORTS, text)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    kvctl = Kvctl(tmp_path_factory.mktemp("copies") / "home")
+    try:
+        yield Node(kvctl)
+    finally:
+        kvctl.end()
+
+
+def test_export_and_import_give_back_kind_flags_expiry_and_siblings(
+    node: Node, tmp_path: Path
+) -> None:
+    node.redis("HSET e:h f v\r\nEXPIRE e:h 5000")
+    node.memcached("set e:m 42 0 1\r\nx")
+    for value in "abc":
+        node("put", "e:s", value, "--siblings", "--ttl", "1h")
+    before, file = node("export", "e:"), str(tmp_path / "e.jsonl.gz")
+    assert (
+        before.count(b"\n") == json.loads(node("export", "e:", "-f", file, "--json"))["count"] == 3
+    )
+    for source, stdin in ((file, b""), ("-", node("export", "e:", "--json"))):
+        node("delete", "--prefix", "e:", "--yes")
+
+        node("import", source, stdin=stdin)
+
+        assert node("export", "e:") == before
+        assert node.redis("HGET e:h f") == b"$1\r\nv\r\n"
+        assert node.memcached("get e:m").startswith(b"VALUE e:m 42 1")
+
+
+def test_cp_and_expire_keep_kind_and_flags(node: Node) -> None:
+    node.redis("HSET c:h f v")
+    node.memcached("set c:m 42 0 1\r\nx")
+    for key in ("c:h", "c:m"):
+        node("expire", key, "1h")
+        node("cp", key, f"{key}2")
+        node("expire", key, "never")
+    assert (
+        node.redis("HSET c:h2 g w\r\nHLEN c:h2\r\nHLEN c:h\r\nTTL c:h")
+        == b":1\r\n:2\r\n:1\r\n:-1\r\n"
+    )
+    assert 3000 < int(node.redis("TTL c:h2")[1:]) <= 3600
+    assert node.memcached("get c:m c:m2").count(b" 42 1\r\n") == 2
+
+
+def test_edit_shows_a_hash_as_json_and_keeps_flags(node: Node) -> None:
+    node.redis("HSET d:h f old")
+    node.memcached("set d:m 42 0 3\r\nold")
+    for key in ("d:h", "d:m"):
+        node("edit", key, VISUAL="sed -i s/old/newer/")
+    assert node.redis("HGET d:h f") == b"$5\r\nnewer\r\n"
+    assert node.memcached("get d:m") == b"VALUE d:m 42 5\r\nnewer\r\nEND\r\n"
+
+
+def test_update_keeps_flags_and_never_turns_a_hash_into_a_string(node: Node) -> None:
+    node.redis("HSET u:h f v")
+    node.memcached("set u:m 2 0 1\r\n7")
+    with Client(node.address, timeout=20) as kv:
+        kv.incr("u:m")
+        kv.update("u:h", lambda old: (old or b"").replace(b"v", b"w"), mode="strong")
+        with pytest.raises(Invalid, match="not a hash"):
+            kv.update("u:h", lambda _: b"text", mode="strong")
+    assert node.memcached("get u:m") == b"VALUE u:m 2 1\r\n8\r\nEND\r\n"
+    assert node.redis("HGET u:h f") == b"$1\r\nw\r\n"
+
+
+def test_put_takes_the_file_dash_for_stdin(node: Node) -> None:
+    node("put", "p", "--file", "-", stdin=b"\xff\n")
+    assert node("get", "p", "--raw") == b"\xff\n"
+
+
+def test_an_export_has_what_was_chosen_and_not_what_one_owner_accepted() -> None:
+    """Each key's scan shows a proposal that failed. `beside` and `plain` also have a plain value."""
+
+    def record(*values: bytes | None) -> bytes:
+        return encode_record([Version(len(v or b""), 1, {}, v) for v in values])
+
+    scanned = [
+        Item(b"beside", record(b"failed", b"plain"), register=True),
+        Item(b"changed", record(b"failed"), register=True),
+        Item(b"deleted", record(None)),
+        Item(b"never", record(b"failed"), register=True),
+        Item(b"plain", record(b"failed", b"plain"), register=True),
+    ]
+    chosen = dict.fromkeys((b"beside", b"changed", b"deleted"), record(b"ok"))
+    copies = SimpleNamespace(replicas=[SimpleNamespace(record=record(b"plain"))])
+    client: Any = SimpleNamespace(
+        scan=lambda prefix, deleted: (item for item in scanned if deleted or item.found),
+        get_many=lambda keys, mode: {
+            k: Item(k, chosen.get(k, b"")) for k in keys if mode == "strong"
+        },
+        admin=SimpleNamespace(explain=lambda key: copies),
+    )
+    assert [
+        (item.key, item.value, item.register, [each.value for each in beside])
+        for item, beside in exported(client, b"")
+    ] == [
+        (b"beside", b"ok", True, [b"plain"]),
+        (b"changed", b"ok", True, []),
+        (b"deleted", b"ok", True, []),
+        (b"plain", b"plain", False, []),
+    ]
