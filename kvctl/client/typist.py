@@ -5,18 +5,22 @@ Promises: of two writes that are typed one after the other the later one stands,
 took them. Two commands at the same time never give two writes one name. Never: fails a write. Where
 the file cannot be kept, each command is an author of its own.
 
-    $KVCTL_HOME/author      the author, and the number of its last write
+    $KVCTL_HOME/author      a random id, and the number of the last write
+
+A copy of the file is another author: the id is mixed with the host and the inode. Clones of a whole
+machine may share even those, so the low bits of each number are random.
 """
 
 from __future__ import annotations
 
 import fcntl
 import os
+import zlib
 from pathlib import Path
 from random import SystemRandom
 
-from kvnode.protocol.authors import Author, Name
-from kvnode.protocol.types import AUTHOR_BIT, TIME_MAX, Past, Time
+from kvnode.protocol.authors import Author, Name, derived
+from kvnode.protocol.types import AUTHOR_BIT, TIME_MAX, Actor, Past, Time
 
 
 class Typist(Author):
@@ -40,12 +44,11 @@ class Typist(Author):
             return super().name(key, wall_ms, past, alone=alone)
         try:
             fcntl.flock(kept, fcntl.LOCK_EX)
-            # This process does not know what this person wrote before, so only a blind write is
-            # sure to cover it.
-            self._go_on(os.read(kept, 100))
-            name = super().name(key, wall_ms, past, alone=alone or past is not None)
-            if name.author == self.id:
-                os.ftruncate(kept, os.pwrite(kept, b"%x %d\n" % (name.author, name.number), 0))
+            place = _place_of(kept)
+            self._go_on(os.read(kept, 100), place)
+            self._number = max(self._number, wall_ms << 16 | self._rng.getrandbits(15))
+            name = super().name(key, wall_ms, past, alone=alone)
+            os.ftruncate(kept, os.pwrite(kept, b"%x %d\n" % (self.id ^ place, name.number), 0))
         except OSError:
             return super().name(key, wall_ms, past, alone=True)
         finally:
@@ -56,7 +59,11 @@ class Typist(Author):
         """Keep the old number. The next command must find a lower number than its own on record."""
         return name.number
 
-    def _go_on(self, kept: bytes) -> None:
+    def _editor(self, group: int, past: Past, number: Time) -> Actor:
+        """A one-off author: this process does not know what this person has edited before."""
+        return derived(self.id, number)
+
+    def _go_on(self, kept: bytes, place: int) -> None:
         """Continue as the recorded author. A file that is damaged is ignored."""
         try:
             author, number = (
@@ -65,4 +72,10 @@ class Typist(Author):
         except ValueError:
             return
         if AUTHOR_BIT <= author < 2 * AUTHOR_BIT and 0 <= number < TIME_MAX:
-            self.resume(author, number)
+            self.resume(author ^ place, number)
+
+
+def _place_of(descriptor: int) -> int:
+    """62 bits that differ between a file and its copies, on this host or on another."""
+    host = zlib.crc32(os.fsencode(os.uname().nodename))
+    return (host << 30) ^ (os.fstat(descriptor).st_ino % (1 << 62))

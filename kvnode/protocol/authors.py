@@ -10,13 +10,17 @@ its own, and the name tells replicas that both are one write: see `core/values/e
 
     write            its name                                because
     blind            (this author, next number)              it covers all that this author wrote before
-    with a context   the same, if the context covers         what the context does not cover must stay
-                     this author's last write of the key;    beside the new value
-                     otherwise (a new author, number)
-    --if-absent      as with an empty context                if something was there, it must not be lost
-    --siblings       (a new author, number)                  it covers nothing
+    with a context   (its editor, next number), if the       what the context does not cover must stay
+                     context covers the editor's last write  beside the new value
+                     of the key; else (a one-off, number)
+    --if-absent,     as with an empty context                if something was there, it must not be lost
+    --siblings
     mode `strong`    (this author, next number); for a       a register that shows a later blind write counts an
                      conditional write (its twin, number)    earlier one as made: see `judged`
+
+The *editor* and the *one-off* authors of a client are derived from its own id, so that a replica can
+tell whose they are (`parents`). A blind write replaces their earlier writes, too. They replace only
+their own.
 """
 
 from __future__ import annotations
@@ -38,6 +42,9 @@ FORGOTTEN: Actor = AUTHOR_BIT
 """In the past of a register this id stands for all authors that were dropped from it, with the
 highest of their numbers. It is no author."""
 
+STRIDE = 0x4F1B_BCDC_BFA5_3E0B
+"""An odd number near 2**63 divided by the golden ratio. Its multiples spread derived authors."""
+
 ALONE = nullcontext()
 """The lock of an author that only one thread writes as."""
 
@@ -47,6 +54,16 @@ class Name(Struct, frozen=True, order=True, gc=False):
 
     author: Actor
     number: Time
+
+
+def derived(author: Actor, number: Time = 0) -> Actor:
+    """The one-off author of a client's write with this number; without a number, its editor."""
+    return (author + (number + 1) * STRIDE) % AUTHOR_BIT | AUTHOR_BIT
+
+
+def parents(author: Actor, number: Time) -> tuple[Actor, Actor]:
+    """The two clients from which the author of this write may be derived."""
+    return derived(author, -2), derived(author, -2 - number)
 
 
 def judged(name: Name) -> Name:
@@ -93,6 +110,8 @@ class Author:
         self._number: Time = 0
         self._last: dict[int, Time] = {}
         """Group of keys -> number of the last write in it."""
+        self._edited: dict[int, Time] = {}
+        """The same for the writes of its editor."""
 
     def _draw(self) -> Actor:
         return (self._rng.getrandbits(63) or 1) | AUTHOR_BIT
@@ -107,19 +126,26 @@ class Author:
         """The name of the next write of a key.
 
         `wall_ms` is the time by the cluster's clock. `past` is what the write's context covers,
-        None for a blind write. `alone` is for a write that is to stand beside whatever is there.
+        None for a blind write. `alone` is for a write that has nothing to do with any other.
         """
         number = wall_ms << 16
         with self._lock:
             if number <= self._number:
                 number = self._next(number)
             self._number = number
-            if self._ordered and not alone:
-                group = zlib.crc32(key) % GROUPS
-                if past is None or past.get(self.id, 0) >= self._last.get(group, 0):
-                    self._last[group] = number
-                    return Name(self.id, number)
-            return Name(self._draw(), number)
+            if alone or not self._ordered:
+                return Name(self._draw(), number)
+            group = zlib.crc32(key) % GROUPS
+            self._last[group] = number
+            return Name(self.id if past is None else self._editor(group, past, number), number)
+
+    def _editor(self, group: int, past: Past, number: Time) -> Actor:
+        """The author of a write with a context. It replaces no write that the context lacks."""
+        editor = derived(self.id)
+        if past.get(editor, 0) < self._edited.get(group, 0):
+            return derived(self.id, number)
+        self._edited[group] = number
+        return editor
 
     def _next(self, number: Time) -> Time:
         """The number after the last one, which is above this one."""
@@ -129,6 +155,7 @@ class Author:
         # new author begins.
         self.id = self._draw()
         self._last.clear()
+        self._edited.clear()
         return number
 
     def renumber(self, key: bytes, name: Name, wall_ms: int) -> Time:

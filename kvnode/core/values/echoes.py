@@ -15,15 +15,17 @@ versions meet. An echo stays in its record and reads as a tombstone, until the n
 dot.
 
 A version *stands over* another one if its past has that one's name, or if it is a later write of
-the same author, or a later attempt at the same write. Of two writes that were both sent twice, each
-may have seen one attempt at the other. They then stand over each other, and both stay readable:
-they are siblings.
+the same author, or a later attempt at the same write. A client's blind write, and a past that has
+its name, also stand over the client's earlier writes with a context (`authors.parents`). Of two
+writes that were both sent twice, each may have seen one attempt at the other. They then stand over
+each other, and both stay readable: they are siblings.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 
+from kvnode.protocol.authors import parents
 from kvnode.protocol.types import Past, Record, Version
 
 
@@ -36,15 +38,30 @@ def echoes(record: Record) -> Record:
         return ()
     # Comparing each with each is quadratic; most siblings fail this test.
     together = _joined(record)
-    suspects = [v for v in record if v.author and (authors[v.author] > 1 or met(together, v))]
+    suspects = [
+        v
+        for v in record
+        if v.author
+        and (
+            authors[v.author] > 1
+            or met(together, v)
+            or not authors.keys().isdisjoint(parents(v.author, v.number))
+        )
+    ]
     return tuple(
         v for v in suspects if any(_over(u, v) and not _leads(v, u, record) for u in record)
     )
 
 
 def met(past: Past, version: Version) -> bool:
-    """Whether a writer that had seen `past` had seen any attempt at the write of this version."""
-    return version.author != 0 and past.get(version.author, 0) >= version.number
+    """Whether a writer that had seen `past` had seen any attempt at the write of this version, or
+    a later blind write of the same client.
+    """
+    author, number = version.author, version.number
+    if not author:
+        return False
+    first, second = parents(author, number)
+    return past.get(author, 0) >= number or max(past.get(first, 0), past.get(second, 0)) > number
 
 
 def _joined(record: Record) -> Past:
@@ -61,9 +78,11 @@ def _over(upper: Version, lower: Version) -> bool:
     """Whether one version stands over another."""
     if upper is lower:
         return False
-    return met(upper.past, lower) or (
-        upper.author == lower.author != 0 and _rank(upper) > _rank(lower)
-    )
+    if met(upper.past, lower):
+        return True
+    if upper.author == lower.author:
+        return upper.author != 0 and _rank(upper) > _rank(lower)
+    return met({upper.author: upper.number}, lower)
 
 
 def _rank(version: Version) -> tuple[int, int, int]:

@@ -193,12 +193,17 @@ def deletes_stay(story: KeyStory) -> Iterator[str]:
 def overwritten_stays(story: KeyStory) -> Iterator[str]:
     """Once all is quiet, no value is shown that somebody who knew of it wrote over.
 
-    That holds for every attempt at the write, whichever was seen and whichever is shown.
+    That holds for every attempt at the write, whichever was seen and whichever is shown. Nor is a
+    value shown whose own client wrote the key blindly later.
     """
     over: dict[Name, int] = {}
     latest: dict[Actor, tuple[Time, int]] = {}
+    clients = {op.name: op.client for op in story.writes}
+    blind: dict[str, tuple[Time, int]] = {}
     for op in story.writes:
         if op.outcome is Fate.OK:
+            if op.plain:
+                blind[op.client] = max(blind.get(op.client, (0, 0)), (op.name.number, op.number))
             over |= {story.name(dot): op.number for dot in op.saw}
             if op.name.number > latest.get(op.name.author, (0, 0))[0]:
                 latest[op.name.author] = (op.name.number, op.number)
@@ -206,7 +211,9 @@ def overwritten_stays(story: KeyStory) -> Iterator[str]:
         name = name_of(v)
         if v.value is None or name == NAMELESS:
             continue
-        later, number = latest.get(name.author, (0, 0))
+        later, number = max(
+            latest.get(name.author, (0, 0)), blind.get(clients.get(name, ""), (0, 0))
+        )
         if name in over or later > name.number:
             yield f"{v.value!r} ({dot_of(v)}) is shown, but {over.get(name, number)} wrote over it"
 

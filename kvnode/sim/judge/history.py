@@ -66,6 +66,8 @@ class Op(Struct, frozen=True, kw_only=True):
     """The versions from which its context came."""
     covers_nothing: bool = False
     """Whether the write leaves everything beside it, because it asked for siblings."""
+    plain: bool = False
+    """Whether it is to replace all earlier writes of its client: it has no context or condition."""
     name: Name = NAMELESS
     """The name of the write, the same in each attempt."""
     invoked: int = 0

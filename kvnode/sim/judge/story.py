@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
-from kvnode.protocol.authors import Name
+from kvnode.protocol.authors import Name, parents
 from kvnode.protocol.types import Actor, Past, Record, Time, Version
 from kvnode.sim.judge.history import NAMELESS, Dot, Fate, Op, dot_of, name_of
 
@@ -186,13 +186,16 @@ def merged(records: Iterable[Record]) -> list[Version]:
 
 def stands_over(upper: Version, lower: Version) -> bool:
     """Whether a version stands for the write that made another one, or was written by somebody who
-    knew of that write.
+    knew of that write or of a later blind write of the same client.
     """
     if upper is lower or not lower.author:
         return False
     ranks = [(v.number, v.time, v.actor) for v in (upper, lower)]
-    return upper.past.get(lower.author, 0) >= lower.number or (
-        upper.author == lower.author and ranks[0] > ranks[1]
+    known = upper.past | {upper.author: upper.number}
+    return (
+        upper.past.get(lower.author, 0) >= lower.number
+        or (upper.author == lower.author and ranks[0] > ranks[1])
+        or any(known.get(a, 0) > lower.number for a in parents(lower.author, lower.number))
     )
 
 

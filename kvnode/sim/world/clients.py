@@ -203,6 +203,7 @@ class Call:
             given=decode_context(ask.key, ask.context) if contextual else None,
             saw=self.saw,
             covers_nothing=not contextual and ask.siblings,
+            plain=not (ask.context or ask.siblings or ask.condition),
             name=Name(ask.author, ask.number),
             invoked=self.invoked,
             ended=ended,

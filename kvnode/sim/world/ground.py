@@ -99,13 +99,14 @@ class Ground:
     ) -> Name:
         """The name that a client gives its next write of a key, as the client library does.
 
-        `absent` says that it is written only if there is nothing.
+        `absent` says that it is written only if there is nothing, and `alone` that it is to stand
+        beside whatever is there.
         """
         raw = self.key_of(key)
-        past: Past | None = {} if absent else None
+        past: Past | None = {} if absent or alone else None
         if context is not None and context.token:
             past = decode_context(raw, context.token)
-        return self.author(client).name(raw, self.wall_ms, past, alone=alone)
+        return self.author(client).name(raw, self.wall_ms, past)
 
     def put(
         self,

@@ -30,7 +30,7 @@ def test_a_context_that_misses_the_last_write_of_its_author_makes_a_write_of_its
     may hide it.
     """
     ann = author()
-    first = ann.name(b"k", WALL)
+    first = ann.name(b"k", WALL, {})
 
     informed = ann.name(b"k", WALL, {first.author: first.number})
     late = ann.name(b"k", WALL, {first.author: first.number})
@@ -42,12 +42,12 @@ def test_a_context_that_misses_the_last_write_of_its_author_makes_a_write_of_its
 def test_a_context_of_a_key_this_author_never_wrote_costs_no_new_author() -> None:
     """Read, change, write back: pasts stay short."""
     ann = author()
-    first = ann.name(b"a", WALL)
+    first = ann.name(b"a", WALL, {})
     assert ann.name(b"b", WALL, {}).author == first.author
 
 
 def test_a_write_that_stands_alone_has_an_author_of_its_own() -> None:
-    """With --siblings, and for a client that is no session."""
+    """On request, and for a client that is no session."""
     ann, loose = author(), author(ordered=False)
     assert ann.name(b"k", WALL).author != ann.name(b"k", WALL, alone=True).author
     assert loose.name(b"k", WALL).author != loose.name(b"k", WALL).author

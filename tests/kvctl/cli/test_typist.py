@@ -39,6 +39,13 @@ def test_a_write_with_a_context_stands_for_nothing_else_that_was_typed(tmp_path:
     )
 
 
+def test_a_copy_of_the_record_is_another_author(tmp_path: Path) -> None:
+    """Hosts that are made from one image do not replace each other's writes unseen."""
+    first = Typist(tmp_path / "author").name(b"k", WALL)
+    (tmp_path / "copy").write_bytes((tmp_path / "author").read_bytes())
+    assert Typist(tmp_path / "copy").name(b"k", WALL).author != first.author
+
+
 @pytest.mark.parametrize("kept", [b"", b"garbage", b"12 34", b"ffffffffffffffff", b"\xff" * 99])
 def test_a_damaged_record_begins_another_author(tmp_path: Path, kept: bytes) -> None:
     """And the next command goes on from there."""

@@ -121,7 +121,7 @@ def test_a_condition_fails_where_a_later_write_of_the_same_client_came_first(
     """Two commands of one person: what was named first comes second. That the other one was made is
     no sign that this one was, and nobody is told to have a lock that the other one has.
     """
-    first, second = world.name("k", "ann", absent=True), world.name("k", "ann")
+    first, second = world.name("k", "ann"), world.name("k", "ann")
     assert first.author == second.author
     assert world.wait(world.put("k", "second", "n1", name=second, mode=mode)).written
 
