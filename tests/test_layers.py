@@ -36,6 +36,8 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode.config",)
         case ["kvnode", "protocol", *_]:
             return ("kvnode.config", "kvnode.protocol")
+        case ["kvnode", "net", *_]:
+            return ("kvnode.config", "kvnode.auth", "kvnode.net")
         case ["kvnode", "core", *_]:
             return ("kvnode.config", "kvnode.protocol", "kvnode.core")
         case ["kvnode", "auth", *_]:
@@ -45,7 +47,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode.config", "kvnode.protocol", *pure, "kvnode.fronts")
         case ["kvnode", "shell" | "sim" as side, *_]:
             below = ("kvnode.config", "kvnode.protocol", "kvnode.core", "kvnode.fronts")
-            return (*below, "kvnode.auth", f"kvnode.{side}")
+            return (*below, "kvnode.auth", "kvnode.net", f"kvnode.{side}")
         case ["kvnode", *_]:
             return ("kvnode",)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
@@ -53,7 +55,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
         case ["kvctl", "render", "explain.py" | "why.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "client" | "local", *_] | ["kvctl", "cli", "nodes", "auth.py"]:
-            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.auth")
+            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.auth", "kvnode.net")
         case _:
             return ("kvctl", "kvnode.config", "kvnode.protocol")
 

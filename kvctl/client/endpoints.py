@@ -16,6 +16,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.client.errors import Invalid, NoEndpoint
+from kvnode.net.resolver import look_up
 from kvnode.protocol.names import NotAnAddress, read_addresses
 
 
@@ -74,29 +75,14 @@ def dialled(addresses: tuple[str, ...]) -> tuple[str, ...]:
 
     This asks the resolver, and may take time. Raises `NoEndpoint` if it knows none of the names.
     """
-    if all(is_numeric(address.rpartition(":")[0]) for address in addresses):
-        return addresses
-    import socket
-
     found: list[str] = []
     for address in addresses:
-        host, _, port = address.rpartition(":")
-        if is_numeric(host):
-            found.append(address)
-            continue
         with suppress(OSError):
-            for family, _, _, _, place in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
-                shown = f"[{place[0]}]" if family == socket.AF_INET6 else str(place[0])
-                found.append(f"{shown}:{port}")
+            found += look_up(address)
     if not found:
         names = ", ".join(address.rpartition(":")[0] for address in addresses)
         raise NoEndpoint(f"no machine is known as {names}", "--connect HOST:PORT")
     return tuple(dict.fromkeys(found))
-
-
-def is_numeric(host: str) -> bool:
-    """Whether this is an IP address, and no name."""
-    return host.startswith("[") or host.replace(".", "").isdecimal()
 
 
 def resolve(flag: str | None) -> Endpoints:

@@ -1,7 +1,8 @@
 """The client's sockets: one ZeroMQ DEALER for each node, connected when it is first needed.
 
 Promises: a broken connection is noticed as soon as the kernel notices it, not when a deadline
-passes. A frame that is malformed, or comes from another cluster, is dropped. Never: blocks.
+passes. A malformed frame is dropped. Once there is a ring, each frame names the cluster and the
+member that it is meant for, and the answers of any other node are kept apart. Never: blocks.
 """
 
 from __future__ import annotations
@@ -14,8 +15,11 @@ from typing import Any, TypeAlias
 
 import zmq
 import zmq.backend
+from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.net.dialer import Dialer, new_dealer
+from kvnode.net.resolver import Resolver
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -25,6 +29,7 @@ from kvnode.protocol.codec import (
     encode_greeting,
 )
 from kvnode.protocol.requests import ClientReply, ClientRequest, Failed, Got, Welcome, Written
+from kvnode.protocol.ring import Ring
 
 DIAL_S = 1.0
 """How long a new connection may take before it counts as broken."""
@@ -51,18 +56,43 @@ Heard: TypeAlias = list[tuple[str, list[ClientReply]]]
 class Link:
     """The connection to one node."""
 
-    __slots__ = ("address", "backlog", "connected", "dialled_at", "monitor", "socket", "used")
+    __slots__ = (
+        "address", "backlog", "connected", "dialer", "dialled_at", "greeting", "meant", "monitor",
+        "socket", "trusted", "used",
+    )  # fmt: skip
 
     def __init__(self, address: str, socket: zmq.Socket[bytes], now: float) -> None:
         self.address = address
         self.socket = socket
         self.monitor: zmq.Socket[bytes] = socket.get_monitor_socket(WATCHED)
+        self.dialer = Dialer(socket, Resolver(address), now)
         self.dialled_at = now
+        self.meant: Greeting
+        self.greeting = b""
+        """`meant`, encoded: how each frame begins."""
+        self.trusted: Greeting | None = None
+        """The last greeting that was found to be of the node that is meant."""
         self.connected = False
         self.used = False
         """Whether anything was sent since the connection broke last. What was not sent cannot have
         arrived."""
         self.backlog: list[bytearray] = []
+
+    def address_to(self, greeting: Greeting, ring: Ring | None) -> None:
+        """Mean the member that has this address in the ring, or else any node of its cluster."""
+        if ring is not None:
+            name = next((m.id for m in ring.members if m.address == self.address), None)
+            greeting = replace(greeting, cluster_id=ring.cluster_id)
+            if name is not None:
+                greeting = replace(greeting, to=name, to_generation=ring.generation(name))
+        self.meant, self.greeting, self.trusted = greeting, encode_greeting(greeting), None
+
+    def means(self, node: Greeting) -> bool:
+        """Whether the node that greets like this is the one that is meant."""
+        meant = self.meant
+        return meant.cluster_id in (0, node.cluster_id) and (
+            not meant.to or (meant.to, meant.to_generation) == (node.name, node.generation)
+        )
 
     def close(self) -> None:
         """Close both sockets."""
@@ -73,25 +103,34 @@ class Link:
 class Links:
     """All connections of one client."""
 
-    def __init__(self) -> None:
+    def __init__(self, cluster_id: int = 0) -> None:
+        """`cluster_id` names the only cluster whose nodes may answer; 0 if that is not known yet."""
         self._context = zmq.Context()
         self._links: dict[str, Link] = {}
         self._by_socket: dict[zmq.Socket[bytes], Link] = {}
         self.poller = zmq.Poller()
         self._decoder: Decoder[ClientReply] = Decoder(ClientReply, first=OFTEN)
         chance = SystemRandom()
-        self._greeting = encode_greeting(
-            Greeting(
-                version=PROTOCOL_VERSION,
-                cluster_id=0,
-                role=CLIENT,
-                name=f"client-{chance.getrandbits(32):08x}",
-                boot=chance.getrandbits(32),
-            )
+        self._greeting = Greeting(
+            version=PROTOCOL_VERSION,
+            cluster_id=cluster_id,
+            role=CLIENT,
+            name=f"client-{chance.getrandbits(32):08x}",
+            boot=chance.getrandbits(32),
         )
+        self.ring: Ring | None = None
+        """The ring that says who is meant at each address."""
+        self.misdirected: list[tuple[str, Greeting, list[ClientReply]]] = []
+        """Answers of other nodes than those that were meant. The pump takes them out."""
         self.other_version: int | None = None
         """The protocol version of a node that speaks another one than this client. None while there
         is no such node."""
+
+    def follow(self, ring: Ring | None) -> None:
+        """Mean the members of this ring from now on."""
+        self.ring = ring
+        for link in self._links.values():
+            link.address_to(self._greeting, ring)
 
     def sockets(self) -> list[zmq.Socket[bytes]]:
         """The sockets that have to be watched for answers."""
@@ -106,7 +145,7 @@ class Links:
         broken = {}
         for address, messages in out.items():
             link = self._links.get(address) or self._dial(address, now)
-            frames = list(encode_batches(self._greeting, messages, config.CLIENT_BATCH_BYTES))
+            frames = list(encode_batches(link.greeting, messages, config.CLIENT_BATCH_BYTES))
             link.backlog.extend(frames)
             if not self._push(link) and now - link.dialled_at > DIAL_S:
                 broken[address] = len(link.backlog) >= len(frames)
@@ -114,25 +153,10 @@ class Links:
         return broken
 
     def _dial(self, address: str, now: float) -> Link:
-        socket = self._context.socket(zmq.DEALER)
-        for option, value in (
-            (zmq.LINGER, 0),
-            (zmq.IPV6, int(address.startswith("["))),  # else `localhost` might mean ::1
-            (zmq.IMMEDIATE, 1),
-            (zmq.SNDHWM, config.SEND_HWM),
-            (zmq.RCVHWM, config.SEND_HWM),
-            (zmq.MAXMSGSIZE, config.FRAME_BYTES_MAX),
-            (zmq.RECONNECT_IVL, config.REDIAL_MS),
-            (zmq.RECONNECT_IVL_MAX, config.REDIAL_MS_MAX),
-            (zmq.TCP_KEEPALIVE, 1),  # not ZeroMQ's heartbeats: see `kvnode.shell.transport`
-            (zmq.TCP_KEEPALIVE_IDLE, config.KEEPALIVE_S),
-            (zmq.TCP_KEEPALIVE_INTVL, config.KEEPALIVE_S),
-            (zmq.TCP_KEEPALIVE_CNT, config.KEEPALIVES),
-            (zmq.TCP_MAXRT, config.KEEPALIVES * config.KEEPALIVE_S * 1000),
-        ):
-            socket.setsockopt(option, value)
+        socket = new_dealer(self._context)
+        socket.setsockopt(zmq.RCVHWM, config.SEND_HWM)
         link = Link(address, socket, now)
-        socket.connect(f"tcp://{address}")
+        link.address_to(self._greeting, self.ring)
         self._links[address] = link
         self._by_socket[socket] = link
         self.poller.register(socket, zmq.POLLIN)
@@ -166,7 +190,12 @@ class Links:
         heard: Heard = []
         broken: dict[str, bool] = {}
         for link in self._links.values():
-            if self._watch(link):
+            broke = self._watch(link)
+            if not link.connected:
+                link.dialer.failing(now)
+            elif link.trusted is not None:
+                link.dialer.connected(now)
+            if broke:
                 self._drain(link, heard)
                 broken[link.address] = link.used
             elif link.backlog and not self._push(link) and now - link.dialled_at > DIAL_S:
@@ -175,6 +204,10 @@ class Links:
             self._links[address].backlog.clear()
             self._links[address].used = False
         return heard, broken
+
+    def redial(self, address: str, now: float) -> None:
+        """The wrong node answers at this address: resolve it again, and dial what it stands for."""
+        self._links[address].dialer.failing(now)
 
     @property
     def dialling(self) -> bool:
@@ -198,10 +231,17 @@ class Links:
             read = self._decoder.read(frame)
             if read is None:
                 continue
-            if read.greeting.version != PROTOCOL_VERSION:
-                self.other_version = read.greeting.version
-            else:
+            greeting = read.greeting
+            if greeting is link.trusted:
                 heard.append((link.address, read.messages))
+            elif greeting.version != PROTOCOL_VERSION:
+                self.other_version = greeting.version
+            elif link.means(greeting):
+                link.trusted = greeting
+                heard.append((link.address, read.messages))
+            else:
+                link.trusted = None
+                self.misdirected.append((link.address, greeting, read.messages))
 
     def _watch(self, link: Link) -> bool:
         """Read the events of a connection.

@@ -37,7 +37,7 @@ class Lent(Pump):
     """A pump that goes back to its pool at the end of a `with`."""
 
     def __init__(self, pool: Pool, addresses: tuple[str, ...], author: Author) -> None:
-        super().__init__(addresses, author)
+        super().__init__(addresses, author, pool.cluster_id)
         self._idle = pool.idle
         self._pool = pool
 
@@ -70,6 +70,8 @@ class Pool:
         """`ordered=False` makes each write stand alone; see `Author`."""
         self.addresses = addresses
         self.closed = False
+        self.cluster_id = 0
+        """The cluster that the first pump reached. Later ones accept no other."""
         self.idle: list[Lent] = []
         """The pumps that no thread uses, the one that was used last at the end."""
         self._ordered = ordered
@@ -93,6 +95,7 @@ class Pool:
         except BaseException:
             pump.links.close()
             raise
+        self.cluster_id = pump.ring.cluster_id
         return pump
 
     def write_as(self, author: Author) -> None:

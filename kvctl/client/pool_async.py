@@ -171,7 +171,5 @@ class AsyncPool:
         session.greet()
         self._soon()
         deadline = time.monotonic() + CONNECT_S
-        while session.ring is None:
-            if time.monotonic() > deadline:
-                raise self._pump.no_answer()
+        while not self._pump.connected(deadline):
             await self.turn(TURN_S)

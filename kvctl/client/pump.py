@@ -9,10 +9,12 @@ import time
 from collections.abc import Iterable
 from random import SystemRandom
 
-from kvctl.client.errors import NoEndpoint
-from kvctl.client.links import Links
+from kvctl.client.errors import Invalid, NoEndpoint
+from kvctl.client.links import Heard, Links
+from kvctl.client.routes import FirstAnswers
 from kvctl.client.session import Call, Session
 from kvnode.protocol.authors import Author
+from kvnode.protocol.requests import Failed, Welcome
 from kvnode.protocol.ring import Ring
 
 CONNECT_S = 2.0
@@ -30,23 +32,48 @@ TRIES = 8
 class Pump:
     """A session and its links."""
 
-    def __init__(self, addresses: tuple[str, ...], author: Author) -> None:
+    def __init__(self, addresses: tuple[str, ...], author: Author, cluster_id: int = 0) -> None:
+        """`cluster_id` is that of the cluster which this client has reached before, if any."""
         self.session = Session(addresses, SystemRandom().getrandbits(31) << 32, author)
-        self.links = Links()
+        self.links = Links(cluster_id)
+        self._first = FirstAnswers(addresses)
+        self._refusal = ""
+        """What an endpoint said in the place of a ring."""
         self._addresses = addresses
         self._look_at = 0.0
 
     def connect(self, within_s: float = CONNECT_S) -> None:
-        """Learn the ring from the first node that answers. Raises `NoEndpoint`."""
+        """Learn the ring from the endpoints. Raises `NoEndpoint`, or `Invalid` if they are of several
+        clusters.
+        """
         session = self.session
         session.tick(time.monotonic())
         session.greet()
         deadline = time.monotonic() + within_s
-        while session.ring is None:
-            left = deadline - time.monotonic()
-            if left <= 0:
-                raise self.no_answer()
-            self.turn(min(left, 0.01))
+        while not self.connected(deadline):
+            self.turn(min(max(deadline - time.monotonic(), 0), 0.01))
+
+    def connected(self, deadline: float) -> bool:
+        """Whether the session has its first ring. Raises as `connect` does."""
+        session, first, now = self.session, self._first, time.monotonic()
+        if first.complete(now) or (first.answers and now >= deadline):
+            clusters = first.clusters()
+            if len(clusters) > 1:
+                named = (f"{', '.join(at)} of {ring.label}" for ring, at in clusters)
+                raise Invalid(
+                    f"the endpoints are of {len(clusters)} clusters: {'; '.join(sorted(named))}",
+                    "--connect with the addresses of one of them",
+                )
+            for address, (welcome, session.now) in first.answers.items():
+                if welcome.ring.cluster_id == clusters[0][0].cluster_id:
+                    session.receive(address, [welcome])
+                else:
+                    session.lost(address)
+            session.now = now
+            first.answers.clear()
+        elif session.ring is None and now >= deadline:
+            raise self.no_answer()
+        return session.ring is not None
 
     @property
     def ring(self) -> Ring:
@@ -58,6 +85,8 @@ class Pump:
         """The error for a cluster of which no node has answered."""
         other = self.links.other_version
         why = f": a node there speaks protocol {other}" if other is not None else ""
+        if self._refusal:
+            return NoEndpoint(self._refusal, "read the log of that node")
         return NoEndpoint(
             f"no answer from {', '.join(self._addresses)}{why}",
             "kvctl up, or --connect HOST:PORT of a running node",
@@ -72,23 +101,50 @@ class Pump:
             # idle has not left, and can go elsewhere.
             self._look(now)
         out = session.take()
+        if session.ring is not links.ring:
+            links.follow(session.ring)
         broken = links.send(out, now)
         if not broken:
             if links.dialling:
                 wait_s = min(wait_s, DIALLING_S)
-            for address, messages in links.hear(links.poller.poll(int(wait_s * 1000))):
-                session.receive(address, messages)
+            self._receive(links.hear(links.poller.poll(int(wait_s * 1000))))
         if links.dialling:
             self._look(now)
         for address, untouched in broken.items():
+            self._first.failed.add(address)
             session.lost(address, out[address] if untouched else ())
+
+    def _receive(self, heard: Heard) -> None:
+        """Hand answers to the session. Those before the first ring are compared first."""
+        session, links = self.session, self.links
+        if session.ring is None:
+            heard += [(address, messages) for address, _, messages in links.misdirected]
+            links.misdirected.clear()
+            return self._collect(heard)
+        for address, messages in heard:
+            session.receive(address, messages)
+        while links.misdirected:
+            address, node, messages = links.misdirected.pop(0)
+            session.misdirected(address, node, messages)
+            links.redial(address, session.now)
+        return None
+
+    def _collect(self, heard: Heard) -> None:
+        for address, messages in heard:
+            for message in messages:
+                if isinstance(message, Welcome):
+                    self._first.answers[address] = message, self.session.now
+                elif isinstance(message, Failed):
+                    self._refusal = f"{address} does not serve this client: it is {message.message}"
+                    self._first.failed.add(address)
+                    self.session.lost(address)
 
     def _look(self, now: float) -> None:
         """Find the connections that broke, and what is overdue."""
         self._look_at = now + LOOK_S
         last_words, gone = self.links.look(now)
-        for address, messages in last_words:
-            self.session.receive(address, messages)
+        self._receive(last_words)
+        self._first.failed.update(gone)
         for address, used in gone.items():
             self.session.lost(address, used=used)
         self.session.tick(now)

@@ -8,8 +8,10 @@ This module only chooses. `session.py` sends.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kvctl.client.call import Call
-from kvnode.protocol.requests import Get, Put
+from kvnode.protocol.requests import Get, Put, Welcome
 from kvnode.protocol.ring import Ring, hash_slot, shift_of
 from kvnode.protocol.types import STRONG
 
@@ -22,6 +24,50 @@ REACH_S = 0.15
 """How long a request of mode `strong` waits for the first sign of life of the owner it would go to.
 Any other owner can coordinate it, or say at once that no majority can be reached; connecting to a
 node that is gone takes longer."""
+SECOND_S, LONE_S = 0.15, 1.0
+"""How long a client that connects waits for further endpoints after the first has answered. The
+longer time holds while only one has, and its ring does not list the others."""
+
+
+class FirstAnswers:
+    """What the endpoints answer to a client that connects, until it is clear which cluster they mean.
+
+    That is the cluster whose ring lists every endpoint that answers. Other nodes at the addresses
+    of its members are strangers. If there is no such cluster, the endpoints are of several.
+    """
+
+    def __init__(self, addresses: tuple[str, ...]) -> None:
+        self._addresses = addresses
+        self.answers: dict[str, tuple[Welcome, float]] = {}
+        """Address -> its answer, and when that came."""
+        self.failed: set[str] = set()
+        """Addresses at which nobody listens, or a node that has no ring."""
+
+    def complete(self, now: float) -> bool:
+        """Whether there are answers, and no reason to wait for more."""
+        if not self.answers:
+            return False
+        rings = [welcome.ring for welcome, _ in self.answers.values()]
+        listed = _lists(rings[0], self._addresses)
+        agreed = len(rings) > 1 and len({ring.cluster_id for ring in rings}) == 1
+        if (listed and agreed) or self.failed.union(self.answers).issuperset(self._addresses):
+            return True
+        waited = now - min(at for _, at in self.answers.values())
+        return waited >= (SECOND_S if listed or agreed else LONE_S)
+
+    def clusters(self) -> list[tuple[Ring, list[str]]]:
+        """The cluster that is meant, with the endpoints that answered for it; all, if none is."""
+        found: dict[int, tuple[Ring, list[str]]] = {}
+        for address, (welcome, _) in self.answers.items():
+            found.setdefault(welcome.ring.cluster_id, (welcome.ring, []))[1].append(address)
+        fit = [each for each in found.values() if _lists(each[0], self.answers)]
+        most = max((len(addresses) for _, addresses in fit), default=0)
+        best = [each for each in fit if len(each[1]) == most]
+        return best if len(best) == 1 else list(found.values())
+
+
+def _lists(ring: Ring, addresses: Iterable[str]) -> bool:
+    return {member.address for member in ring.members}.issuperset(addresses)
 
 
 class Routes:

@@ -22,12 +22,13 @@ import msgspec
 from kvctl.client import retries
 from kvctl.client.call import Call, Outcome
 from kvctl.client.clocks import RENEW_S, Clocks
-from kvctl.client.errors import Indeterminate, Overloaded, error_of
+from kvctl.client.errors import Indeterminate, Overloaded, Unavailable, error_of
 from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
 from kvnode import config
 from kvnode.protocol.authors import Author, Name
+from kvnode.protocol.codec import Greeting
 from kvnode.protocol.faults import SetFault
 from kvnode.protocol.requests import (
     ClientReply,
@@ -305,6 +306,29 @@ class Session:
         if retries.may_have_been_applied(call.ask):
             failed = msgspec.structs.replace(failed, maybe_applied=True)
         self._end(call, error_of(failed))
+
+    def misdirected(self, address: str, node: Greeting, messages: list[ClientReply]) -> None:
+        """Take the answers of another node than the one that was meant at this address.
+
+        None of them counts as an outcome. A refusal shows that the request left no trace there.
+        """
+        ours = self.ring is not None and node.cluster_id == self.ring.cluster_id
+        self._routes.lost(address, self.now)
+        self._clocks.forget(address)
+        for message in messages:
+            call = self._pending.pop(message.rid, None)
+            who, refused = f"{node.name} of {'this' if ours else 'another'} cluster", False
+            if isinstance(message, Failed) and message.error == Error.REFUSED:
+                who, refused = message.message, not message.maybe_applied
+                if ours:
+                    self._follow(address)
+            elif isinstance(message, Welcome) and ours:
+                self._learn(message)
+            if call is not None:
+                why = f"{who} answers in the place of {self._named(address)}"
+                call.lost, call.refused = True, Unavailable(why, "kvctl check")
+                self._retry_or_end(call, why, maybe_applied=not refused)
+        self._send_elsewhere(address)
 
     # ---- no answer -------------------------------------------------------------------------
 

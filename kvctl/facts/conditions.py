@@ -13,6 +13,7 @@ from kvctl.facts.health import (
     UP,
     epoch_agreed,
     held,
+    protocols,
     reports_of,
     silent,
     states,
@@ -79,7 +80,7 @@ def converged(cluster: ClusterReport) -> str:
     quorums = of_cluster(cluster)
     if quorums.split:
         return f"the network is split: {' | '.join(','.join(s.nodes) for s in quorums.sides)}"
-    problem = ring_ready(cluster) or hints_drained(cluster)
+    problem = protocols(cluster.reports) or ring_ready(cluster) or hints_drained(cluster)
     if problem:
         return problem
     for node, why in unsure_of(cluster).items():

@@ -196,6 +196,26 @@ def held(cluster: ClusterReport) -> list[Held]:
     ]
 
 
+def protocols(reports: Sequence[NodeReport | None]) -> str:
+    """Which members speak which protocol, as a sentence. Empty if all speak the same."""
+    speakers: dict[int, list[str]] = {}
+    for report in filter(None, reports):
+        speakers.setdefault(report.protocol, []).append(report.id)
+    if len(speakers) < 2:
+        return ""
+    each = (f"protocol {number} on {', '.join(ids)}" for number, ids in sorted(speakers.items()))
+    return f"members of different protocols cannot work together: {'; '.join(each)}"
+
+
+def strangers(cluster: ClusterReport) -> list[str]:
+    """A sentence for each stranger that members find at the address of another member."""
+    finders: dict[str, list[str]] = {}
+    for report in reports_of(cluster):
+        for stranger in report.strangers:
+            finders.setdefault(stranger.text, []).append(report.id)
+    return [f"{text} (found by {', '.join(ids)})" for text, ids in sorted(finders.items())]
+
+
 def epoch_agreed(cluster: ClusterReport) -> bool:
     """Whether all members that answer have a ring of the same epoch."""
     return len({report.epoch for report in reports_of(cluster)}) == 1

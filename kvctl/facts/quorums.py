@@ -16,8 +16,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from kvctl.facts.health import reached, set_bits, unsure
+from kvctl.facts.health import protocols, reached, set_bits, unsure
 from kvctl.output import Json
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
@@ -48,6 +49,8 @@ class Quorums(Struct, frozen=True):
     """The share of partitions that still have a quorum after the worst further node failure."""
     writable: bool = False
     """Whether any side accepts puts in mode `eventual`."""
+    mixed: bool = False
+    """Whether members speak different protocols. Then that divides them, and not the network."""
 
     @property
     def served(self) -> int:
@@ -72,8 +75,8 @@ class Quorums(Struct, frozen=True):
 
     @property
     def split(self) -> bool:
-        """Whether nodes that answer do not reach each other."""
-        return len(self.sides) > 1
+        """Whether the network keeps nodes that answer from reaching each other."""
+        return len(self.sides) > 1 and not self.mixed
 
     @property
     def counts(self) -> str:
@@ -150,7 +153,8 @@ def quorums_of(ring: Ring, reports: Sequence[NodeReport | None]) -> Quorums:
     """Find the quorums from what each node reports about the others."""
     able = sum(1 << i for i, r in enumerate(reports) if r is not None and r.writable)
     weak = sum(1 << i for i, r in enumerate(reports) if r is not None and unsure(r))
-    return quorums_among(ring, grouped(reached(ring, reports), able, weak))
+    quorums = quorums_among(ring, grouped(reached(ring, reports), able, weak))
+    return replace(quorums, mixed=True) if protocols(reports) else quorums
 
 
 def quorums_if_up(ring: Ring, up: Collection[int]) -> Quorums:

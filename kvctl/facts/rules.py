@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from functools import partial
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -19,11 +20,13 @@ from kvctl.facts.health import (
     SUSPECT,
     epoch_agreed,
     held,
+    protocols,
     reports_of,
     silent,
     size,
     span,
     states,
+    strangers,
     unsure_of,
     up_of,
 )
@@ -37,7 +40,7 @@ from kvctl.facts.thresholds import (
     disk_is_short,
 )
 from kvctl.output import suggest, tally
-from kvnode.config import CLOCK_AHEAD_MAX_MS
+from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
 from kvnode.protocol.requests import ClusterReport
 
 OK, WARN, FAIL = "OK", "WARN", "FAIL"
@@ -57,11 +60,17 @@ HELP = {
     "disk": "free space on its disk",
     "balance": "kvctl cluster plan",
     "messages": "kvctl events",
+    "addresses": "stop the stranger, or correct the name that leads to it",
+    "versions": "run the same release on all members",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 OFF_SHARE = 1.001
 """How far the partitions of a member may be from its share, because partitions cannot be cut."""
 
+MUST_AGREE = ("write_deadline_ms", "grace_ms")
+"""Settings on which it depends that deleted keys stay deleted."""
+SHOULD_AGREE = ("max_pair_bytes", "deadline_ms", "durability", "allow_flush", "redis_mode")
+"""Settings that make the outcome of a request depend on the node that it reaches."""
 
 NOBODY: Mapping[str, str] = {}
 
@@ -97,6 +106,9 @@ def findings(cluster: ClusterReport, ended: Mapping[str, str] = NOBODY) -> list[
         _disk,
         _balance,
         _messages,
+        _addresses,
+        _versions,
+        _settings,
     )
     found = [rule(cluster) for rule in rules]
     return [
@@ -139,6 +151,8 @@ def _network(cluster: ClusterReport) -> Finding:
     if quorums.split:
         sides = "; ".join(quorums.side_texts)
         return Finding("network", WARN, f"it is split: {sides}; {quorums.puts_text}")
+    if quorums.mixed:
+        return Finding("network", OK, "not judged while members speak different protocols")
     return Finding("network", OK, "all nodes that answer reach each other")
 
 
@@ -348,3 +362,45 @@ def _messages(cluster: ClusterReport) -> Finding:
         f"{worst.what}{more}"
     )
     return Finding("messages", WARN, text)
+
+
+def _addresses(cluster: ClusterReport) -> Finding:
+    """Whether each member's address leads to that member, for those that dial it."""
+    if found := strangers(cluster):
+        return Finding("addresses", FAIL, "; ".join(found))
+    return Finding("addresses", OK, "no stranger answers at the address of a member")
+
+
+def _versions(cluster: ClusterReport) -> Finding:
+    if mixed := protocols(cluster.reports):
+        return Finding("versions", FAIL, mixed)
+    reports = reports_of(cluster)
+    if differing := _differing({report.id: report.version for report in reports}):
+        return Finding("versions", WARN, f"members run different versions: {differing}")
+    return Finding("versions", OK, f"all nodes that answer run version {reports[0].version}")
+
+
+def _settings(cluster: ClusterReport) -> Finding:
+    """Settings that differ between members. Those of memory and pace may, and are only named."""
+    values: dict[str, dict[str, object]] = {}
+    for report in reports_of(cluster):
+        for setting in report.settings:
+            if setting.name in Settings.__struct_fields__ or setting.name in SHOULD_AGREE:
+                values.setdefault(setting.name, {})[report.id] = setting.value
+    found = {name: text for name, of in values.items() if (text := _differing(of))}
+    if not found:
+        return Finding("settings", OK, "no setting differs between the nodes that answer")
+    text = "; ".join(f"{name} differs: {each}" for name, each in found.items())
+    if found.keys().isdisjoint(MUST_AGREE + SHOULD_AGREE):
+        return Finding("settings", OK, f"{text}; that does no harm")
+    state = WARN if found.keys().isdisjoint(MUST_AGREE) else FAIL
+    return Finding("settings", state, text, suggest("kvctl node config {}", cluster.asked))
+
+
+def _differing(values: Mapping[Any, object]) -> str:
+    """Which nodes have which value. Empty if all have the same."""
+    nodes: dict[object, list[str]] = {}
+    for node, value in values.items():
+        nodes.setdefault(value, []).append(node)
+    each = [f"{value} on {' '.join(ids)}" for value, ids in nodes.items()]
+    return ", ".join(each) if len(each) > 1 else ""

@@ -14,10 +14,12 @@ from kvctl.facts.health import (
     UP,
     epoch_agreed,
     held,
+    protocols,
     reports_of,
     sights,
     size,
     span,
+    strangers,
     unsure_of,
 )
 from kvctl.facts.quorums import Quorums, of_cluster
@@ -73,6 +75,12 @@ def status_view(
         "quorums": quorums.json(),
         "sides": quorums.sides_json(),
         "moves": progress_json(way) if way.partitions else None,
+        "cluster_id": f"{ring.cluster_id:016x}",
+        "strangers": [
+            {"node": one.node, "address": one.address, "who": one.who, "found_by": report.id}
+            for report in reports_of(cluster)
+            for one in report.strangers
+        ],
     }
     agreed = "agreed" if data["epoch_agreed"] else "NOT AGREED"
     head = (
@@ -84,6 +92,8 @@ def status_view(
             * bool(quorums.lost)
         ),
         *(f"  {show(node)} {why}: no quorum counts it" for node, why in unsure_of(cluster).items()),
+        *([f"MIXED: {show(protocols(cluster.reports))}"] * quorums.mixed),
+        *(f"STRANGER: {show(text)}" for text in strangers(cluster)),
         *(["SPLIT: nodes that are up do not reach each other"] * quorums.split),
         *(f"  side {i}: {show(text)}" for i, text in split_sides(quorums)),
         *([f"  {quorums.puts_text}"] * quorums.split),
@@ -172,6 +182,9 @@ def nodes_json(cluster: ClusterReport, faults: Faults) -> list[Object]:
                 "writable": report and report.writable,
                 "durability": report and report.durability,
                 "doors": report and [door_json(door) for door in report.doors],
+                "rack": member.rack,
+                "version": report and report.version,
+                "protocol": report and report.protocol,
             }
         )
     return found

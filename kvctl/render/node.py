@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 GROUPS = {
     "Node": {
-        "id": "name", "address": "address", "host": "host", "state": "state",
+        "id": "name", "address": "address", "host": "host", "rack": "rack", "state": "state",
         "suspected_by": "suspected by", "phi": "suspicion (phi)", "side": "side of the split",
         "member": "member", "epoch": "epoch of its ring", "faults": "faults",
     },
@@ -45,7 +45,7 @@ GROUPS = {
     "Process": {
         "uptime_s": "up for", "pid": "pid", "rss_bytes": "memory", "version": "version",
         "boot": "starts of this disk", "incarnation": "incarnation", "disk_id": "disk",
-        "at": "its clock",
+        "protocol": "member protocol", "at": "its clock",
     },
 }  # fmt: skip
 """What people read of each field, in this order."""

@@ -117,6 +117,28 @@ connection is closed and dialled again."""
 REDIAL_MS, REDIAL_MS_MAX = 20, 100
 """How soon ZeroMQ dials again after a connection broke: at first, and at most."""
 
+CONNECT_MS = 2_000
+"""How long one dial may take. Without a limit the kernel would wait up to a minute between tries."""
+
+DIAL_ANEW_S = 3.0
+"""A socket that has had no connection to the right node for so long begins again, with the next
+number of its host."""
+
+RESOLVE_S, RESOLVE_S_MAX = 0.25, 2.0
+"""The pause between look-ups of a name that leads nowhere: at first, and at most."""
+
+TEND_S = 0.05
+"""How often a node looks at the connections that it has dialled."""
+
+STRANGER_S = 1.0
+"""How long a peer counts as out of reach after another node has answered at its address."""
+
+WARNINGS_MAX, WARNING_S = 64, 60.0
+"""How many different warnings about connections are logged within so many seconds."""
+
+CALLERS_MAX = 256
+"""Nodes that are not dialled, and can be answered on their own connections. The oldest goes."""
+
 KEPT_MS = 500
 """How long a frame waits for a connection that is down before it counts as lost."""
 

@@ -5,7 +5,7 @@ be read does no harm to its neighbours. Never: allocates memory for a length tha
 declares: msgspec reads only what is there.
 
     byte 0      length of the greeting
-    greeting    who speaks: protocol version, cluster id, role, name, boot
+    greeting    who speaks to whom: protocol version, cluster id, role, name, boot, addressee
     batch       one msgpack list of messages
 
 The greeting is the handshake, repeated with each batch. So a peer that restarts needs no second
@@ -26,6 +26,9 @@ from kvnode import config
 from kvnode.protocol.wire import Wire
 
 PROTOCOL_VERSION = 1
+"""Of clients, and of answers to them. It never changes: their messages only gain optional fields."""
+MEMBER_PROTOCOL = 2
+"""Of nodes among themselves. Members of different numbers do not work together."""
 GREETING_BYTES_MAX = 255
 
 NODE, CLIENT = 0, 1
@@ -40,6 +43,13 @@ class Greeting(Struct, frozen=True, array_like=True):
     role: Annotated[int, Meta(ge=0, le=1)]
     name: Annotated[str, Meta(max_length=128)]
     boot: Annotated[int, Meta(ge=0)]
+    generation: Annotated[int, Meta(ge=0)] = 0
+    """Of a node: how many members had its name before it."""
+    place: Annotated[int, Meta(ge=0)] = 0
+    """Of a node: a checksum of the address that it advertises."""
+    to: Annotated[str, Meta(max_length=64)] = ""
+    """The node that is meant; empty for whichever answers."""
+    to_generation: Annotated[int, Meta(ge=0)] = 0
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -97,10 +107,12 @@ def _decoders(kinds: Any) -> tuple[msgspec.msgpack.Decoder[Any], msgspec.msgpack
 class Decoder(Generic[M]):
     """Decodes frames. It remembers greetings by their bytes, for they repeat."""
 
-    def __init__(self, kinds: Any, first: Any = None) -> None:
+    def __init__(self, kinds: Any, first: Any = None, *, of_nodes: int = PROTOCOL_VERSION) -> None:
         """`kinds`: the union of the messages that it understands. `first`: a few of them, with which
-        it begins. It learns the others when one of them arrives.
+        it begins. It learns the others when one of them arrives. `of_nodes`: the protocol version in
+        which nodes speak to this reader.
         """
+        self._of_nodes = of_nodes
         self._batch, self._message = _decoders(first or kinds)
         self._others = kinds if first else None
         self._greetings: dict[bytes, Greeting] = {}
@@ -118,7 +130,7 @@ class Decoder(Generic[M]):
         greeting = self._greetings.get(raw) or self._learn(raw)
         if greeting is None:
             return None
-        if greeting.version != PROTOCOL_VERSION:
+        if greeting.version != (self._of_nodes if greeting.role == NODE else PROTOCOL_VERSION):
             return Frame(greeting, [])
         batch = memoryview(frame)[start:]
         try:

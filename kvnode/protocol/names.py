@@ -71,3 +71,11 @@ def read_addresses(text: str) -> tuple[str, ...]:
         raise NotAnAddress(f"{text!r} is not HOST:PORT")
     hosts = (address.rpartition(":") for address in found)
     return tuple(dict.fromkeys(f"{ANYWHERE.get(host, host)}:{port}" for host, _, port in hosts))
+
+
+def dialable(address: str) -> bool:
+    """Whether this is one address that can be dialled, written as `read_address` writes it."""
+    try:
+        return read_addresses(address) == (address,)
+    except NotAnAddress:
+        return False

@@ -202,6 +202,30 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """Commands a second, lately."""
 
 
+class Stranger(Struct, frozen=True, array_like=True, gc=False):
+    """Another node that answers at the address of a member."""
+
+    node: NodeId
+    """The member that was meant."""
+    address: Text
+    who: Text
+    """What the other node says that it is."""
+
+    @property
+    def text(self) -> str:
+        """All this, for people."""
+        return f"a stranger answers at {self.address}, the address of {self.node}: {self.who}"
+
+
+class Setting(Struct, frozen=True, array_like=True, gc=False):
+    """A flag or a setting that a node runs with."""
+
+    name: Text
+    value: bool | int | str
+    source: Text
+    """`flag`, `env`, `file` or `default`."""
+
+
 class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """All that a node tells about itself."""
 
@@ -265,3 +289,9 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """Where clients of other protocols come in."""
     turns: tuple[int, ...] = ()
     """Its turns of the last minute by how long they took, as `Histogram.coarse` has them."""
+    protocol: int = 1
+    """The number of the protocol that it speaks with other members."""
+    strangers: tuple[Stranger, ...] = ()
+    """Other nodes that answer it at the addresses of members."""
+    settings: tuple[Setting, ...] = ()
+    """What it runs with."""

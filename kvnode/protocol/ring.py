@@ -94,6 +94,15 @@ class Ring(Struct, frozen=True, array_like=True):
     joining: tuple[NodeId, ...] = ()
     """Members that came with the moves that are pending, or were last."""
 
+    @property
+    def label(self) -> str:
+        """The cluster, as people can tell it from another one of its name."""
+        return f"{self.cluster} (id {self.cluster_id:016x})"
+
+    def generation(self, node: str) -> int:
+        """How many members of this name were removed. The next one is another node."""
+        return sum(former.id == node for former in self.removed)
+
     def owner_ids(self, partition: int) -> tuple[NodeId, ...]:
         """The owners of a partition, the first owner first."""
         members = self.members

@@ -26,7 +26,6 @@ from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import Message, Put
-from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 from kvnode.shell.faults import Copy, Faults, SlowCommits
 from kvnode.shell.sharing import Received, Sharing
@@ -354,9 +353,10 @@ class Injector:
         """End a fault from the next turn on."""
         self._faults.end(fault)
 
-    def join_ring(self, ring: Ring, outside: tuple[Member, ...]) -> list[NodeId]:
-        """Tell the real transport about a new ring. Returns the peers that cannot be dialled."""
-        return self._real[1].join_ring(ring, outside)
+    @property
+    def sockets(self) -> Transport:
+        """The real transport, for what no fault touches: dialling."""
+        return self._real[1]
 
     # ---- for the loop ----------------------------------------------------------------------
 

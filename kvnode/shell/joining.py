@@ -11,6 +11,8 @@ import time
 import zmq
 
 from kvnode import config
+from kvnode.net.dialer import Dialer, new_dealer
+from kvnode.net.resolver import Resolver
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -33,25 +35,24 @@ def ask_for_ring(seeds: tuple[str, ...], wait_s: float = config.JOIN_S_MAX) -> R
     prefix = encode_greeting(
         Greeting(version=PROTOCOL_VERSION, cluster_id=0, role=CLIENT, name="", boot=0)
     )
-    poller, dealers = zmq.Poller(), []
+    poller, dialers = zmq.Poller(), []
     try:
         for seed in seeds:
-            dealer = context.socket(zmq.DEALER)
-            dealer.setsockopt(zmq.LINGER, 0)
-            dealer.setsockopt(zmq.MAXMSGSIZE, config.FRAME_BYTES_MAX)
-            dealer.setsockopt(zmq.IPV6, seed.startswith("["))
-            dealer.connect(f"tcp://{seed}")
-            poller.register(dealer, zmq.POLLIN)
-            dealers.append(dealer)
+            dialers.append(Dialer(new_dealer(context), Resolver(seed), time.monotonic()))
+            poller.register(dialers[-1].socket, zmq.POLLIN)
         deadline = time.monotonic() + wait_s
         reader: Decoder[Welcome] = Decoder(Welcome)
         other = False
-        while time.monotonic() < deadline:
-            for dealer in dealers:
-                for frame in encode_batches(prefix, [Hello(1)]):
-                    if dealer.poll(0, zmq.POLLOUT):
-                        dealer.send(frame)
-            for dealer, _ in poller.poll(config.JOIN_ASK_MS):
+        hello, ask_at = next(encode_batches(prefix, [Hello(1)])), [0.0] * len(dialers)
+        while (now := time.monotonic()) < deadline:
+            for i, dialer in enumerate(dialers):
+                if now >= ask_at[i]:
+                    try:
+                        dialer.socket.send(hello, zmq.NOBLOCK)
+                        ask_at[i] = now + config.JOIN_ASK_MS / 1000
+                    except zmq.Again:
+                        dialer.failing(now)
+            for dealer, _ in poller.poll(config.REDIAL_MS):
                 read = reader.read(dealer.recv())
                 other = other or (read is not None and read.greeting.version != PROTOCOL_VERSION)
                 for message in read.messages if read is not None else ():
@@ -66,9 +67,7 @@ def ask_for_ring(seeds: tuple[str, ...], wait_s: float = config.JOIN_S_MAX) -> R
             f"cannot join by way of {', '.join(seeds)}: {text}. Is the address right, and is it up?"
         )
     finally:
-        for dealer in dealers:
-            dealer.close(0)
-        context.term()
+        context.destroy(0)
 
 
 def may_stand_outside(ring: Ring, name: str, address: str, cluster: str) -> None:

@@ -51,6 +51,7 @@ class Loop:
         self._faults = faults
         self._engine: Commits = faults.engine
         self._transport: Links = faults.transport
+        self._sockets = faults.sockets
         self._tell = tell
         self._told = 0
         self._neighbours = 0
@@ -76,13 +77,13 @@ class Loop:
         router, local, doors = self._transport.router, self._local, self._doors
         engine_fd = self._engine.fileno()
         quiet = [(engine_fd, POLLIN), (self._stop_read, POLLIN)]
-        own = [*quiet, (router, POLLIN)]
+        own: list[tuple[object, int]] = [*quiet, (router, POLLIN)]
         try:
             while True:
                 # While a flush is behind, nothing more is read: the sockets fill, senders wait.
                 local.deaf = behind = self._engine.behind
                 asked = doors is not None and doors.ready
-                everything = own if doors is None else own + doors.descriptors()
+                everything = own if doors is None else [*own, *doors.descriptors()]
                 ready = dict(
                     _poll(quiet if behind else everything, 0 if asked else self._patience())
                 )
@@ -119,6 +120,8 @@ class Loop:
             wall += faults.skew_ms
             self._engine, self._transport, engine_ready = faults.engine, faults.transport, True
             driver.disk, driver.wires = self._engine, self._transport
+        self._sockets.tend(now / 1000)
+        listen = listen or (bool(self._sockets.returned) and not self._local.deaf)
         gathers = engine_ready and (listen or visited)
         if gathers:
             self._engine.gather(True)
@@ -140,6 +143,7 @@ class Loop:
     def _arrived(self, now: Millis) -> Iterator[tuple[Address, list[Message]]]:
         """What the sockets hold. Clients that do not read, or ask for too much, are turned away."""
         node, transport = self._node, self._transport
+        self._follow_ring()  # a ring that this turn began with decides who speaks as a member
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:
@@ -155,7 +159,6 @@ class Loop:
 
     def _look(self, _: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""
-        node = self._node
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._doors is not None:
@@ -167,9 +170,16 @@ class Loop:
                 )
             if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
+        while self._sockets.strangers.warnings:
+            self._local.event("address", self._sockets.strangers.warnings.pop(0))
+        self._follow_ring()
+
+    def _follow_ring(self) -> None:
+        """Tell the transport of a new ring, and of new nodes outside."""
+        node = self._node
         if node.shaping.neighbours != self._neighbours:
             self._neighbours = node.shaping.neighbours
-            for peer in self._faults.join_ring(node.ring, node.shaping.outsiders.members()):
+            for peer in self._sockets.join_ring(node.ring, node.shaping.outsiders.members()):
                 self._local.event(
                     "address", f"{peer} has an address that cannot be dialled: it is told nothing"
                 )

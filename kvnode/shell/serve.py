@@ -88,7 +88,9 @@ def serve(
         rng = random.Random(secrets.randbits(128))
         disk_id = engine.identity.disk_id
         local = Local(me, boot, ring, engine, rng, settings, engine.durability, disk_id)
-        vitals = ProcessVitals(engine, transport.counters, lambda: transport.doors)
+        vitals = ProcessVitals(
+            engine, transport.counters, lambda: transport.doors, transport.strangers.views
+        )
         as_member = Member(
             id=me,
             address=address,
@@ -133,7 +135,7 @@ def listen(me: NodeId, boot: int, address: str) -> Transport:
     """The sockets of a node. Raises `CannotServe`."""
     try:
         return Transport(me, boot, address)
-    except zmq.ZMQError as error:
+    except (zmq.ZMQError, OSError) as error:
         raise CannotServe(f"cannot listen on {address}: {error.strerror}") from error
 
 

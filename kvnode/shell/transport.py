@@ -2,11 +2,14 @@
 
 Promises: it never blocks. What cannot be handed over is counted and reported as lost. A malformed,
 foreign or oversized frame is dropped and counted.
-Never: accepts a frame of another cluster, or decides who is a member: the node does.
+Never: acts on a frame that is meant for another node, or decides who is a member: the ring does.
 
     ROUTER  one, bound: hears everyone, and answers clients
     DEALER  two to each peer, for data and control: what this node says to it. They set no routing id.
             With one, a restarted peer would be ignored until its old connection is found dead.
+
+A DEALER hears only two things (`tend`): that the wrong node has answered at its address, and what a
+member says to a node that it does not dial (`core/topology/speakers.py`).
 
 Each message is one frame (`protocol/codec.py`). With ZeroMQ's option `IMMEDIATE` a peer that is not
 connected refuses at once; otherwise messages would wait for it without end.
@@ -24,20 +27,25 @@ import zmq.backend
 
 from kvnode import config
 from kvnode.core.state.outbox import Sends
+from kvnode.core.topology.speakers import Speakers
+from kvnode.net.dialer import Dialer, new_dealer, tune
+from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol.codec import (
-    CLIENT,
+    MEMBER_PROTOCOL,
     NODE,
     PROTOCOL_VERSION,
     Decoder,
     Greeting,
     encode_batches,
-    encode_greeting,
 )
-from kvnode.protocol.messages import CONTROL, Message, Put
+from kvnode.protocol.messages import CONTROL, AskRing, Error, Failed, Hello, Message, Put, RingTold
+from kvnode.protocol.names import dialable
+from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
 from kvnode.shell.doors import Doors
 from kvnode.shell.sharing import Received, Sharing
+from kvnode.shell.strangers import Strangers
 from kvnode.shell.unread import PeerLine, Unread
 
 # The hot path calls pyzmq's backend with plain numbers. The comfortable interface (enums, defaults,
@@ -50,26 +58,43 @@ SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 EVENTS, RCVMORE = int(zmq.EVENTS), int(zmq.RCVMORE)
 POLLIN, POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
 
+TO_CALLERS = frozenset({AskRing, RingTold})
+"""What may be said to a node on the connection that it has dialled."""
+
 
 class Transport:
     """This node's sockets."""
 
-    def __init__(self, me: NodeId, boot: int, listen: str) -> None:
+    def __init__(self, me: NodeId, boot: int, listen: str, advertise: str = "") -> None:
+        """`advertise` is where others reach this node, if not at `listen`. Raises `OSError` for a
+        name that is not known, and `zmq.ZMQError`.
+        """
+        bound = look_up(listen.replace("*", "0.0.0.0"))[0]  # noqa: S104 -- the operator asked for it
+        self.address = advertise or listen
+        self.generation = 0
+        """That of this node's disk. It is set before the first ring of a cluster."""
         self._me = me
         self._boot = boot
         self._context = zmq.Context()
         self._router = self._context.socket(zmq.ROUTER)
-        self._tune(self._router)
+        tune(self._router)
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         self._data: dict[NodeId, zmq.Socket[bytes]] = {}
         self._control: dict[NodeId, zmq.Socket[bytes]] = {}
         self._told: dict[NodeId, PeerLine] = {}
         """Peer -> how much of the data sent to it has not arrived yet."""
-        self._addresses: dict[NodeId, str] = {}
-        self._former: dict[NodeId, str] = {}
-        self._cluster_id = 0
-        self._greeting = b""
-        self._decoder: Decoder[Message] = Decoder(Message)
+        self._dialers: dict[NodeId, tuple[Dialer, Dialer]] = {}
+        """Peer -> where its sockets for data and control dial."""
+        self._callers: dict[NodeId, bytes] = {}
+        """A node that is not dialled -> the connection on which it spoke last."""
+        self._speakers: Speakers
+        self._greetings: dict[NodeId, bytes] = {}
+        """Peer -> how frames to it begin."""
+        self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
+        self._tend_at = 0.0
+        self.strangers = Strangers()
+        self.returned: list[Received] = []
+        """What came back on connections that this node has dialled, for the next `receive`."""
         self.unread = Unread()
         """The record of who does not read what this node says."""
         self.sharing = Sharing(self.unread, self._accept)
@@ -81,8 +106,8 @@ class Transport:
         self.doors: Doors | None = None
         """Where clients come in that do not speak our protocol, if they may."""
         try:
-            self._router.setsockopt(zmq.IPV6, listen.startswith("["))
-            self._router.bind(f"tcp://{listen}")
+            self._router.setsockopt(zmq.IPV6, bound.startswith("["))
+            self._router.bind(f"tcp://{bound}")
         except zmq.ZMQError:
             self.close()
             raise
@@ -95,70 +120,71 @@ class Transport:
     def join_ring(self, ring: Ring, outside: tuple[Member, ...] = ()) -> list[NodeId]:
         """Speak for this ring's cluster, to its members and to the nodes known outside. Returns
         those that cannot be dialled.
-
-        A former member is spoken to only if it asks, and until the ring changes again.
         """
-        self._cluster_id = ring.cluster_id
-        self._greeting = encode_greeting(
-            Greeting(
-                version=PROTOCOL_VERSION,
-                cluster_id=ring.cluster_id,
-                role=NODE,
-                name=self._me,
-                boot=self._boot,
-            )
-        )
+        self._speakers = Speakers(ring, self._me, self._boot, self.address, self.generation)
         wanted = {m.id: m.address for m in (*outside, *ring.members) if m.id != self._me}
-        self._former = {
-            m.id: m.address for m in ring.removed if m.id not in wanted and m.id != self._me
-        }
-        for peer in [p for p in self._addresses if wanted.get(p) != self._addresses[p]]:
-            self._data.pop(peer).close(0)
-            self._told.pop(peer).close()
-            self._control.pop(peer).close(0)
-            del self._addresses[peer]
-        missing = [peer for peer in wanted if peer not in self._addresses]
+        self._greetings = {peer: self._speakers.to(peer) for peer in wanted}
+        for peer, (dialer, _) in list(self._dialers.items()):
+            if wanted.get(peer) != dialer.resolver.address:
+                self._data.pop(peer).close(0)
+                self._told.pop(peer).close()
+                self._control.pop(peer).close(0)
+                self.strangers.at.pop(peer, None)
+                del self._dialers[peer]
+        missing = [peer for peer in wanted if peer not in self._dialers]
         return [peer for peer in missing if not self._reach(peer, wanted[peer])]
 
     def _reach(self, peer: NodeId, address: str) -> bool:
         """Dial a peer. False if its address cannot be dialled: then nothing is ever sent to it."""
-        data, control = self._context.socket(zmq.DEALER), self._context.socket(zmq.DEALER)
-        told = PeerLine(data)
-        try:
-            self._dial(data, address)
-            self._dial(control, address)
-        except (zmq.ZMQError, UnicodeError):
-            data.close(0)
-            told.close()
-            control.close(0)
+        if not dialable(address):
             self.counters["undialled"] += 1
             return False
-        self._addresses[peer], self._data[peer], self._control[peer] = address, data, control
-        self._told[peer] = told
+        data, control = new_dealer(self._context), new_dealer(self._context)
+        told, resolver, now = PeerLine(data), Resolver(address), time.monotonic()
+        self._dialers[peer] = Dialer(data, resolver, now), Dialer(control, resolver, now)
+        self._data[peer], self._control[peer], self._told[peer] = data, control, told
         return True
 
-    def _dial(self, dealer: zmq.Socket[bytes], address: str) -> None:
-        self._tune(dealer)
-        dealer.setsockopt(zmq.IMMEDIATE, 1)
-        dealer.setsockopt(zmq.RECONNECT_IVL, config.REDIAL_MS)
-        dealer.setsockopt(zmq.RECONNECT_IVL_MAX, config.REDIAL_MS_MAX)
-        dealer.setsockopt(zmq.IPV6, address.startswith("["))  # else `localhost` might mean ::1
-        dealer.connect(f"tcp://{address}")
+    def tend(self, now: float) -> None:
+        """Read what came back on dialled connections, and dial again where they lead nowhere or to
+        the wrong node. To be called each turn, with the steady clock in seconds.
+        """
+        if now < self._tend_at:
+            return
+        self._tend_at = now + config.TEND_S
+        strangers = self.strangers
+        strangers.expire(now)
+        for peer, dialers in self._dialers.items():
+            for dialer in dialers:
+                events = _get(dialer.socket, EVENTS)
+                if events & POLLIN:
+                    self._read_back(peer, dialer, now)
+                if events & POLLOUT and peer not in strangers.at:
+                    dialer.connected(now)
+                    continue
+                dialer.failing(now)
+                if problem := dialer.resolver.problem:
+                    strangers.warn(f"{peer} at {dialer.resolver.address}: {problem}", now)
 
-    def _tune(self, socket: zmq.Socket[bytes]) -> None:
-        socket.setsockopt(zmq.LINGER, 0)
-        socket.setsockopt(zmq.SNDHWM, config.SEND_HWM)
-        socket.setsockopt(zmq.RCVHWM, config.RECEIVE_HWM)
-        socket.setsockopt(zmq.MAXMSGSIZE, config.FRAME_BYTES_MAX)
-        socket.setsockopt(zmq.HANDSHAKE_IVL, config.HANDSHAKE_MS)
-        # TCP itself notices a dead connection. ZeroMQ's heartbeats are off: libzmq 4.3 aborts the
-        # process if it must answer one on a connection that broke while nobody read from it
-        # (zeromq/libzmq#4841).
-        socket.setsockopt(zmq.TCP_KEEPALIVE, 1)
-        socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, config.KEEPALIVE_S)
-        socket.setsockopt(zmq.TCP_KEEPALIVE_INTVL, config.KEEPALIVE_S)
-        socket.setsockopt(zmq.TCP_KEEPALIVE_CNT, config.KEEPALIVES)
-        socket.setsockopt(zmq.TCP_MAXRT, config.KEEPALIVES * config.KEEPALIVE_S * 1000)
+    def _read_back(self, peer: NodeId, dialer: Dialer, now: float) -> None:
+        """Take what the node at a peer's address has answered."""
+        for _ in range(config.TURN_FRAMES_MAX):
+            if not _get(dialer.socket, EVENTS) & POLLIN:
+                return
+            read = self._decoder.read(_recv(dialer.socket, NOBLOCK))
+            if read is None or read.greeting.role != NODE:
+                continue
+            greeting, messages, _ = read
+            first = messages[0] if messages else None
+            if greeting.version != MEMBER_PROTOCOL:
+                self._warn_of_protocol(greeting)
+            elif isinstance(first, Failed):
+                if greeting.cluster_id:  # else it is about to get its first ring
+                    stranger = Stranger(peer, dialer.resolver.address, first.message)
+                    self.strangers.found(stranger, now)
+            elif not self._speakers.misdirected(greeting):
+                allowed = [message for message in messages if type(message) in TO_CALLERS]
+                self.returned.append((self._speakers.sender(greeting), allowed))
 
     # ---- hearing ---------------------------------------------------------------------------
 
@@ -167,7 +193,7 @@ class Transport:
         the router is ready.
         """
         data: list[Received] = []
-        control: list[Received] = []
+        control, self.returned = self.returned, []
         router, unread, waiting = self._router, self.unread, self.sharing.queues
         now = time.monotonic_ns() / 1e6
         size = asked = 0
@@ -228,18 +254,55 @@ class Transport:
         greeting, messages, dropped = read
         if dropped:
             self.counters["dropped_messages"] += dropped
-        if greeting.version != PROTOCOL_VERSION:
+        of_node = greeting.role == NODE
+        if greeting.version != (MEMBER_PROTOCOL if of_node else PROTOCOL_VERSION):
+            if of_node:
+                self._warn_of_protocol(greeting)
             return self._drop("other_version")
+        if self._speakers.misdirected(greeting):
+            return self._turn_back(connection, greeting, messages)
+        if not of_node:
+            return connection, messages
+        peer = self._speakers.sender(greeting)
+        if peer not in self._dialers:
+            self._callers.pop(peer, None)
+            self._callers[peer] = connection
+            if len(self._callers) > config.CALLERS_MAX:
+                del self._callers[next(iter(self._callers))]
+        return peer, messages
+
+    def _warn_of_protocol(self, greeting: Greeting) -> None:
+        self.strangers.warn(
+            f"{greeting.name} speaks member protocol {greeting.version}, and this node speaks "
+            f"{MEMBER_PROTOCOL}: they cannot work together. Run the same release on all members",
+            time.monotonic(),
+        )
+
+    def _turn_back(
+        self, connection: bytes, greeting: Greeting, messages: list[Message]
+    ) -> Received | None:
+        """Tell the sender of a misdirected frame who is here. A client of this cluster may still ask
+        for the ring, which is how it learns that members have changed.
+        """
+        ring = self._speakers.ring
+        who = f"{self._me} of cluster {ring.label}"
+        ours = greeting.cluster_id == ring.cluster_id
         if greeting.role == NODE:
-            if greeting.cluster_id != self._cluster_id:
-                return self._drop("foreign")
-            peer = NodeId(greeting.name)
-            if peer in self._former and peer not in self._addresses:
-                self._reach(peer, self._former.pop(peer))
-            return peer, messages
-        if greeting.role != CLIENT or greeting.cluster_id not in (0, self._cluster_id):
+            self._send_back(connection, [Failed(0, 0, Error.REFUSED, who)])
+            if greeting.cluster_id and ring.cluster_id:
+                of = "this cluster" if ours else f"another cluster (id {greeting.cluster_id:016x})"
+                text = f"{greeting.name} of {of} looks for its member {greeting.to} at this address"
+                self.strangers.warn(text, time.monotonic())
             return self._drop("foreign")
-        return connection, messages
+        hellos: list[Message] = [ask for ask in messages if ours and type(ask) is Hello]
+        if len(hellos) < len(messages):
+            epoch = ring.epoch if ours else 0
+            rids = (
+                getattr(ask, "rid", 0) for ask in messages if not ours or type(ask) is not Hello
+            )
+            self._send_client(connection, [Failed(rid, epoch, Error.REFUSED, who) for rid in rids])
+            self._drop("foreign")
+        return (connection, hellos) if hellos else None
 
     def _drop(self, why: str) -> Received | None:
         self.counters["dropped_" + why] += 1
@@ -258,12 +321,16 @@ class Transport:
             if not isinstance(to, str):
                 self._send_client(to, messages)
                 continue
-            dealer = self._control.get(NodeId(to))
+            peer = NodeId(to)
+            socket = self._control.get(peer)
+            if socket is None:
+                self._answer_caller(peer, messages)
+                continue
             try:
-                for frame in encode_batches(self._greeting, messages) if dealer is not None else ():
-                    _send(dealer, frame, NOBLOCK)
+                for frame in encode_batches(self._greetings[peer], messages):
+                    _send(socket, frame, NOBLOCK)
             except zmq.ZMQError:
-                lost.append(NodeId(to))
+                lost.append(peer)
         return lost
 
     def send(self, sends: Iterable[tuple[Address, list[Message]]]) -> list[NodeId]:
@@ -282,7 +349,9 @@ class Transport:
         long before the silence is noticed.
         """
         dealer = self._control.get(peer)
-        return dealer is not None and bool(_get(dealer, EVENTS) & POLLOUT)
+        if dealer is None or peer in self.strangers.at:
+            return False
+        return bool(_get(dealer, EVENTS) & POLLOUT)
 
     def send_damaged(
         self, peer: NodeId, messages: list[Message], damage: Callable[[bytearray, int], bytes]
@@ -291,9 +360,10 @@ class Transport:
         is where the batch begins.
         """
         dealer = self._data.get(peer)
-        for frame in encode_batches(self._greeting, messages) if dealer is not None else ():
+        greeting = self._greetings.get(peer, b"")
+        for frame in encode_batches(greeting, messages) if dealer is not None else ():
             try:
-                _send(dealer, damage(frame, len(self._greeting)), NOBLOCK)
+                _send(dealer, damage(frame, len(greeting)), NOBLOCK)
             except zmq.ZMQError:
                 self.counters["lost"] += len(messages)
 
@@ -302,7 +372,9 @@ class Transport:
         the second case the batch is kept for a moment.
         """
         dealer = self._data.get(peer)
-        if dealer is None:
+        if dealer is None or peer in self.strangers.at:
+            if dealer is None and self._answer_caller(peer, messages):
+                return True
             self.counters["lost"] += len(messages)
             return False
         if peer in self._kept:
@@ -313,7 +385,7 @@ class Transport:
         if told.full and told.look():
             self.counters["lost"] += len(messages)
             return False
-        for frame in encode_batches(self._greeting, messages):
+        for frame in encode_batches(self._greetings[peer], messages):
             try:
                 _send(dealer, frame, NOBLOCK)
             except zmq.ZMQError:
@@ -328,7 +400,7 @@ class Transport:
         asked for them, so this one must not carry them out later.
         """
         kept = [message for message in messages if type(message) is not Put]
-        for frame in encode_batches(self._greeting, kept) if kept else ():
+        for frame in encode_batches(self._greetings[peer], kept) if kept else ():
             self._keep(peer, dealer, frame)
         return False
 
@@ -367,11 +439,29 @@ class Transport:
                 del self._kept[peer]
         return not self._kept
 
+    def _answer_caller(self, peer: NodeId, messages: list[Message]) -> bool:
+        """Answer a node that is not dialled. False if it has not called, or may not be told that."""
+        connection = self._callers.get(peer)
+        allowed = [message for message in messages if type(message) in TO_CALLERS]
+        if connection is not None and allowed:
+            self._send_back(connection, allowed)
+        return connection is not None and len(allowed) == len(messages)
+
+    def _send_back(self, connection: bytes, messages: list[Message]) -> None:
+        """Answer a node on the connection that it has dialled."""
+        try:
+            for frame in encode_batches(self._speakers.to_callers, messages):
+                _send(self._router, connection, SNDMORE)
+                _send(self._router, frame, NOBLOCK)
+        except zmq.ZMQError:
+            self.counters["lost"] += len(messages)
+
     def _send_client(self, client: bytes, messages: list[Message]) -> None:
         if self.doors is not None and client in self.doors.guests:
             return self.doors.hear(client, messages)
         line = self.unread.lines.get(client)
-        for frame in encode_batches(self._greeting, messages, config.CLIENT_BATCH_BYTES):
+        greeting = self._speakers.to_clients
+        for frame in encode_batches(greeting, messages, config.CLIENT_BATCH_BYTES):
             try:
                 _send(self._router, client, SNDMORE)
                 _send(self._router, frame, NOBLOCK)

@@ -12,7 +12,8 @@ from collections.abc import Callable
 import psutil
 
 from kvnode import __version__
-from kvnode.protocol.messages import NodeReport
+from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.reports import NodeReport, Stranger
 from kvnode.protocol.types import NodeId
 from kvnode.shell.doors import Doors
 from kvnode.shell.store import Engine
@@ -26,10 +27,12 @@ class ProcessVitals:
         engine: Engine,
         counters: Counter[str],
         doors: Callable[[], Doors | None] = lambda: None,
+        strangers: Callable[[], tuple[Stranger, ...]] = tuple,
     ) -> None:
         self._engine = engine
         self._transport_counters = counters
         self._doors = doors
+        self._strangers = strangers
         self._process = psutil.Process()
 
     def __call__(self) -> NodeReport:
@@ -56,5 +59,7 @@ class ProcessVitals:
             disk_free_bytes=stats.disk_free_bytes,
             version=__version__,
             doors=doors.views() if doors is not None else (),
+            protocol=MEMBER_PROTOCOL,
+            strangers=self._strangers(),
             counters=stats.counters | dict(self._transport_counters),
         )

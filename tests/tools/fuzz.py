@@ -19,10 +19,11 @@ import psutil
 import zmq
 
 from kvctl import Client, Conflict, KvError
+from kvnode.core.topology.speakers import Speakers
 from kvnode.protocol import messages as m
 from kvnode.protocol.codec import (
     CLIENT,
-    NODE,
+    MEMBER_PROTOCOL,
     PROTOCOL_VERSION,
     Decoder,
     Greeting,
@@ -49,17 +50,13 @@ class Mouth:
         self._babbler, self._name, self._decoder = (
             Babbler(Random(seed), ring),
             name,
-            Decoder(m.Message),
+            Decoder(m.Message, of_nodes=MEMBER_PROTOCOL if name else PROTOCOL_VERSION),
         )
-        role = CLIENT if name is None else NODE
-        self._greeting = encode_greeting(
-            Greeting(
-                version=PROTOCOL_VERSION,
-                cluster_id=ring.cluster_id,
-                role=role,
-                name=name or "",
-                boot=1,
-            )
+        member = ring.member(NodeId(name or ""))
+        self._greeting = (
+            Speakers(ring, member.id, 1, member.address, 0).to_callers
+            if member is not None
+            else encode_greeting(Greeting(PROTOCOL_VERSION, ring.cluster_id, CLIENT, "", 1))
         )
         self._context = zmq.Context()
         self._ears = self._context.socket(zmq.ROUTER)

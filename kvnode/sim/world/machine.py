@@ -18,14 +18,8 @@ from kvnode.core.node import Node
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
-from kvnode.protocol.codec import (
-    NODE,
-    PROTOCOL_VERSION,
-    Decoder,
-    Greeting,
-    encode_batches,
-    encode_greeting,
-)
+from kvnode.core.topology.speakers import Speakers
+from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
@@ -84,7 +78,7 @@ class SimNode:
         self._founded = around.founded and ring is None
         self._timeline = around.timeline
         self._rng = derive(around.seed, f"machine {name}")
-        self._decoder: Decoder[Message] = Decoder(Message)
+        self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
         self._turn_at: Tenths = 0
         """When the next turn is; 0 while there is none to come."""
         self._start()
@@ -109,14 +103,7 @@ class SimNode:
             as_member=Member(self.name, f"{self.name}:7000", self.name, disk_id=self.disk.disk_id),
             founded=self._founded and self.boot == 1 and not self.disk.wiped,
         )
-        greeting = Greeting(
-            version=PROTOCOL_VERSION,
-            cluster_id=around.ring.cluster_id,
-            role=NODE,
-            name=self.name,
-            boot=self.boot,
-        )
-        self._greeting = encode_greeting(greeting)
+        self._speakers = Speakers(ring, self.name, self.boot, f"{self.name}:7000", 0)
         self._epoch = self.node.ring.epoch
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
@@ -266,7 +253,9 @@ class SimNode:
             if to in self.door.guests:
                 self.door.hear(to, messages, self._cluster_wall)
                 continue
-            frames = encode_batches(self._greeting, messages)
+            speakers = self._speakers
+            greeting = speakers.to(NodeId(to)) if isinstance(to, str) else speakers.to_clients
+            frames = encode_batches(greeting, messages)
             once = not REQUESTS.isdisjoint(map(type, messages))
             handed = network.send(self.name, to, frames, once=once)
             if not handed and isinstance(to, str):

@@ -13,10 +13,11 @@ from random import Random
 
 import pytest
 
+from kvnode.core.topology.speakers import Speakers
 from kvnode.protocol import messages as m
 from kvnode.protocol.codec import (
     CLIENT,
-    NODE,
+    MEMBER_PROTOCOL,
     PROTOCOL_VERSION,
     Decoder,
     Greeting,
@@ -49,16 +50,14 @@ class Mouth:
     def __init__(self, world: World, name: Address, seed: int) -> None:
         self._world, self._name = world, name
         self._babbler = Babbler(Random(seed), world.ring)
-        self._decoder = Decoder(m.Message)
-        role, called = (NODE, name) if isinstance(name, str) else (CLIENT, "")
-        greeting = Greeting(
-            version=PROTOCOL_VERSION,
-            cluster_id=world.ring.cluster_id,
-            role=role,
-            name=called,
-            boot=1,
+        self._decoder = Decoder(
+            m.Message, of_nodes=MEMBER_PROTOCOL if isinstance(name, str) else PROTOCOL_VERSION
         )
-        self._greeting = encode_greeting(greeting)
+        self._greeting = (
+            Speakers(world.ring, NodeId(name), 1, f"{name}:7000", 0).to_callers
+            if isinstance(name, str)
+            else encode_greeting(Greeting(PROTOCOL_VERSION, world.ring.cluster_id, CLIENT, "", 1))
+        )
         world.network.attach(name, self)
 
     def arrive(self, sender: Address, frame: bytes | bytearray) -> None:

@@ -13,8 +13,9 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.liveness.membership import DOWN
+from kvnode.core.topology.speakers import Speakers
 from kvnode.protocol import messages as m
-from kvnode.protocol.codec import NODE, PROTOCOL_VERSION, Greeting, encode_batches, encode_greeting
+from kvnode.protocol.codec import encode_batches
 from kvnode.protocol.types import ALL, NodeId
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -44,14 +45,7 @@ class Liar:
     def __init__(self, world: World, lie: Lie) -> None:
         self._world = world
         self._lie = lie
-        greeting = Greeting(
-            version=PROTOCOL_VERSION,
-            cluster_id=world.ring.cluster_id,
-            role=NODE,
-            name=NodeId("n1"),
-            boot=1,
-        )
-        self._greeting = encode_greeting(greeting)
+        self._greeting = Speakers(world.ring, NodeId("n1"), 1, "n1:7000", 0).to_callers
 
     def speak(self, ms: int) -> set[str]:
         """Lie to everyone, ten times a second; who was DOWN to all honest members at some

@@ -1,0 +1,83 @@
+"""The dialer: keeps one ZeroMQ DEALER connected to an address.
+
+Promises: once the network lets packets through again, a connection stands within about a second,
+however long it did not. A name is resolved again while it leads nowhere, or to the wrong node.
+Never: blocks, or hands a name to ZeroMQ.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import zmq
+
+from kvnode import config
+from kvnode.net.resolver import Resolver
+
+
+def tune(socket: zmq.Socket[bytes]) -> None:
+    """Set the options that sockets of nodes and clients share."""
+    socket.setsockopt(zmq.LINGER, 0)
+    socket.setsockopt(zmq.SNDHWM, config.SEND_HWM)
+    socket.setsockopt(zmq.RCVHWM, config.RECEIVE_HWM)
+    socket.setsockopt(zmq.MAXMSGSIZE, config.FRAME_BYTES_MAX)
+    socket.setsockopt(zmq.HANDSHAKE_IVL, config.HANDSHAKE_MS)
+    # TCP itself notices a dead connection. ZeroMQ's heartbeats are off: libzmq 4.3 aborts the
+    # process if it must answer one on a connection that broke while nobody read from it
+    # (zeromq/libzmq#4841).
+    socket.setsockopt(zmq.TCP_KEEPALIVE, 1)
+    socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, config.KEEPALIVE_S)
+    socket.setsockopt(zmq.TCP_KEEPALIVE_INTVL, config.KEEPALIVE_S)
+    socket.setsockopt(zmq.TCP_KEEPALIVE_CNT, config.KEEPALIVES)
+    socket.setsockopt(zmq.TCP_MAXRT, config.KEEPALIVES * config.KEEPALIVE_S * 1000)
+
+
+def new_dealer(context: zmq.Context[zmq.Socket[bytes]]) -> zmq.Socket[bytes]:
+    """A socket for a `Dialer`. While it is not connected it refuses messages at once."""
+    socket = context.socket(zmq.DEALER)
+    tune(socket)
+    socket.setsockopt(zmq.IMMEDIATE, 1)
+    socket.setsockopt(zmq.RECONNECT_IVL, config.REDIAL_MS)
+    socket.setsockopt(zmq.RECONNECT_IVL_MAX, config.REDIAL_MS_MAX)
+    socket.setsockopt(zmq.CONNECT_TIMEOUT, config.CONNECT_MS)
+    return socket
+
+
+class Dialer:
+    """Where one socket dials. Times are seconds of a steady clock."""
+
+    def __init__(self, socket: zmq.Socket[bytes], resolver: Resolver, now: float) -> None:
+        """Begin to dial."""
+        self.socket = socket
+        self.resolver = resolver
+        self._number = ""
+        """What is being dialled; empty until the name is resolved."""
+        self._since = now
+        """When the dialling began, or the right node was last seen to be connected."""
+        self.failing(now)
+
+    def connected(self, now: float) -> None:
+        """The connection stands, and nothing says that it leads to the wrong node."""
+        self._since = now
+        self.resolver.succeeded()
+
+    def failing(self, now: float) -> None:
+        """There is no connection, or it leads to the wrong node.
+
+        ZeroMQ redials by itself, but only the same number, and never after a handshake has failed.
+        So after a while the socket dials anew, the next number if the name has several.
+        """
+        self.resolver.refresh(now)
+        numbers = self.resolver.numbers
+        if numbers and self._number not in numbers:
+            self._dial(numbers[0], now)
+        elif numbers and now - self._since >= config.DIAL_ANEW_S:
+            self._dial(numbers[(numbers.index(self._number) + 1) % len(numbers)], now)
+
+    def _dial(self, number: str, now: float) -> None:
+        if self._number:
+            with suppress(zmq.ZMQError):  # ZeroMQ has given it up already
+                self.socket.disconnect(f"tcp://{self._number}")
+        self._number, self._since = number, now
+        self.socket.setsockopt(zmq.IPV6, number.startswith("["))
+        self.socket.connect(f"tcp://{number}")

@@ -1,0 +1,72 @@
+"""The resolver: the IP addresses of one `HOST:PORT`, looked up on a thread of their own.
+
+Promises: no call blocks. The last answer is kept while the name server is silent or has forgotten
+the name. Never: has two look-ups of one name under way, or asks again before its back-off is over.
+
+ZeroMQ would resolve a name itself, with a blocking call at each redial, on the one thread that
+carries all traffic. So it is given numbers only.
+"""
+
+from __future__ import annotations
+
+import threading
+
+from kvnode import config
+
+
+def is_numeric(host: str) -> bool:
+    """Whether this is an IP address, and no name."""
+    parts = host.split(".")
+    return host.startswith("[") or (
+        len(parts) == 4 and all(part.isdecimal() and int(part) < 256 for part in parts)
+    )
+
+
+def look_up(address: str) -> tuple[str, ...]:
+    """`HOST:PORT` as numeric addresses, IPv4 first. It blocks. Raises `OSError`."""
+    host, _, port = address.rpartition(":")
+    if is_numeric(host):
+        return (address,)
+    import socket  # a client that dials numbers starts faster without it
+
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except UnicodeError as error:
+        raise socket.gaierror(socket.EAI_NONAME, "this cannot be the name of a host") from error
+    hosts = sorted((str(place[0]) for *_, place in found), key=lambda number: ":" in number)
+    return tuple(dict.fromkeys(f"[{h}]:{port}" if ":" in h else f"{h}:{port}" for h in hosts))
+
+
+class Resolver:
+    """What is known of one address."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self._named = not is_numeric(address.rpartition(":")[0])
+        self.numbers: tuple[str, ...] = () if self._named else (address,)
+        """The last answer; empty before the first."""
+        self.problem = ""
+        """Why the last look-up failed; empty if it did not."""
+        self._busy = False
+        self._next = 0.0
+        self._pause = config.RESOLVE_S
+
+    def refresh(self, now: float) -> None:
+        """Begin a look-up, unless one is under way or the last one was too recent."""
+        if self._named and not self._busy and now >= self._next:
+            self._next = now + self._pause
+            self._pause = min(2 * self._pause, config.RESOLVE_S_MAX)
+            self._busy = True
+            threading.Thread(target=self._look_up, name="resolver", daemon=True).start()
+
+    def succeeded(self) -> None:
+        """The right node was reached: the next failure begins with a short back-off."""
+        self._pause = config.RESOLVE_S
+
+    def _look_up(self) -> None:
+        try:
+            self.numbers, self.problem = look_up(self.address), ""
+        except OSError as error:
+            self.problem = error.strerror or str(error)
+        finally:
+            self._busy = False
