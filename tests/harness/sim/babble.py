@@ -172,7 +172,7 @@ class Babbler:
 
     def _field(self, name: str, hint: Any) -> Any:
         rng = self._rng
-        if name in ("record", "value") and rng.random() < 0.8:
+        if name in ("record", "value") and bool not in get_args(hint) and rng.random() < 0.8:
             return self._record() if name == "record" or rng.random() < 0.5 else self._value(hint)
         if name == "address":
             return rng.choice(ADDRESSES)
