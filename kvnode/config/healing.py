@@ -119,10 +119,7 @@ ROOTS_MS_MIN = 500
 ROOTS_TOLD_MAX = 16
 """Roots in one message. To look them up takes some tenths of a millisecond."""
 
-# ---- scrubbing and reaping ---------------------------------------------------------------------
+# ---- scrubbing ---------------------------------------------------------------------------------
 
 SCRUB_LEAVES = 128
 """Leaves that the scrubber reads in one turn."""
-
-BURIALS_MAX = 64
-"""Tombstones whose owners are being asked at once. The others wait for the next walk."""

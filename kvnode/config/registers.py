@@ -16,9 +16,9 @@ BALLOTS_DEAD_MS = 2 * BALLOT_LIFE_MS
 """After this time no ballot from before is alive anywhere, on any clock. A member that lost votes
 waits so long before it votes again, and a deleted register is dropped only after it."""
 
-PROMISES_LOOK_MS, PROMISES_LOOKED_AT = 1_000, 64
-"""How often some registers are looked at, and how many, to forget promises of keys that nobody wrote.
-"""
+EXPIRIES_PER_S = 1_000
+"""Expired registers whose deletion a node proposes in a second, and one more for each value with a
+time to live that it accepts. The sweep waits for the others."""
 
 REGISTER_BACKOFF_MS, REGISTER_BACKOFF_MS_MAX = 10, 160
 """A proposer that was outbid waits for a random part of the first number. It doubles with each try,

@@ -57,7 +57,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """How much a node that takes partitions over receives a second; 0 for no bound."""
 
     scrub_interval_ms: int = 24 * 3_600_000
-    """Each record is read and checked, and each tombstone considered, about this often."""
+    """Each record is read and checked about this often."""
 
     write_deadline_ms: int = WRITE_DEADLINE_MAX_MS
     """No write is applied later than so long after it was asked for. It must be the same on every

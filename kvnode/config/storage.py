@@ -61,6 +61,20 @@ FORGET_ROWS = 500
 FORGET_PAUSE_S = 0.001
 """Pause between two such slices."""
 
+# ---- the sweep for rows that are due to expire or to be reaped -----------------------------------
+
+SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
+"""Rows that a pass reads in a second, and in addition for each written row that will be due."""
+
+SWEEP_ROW_BYTES = 1_024
+"""A row counts once more for each so many bytes."""
+
+SWEEP_PAGE = 64
+"""Rows that are read at once."""
+
+SWEEP_MS_MIN = 1_000
+"""Least time between the beginnings of two passes."""
+
 # ---- memory ------------------------------------------------------------------------------------
 
 ENTRY_OVERHEAD_BYTES = 300

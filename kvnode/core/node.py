@@ -178,7 +178,7 @@ class Node:
             hints_since=self.membership.hints_since,
             exchanged=self._on_exchanged,
             on_register=self._registering.repair.want,
-            on_dead_register=self._registering.reaper.on_dead,
+            visit_register=self._registering.reaper.visit,
         )
         self.exchanges, self.rounds = healing.exchanges, healing.rounds
         """Exchanges under way, and whose turn it is next; the simulator looks."""

@@ -145,10 +145,11 @@ def test_nothing_is_reaped_before_all_members_are_known_to_hold_the_ring() -> No
     reaps = []
     for number, epoch in enumerate((hand.ring.epoch - 1, hand.ring.epoch), 1):
         for member in (N2, N3):
-            told = beat(member, epoch)
-            hand.hear(member, replace(told, alive=replace(told.alive, heartbeat=number)))
-        hand.node._registering.reaper.on_dead(b"k")
-        sent = hand.wait(1) + hand.commit()
+            alive = replace(beat(member, epoch).alive, heartbeat=number, wall_ms=hand.wall)
+            hand.hear(member, m.Beat(alive))
+        hand.trust()
+        hand.node._registering.reaper.visit(b"k", register)
+        sent = hand.wait(config.BALLOTS_DEAD_MS) + hand.commit()
         reaps.append([who for who, said in sent if isinstance(said, m.ReapRegister)])
     assert reaps == [[], [N2, N3]]
 

@@ -8,7 +8,7 @@ on an operator's order, if it is damaged, or if it comes from a backup and is ol
 
 Anti-entropy finds what no hint covers: owners compare hash trees and send each other what differs.
 
-The scrubber finds tombstones. Once one is older than the grace, and no hint can bring its value back,
+A sweep finds tombstones. Once one is older than the grace, and no hint can bring its value back,
 the first owner asks all others. If they hold exactly that tombstone, each erases it (`reaper.py`).
 
     hints.py         hinted handoff: keep, deliver, drop

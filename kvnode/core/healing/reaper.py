@@ -3,11 +3,14 @@
 Promises: a record is dropped only if four things hold. All its versions have been dead for longer
 than the grace. Every owner has held them for half of it. No member keeps a hint that is as old, or
 did so in that time. Every owner holds exactly this record now. Each owner then drops exactly that.
-Never: reaps because of age alone. Input: dead records (from the scrubber), Reap, ReapAnswer, ticks.
+Never: reaps because of age alone. Input: due records (`state/sweep.py`), Reap, ReapAnswer, ticks.
 
     first owner ─ Reap(drop=False) ─► all owners: "I hold exactly that"
                 ─ Reap(drop=True)  ─► all owners erase it
     An owner that misses the second message gives the tombstone back. It is reaped again
+
+An expired value becomes a tombstone first. Each node drops its bytes by itself and keeps the version,
+which is what readers are shown anyway. The digest stays the same, so no other owner needs to know.
 
 Theory. A tombstone is there to win over the value that it deleted, wherever a copy of that value
 still turns up. Most stores drop tombstones after some days, and a node that was away for longer
@@ -22,15 +25,18 @@ from before the deletion. See docs/cases.md 19 and 20.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from itertools import takewhile
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.healing.agreement import Agreement
 from kvnode.core.state.local import Local
+from kvnode.core.state.sweep import NOT_DUE, Sweep
 from kvnode.core.values.echoes import echoes
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import Held
+from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.messages import Reap, ReapAnswer
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Millis, NodeId, Record, WallMillis, expired, time_to_wall
@@ -77,10 +83,12 @@ class Reaper:
         self._agreement = agreement
         self._rids = local.questions.asker()
         self._burials: dict[int, Burial] = {}
+        """Request id -> its burial, the oldest first. The pace of the sweep bounds their number."""
         self._samples: dict[int, Sample] = {}
         self._next_sample: Millis = 0.0
         self._unsettled = unsettled
         self._hints_since = hints_since
+        self._sweep = Sweep(local, page=local.store.records_after, size=_size_of, visit=self.visit)
 
     def settled(self, partition: Partition) -> WallMillis:
         """A time before which every write of a partition is on all its owners, and in no hint.
@@ -146,21 +154,44 @@ class Reaper:
                 sample.ripe = max(sample.ripe, sample.settled)
                 sample.settled, sample.at = self._settled(Partition(p), hints_since), now
 
-    def on_dead(self, key: bytes, held: Held) -> None:
-        """The scrubber met a record without a live value: ask its owners, if this node is the first
-        one and the record may be reaped.
-        """
+    def due_at(self, held: Held) -> WallMillis:
+        """When a value of this record expires, or when the record has been dead for the grace."""
+        if held.live_bytes or not held.blob:
+            return held.expires_at or NOT_DUE
+        died = died_at(held.record(), self._local.wall)
+        return NOT_DUE if died is None else died + self._local.settings.grace_ms
+
+    def visit(self, key: bytes, held: Held) -> WallMillis:
+        """Act on a record of the store if it is due. Returns when it is, or was."""
+        due = self.due_at(held)
+        if due != NOT_DUE and self._sweep.is_due(due):
+            self._expire(key) if held.live_bytes else self._ask(key, held)
+        return due
+
+    def _expire(self, key: bytes) -> None:
+        """Drop the bytes of a record's expired values."""
+        try:
+            held = self._outbox.read(key)  # this turn may have written more than the store shows
+        except Unreadable:
+            return
+        wall = self._local.confirmed_wall
+        if held is not None and 0 < held.expires_at <= wall:
+            record = tuple(replace(v, value=None) if expired(v, wall) else v for v in held.record())
+            self._outbox.write(key, held_of(record, held.actor))
+            self._local.counters["expired"] += 1
+
+    def _ask(self, key: bytes, held: Held) -> None:
+        """Ask the owners of a dead record, if this node is the first one and it may be reaped."""
         local = self._local
         partition = local.routes.partition(key)
-        if (
-            local.routes.owners[partition][0] != local.me
-            or len(self._burials) >= config.BURIALS_MAX
+        peers = set(local.routes.peers[partition] or ())
+        if local.routes.owners[partition][0] != local.me or not peers.isdisjoint(
+            local.peers.avoided
         ):
             return None
-        if died_at(held.record(), local.wall) is None or self.why(key, held):
+        if self.why(key, held):
             return None
         rid = self._rids.next()
-        peers = set(local.routes.peers[partition] or ())
         self._burials[rid] = Burial(key, held.digest, peers, local.now + config.EXCHANGE_STEP_MS)
         if not peers:
             return self._bury(rid)
@@ -249,6 +280,7 @@ class Reaper:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
+        self._sweep.check_invariants()
         routes = self._local.routes
         for burial in self._burials.values():
             assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"
@@ -259,11 +291,20 @@ class Reaper:
             )
 
     def on_tick(self, now: Millis) -> None:
-        """Give up records whose owners do not answer."""
-        for rid in [rid for rid, burial in self._burials.items() if burial.due <= now]:
+        """Give up records whose owners do not answer, and go on with the sweep."""
+        for rid in list(takewhile(lambda rid: self._burials[rid].due <= now, self._burials)):
             del self._burials[rid]
         if now >= self._next_sample:
             self._take_samples(now)
+        for held in self._outbox.new_records.values():
+            if held.expires_at or not held.live_bytes:
+                self._sweep.note(held, self.due_at(held))
+        self._outbox.new_records.clear()
+        self._sweep.on_tick(now)
+
+
+def _size_of(held: Held) -> int:
+    return len(held.blob)
 
 
 def died_at(record: Record, wall: WallMillis) -> WallMillis | None:

@@ -1,7 +1,7 @@
 """The scrubber: reads everything that this node holds, slowly, so that no damage stays unseen.
 
 Promises: about once in `scrub_interval_ms` every record is read, and every leaf of the hash tree is
-computed anew. Damaged copies are mended from the other owners, and deleted records are shown to the
+computed anew. Damaged copies are mended from the other owners, and sound ones are shown to the
 reapers. Never: looks at more than a few leaves a tick. Input: ticks.
 """
 
@@ -26,16 +26,14 @@ class Scrubber:
         local: Local,
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
         *,
-        on_dead: Callable[[bytes, Held], None],
-        on_dead_register: Callable[[bytes], None],
+        on_record: Callable[[bytes, Held], object],
+        on_register: Callable[[bytes, bytes], object],
     ) -> None:
-        """`on_dead` is told of each record that has no live value, or may soon have none,
-        `on_dead_register` of each such register.
-        """
+        """The last two are shown each sound row. A sweep does not get past a damaged page."""
         self._local = local
         self._heal = heal
-        self._on_dead = on_dead
-        self._on_dead_register = on_dead_register
+        self._on_record = on_record
+        self._on_register = on_register
         self._slots: list[int] = []
         """The slots of this round."""
         self._done = 0
@@ -83,13 +81,13 @@ class Scrubber:
                 peers = local.routes.peers[local.routes.partition(key)]
                 if peers is not None:
                     self._heal(key, peers)
-            elif not held.live_bytes or held.expires_at:
-                self._on_dead(key, held)
+            else:
+                self._on_record(key, held)
         for key, register in registers:
             if register is None or is_hole(register):
                 local.outbox.on_hole(key)
-            elif not (weight := weigh(register)).live_bytes or weight.expires_at:
-                self._on_dead_register(key)
+            else:
+                self._on_register(key, register)
         local.counters["scrubbed_keys"] += len(entries) + len(registers)
         if damaged or any(register is None for _, register in registers):
             return

@@ -4,7 +4,7 @@ Promises: a mechanism that counts on exchanges hears of each one that is over, w
 it. Never: decides anything itself.
 
     pairs that differ, or that a recovering node needs ─► schedule ─ begin ─► exchanges
-    scrubber ─ records without a live value ─► reaper ◄─ finished exchanges ─ exchanges, responder
+    sweep, scrubber ─ records that are due ─► reaper ◄─ finished exchanges ─ exchanges, responder
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Healing:
         hints_since: Callable[[], WallMillis],
         exchanged: Callable[[int, NodeId], None],
         on_register: Callable[[bytes], None],
-        on_dead_register: Callable[[bytes], None],
+        visit_register: Callable[[bytes, bytes], object],
     ) -> None:
         """`heal` fetches a damaged copy from all other owners. `exchanged` is told of each
         partition and owner whose exchange is over. The others are explained where they are used.
@@ -60,7 +60,7 @@ class Healing:
             local, self.exchanges.agreement, unsettled=unsettled, hints_since=hints_since
         )
         self.scrubber = Scrubber(
-            local, heal, on_dead=self.reaper.on_dead, on_dead_register=on_dead_register
+            local, heal, on_record=self.reaper.visit, on_register=visit_register
         )
 
     def check_invariants(self) -> None:

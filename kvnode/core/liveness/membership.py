@@ -39,6 +39,7 @@ from kvnode.core.liveness.lately import Lately
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
+from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 UP, SUSPECT, DOWN = "up", "suspect", "down"
@@ -446,6 +447,8 @@ class Membership:
             key=abs,
         )
         self._local.clocks_apart = max(ahead) - min(ahead)
+        need = majority(len(self._seen) + 1)
+        self._local.majority_ahead = sorted(ahead)[-need] if len(ahead) >= need else None
         # With an even number of clocks there is no middle one: leave out the clock that is furthest
         # from ours. So with two nodes each trusts its own.
         middle = sorted(ahead[: len(ahead) - 1] if len(ahead) % 2 == 0 else ahead)

@@ -1,22 +1,24 @@
-"""The register reaper: drops deleted registers, once nothing can bring back what was deleted.
+"""The register reaper: ends expired values, and drops deleted registers and bare promises.
 
-Promises: a register is dropped only after every owner has said twice that it holds exactly this
-tombstone and has promised nothing since; between the two, all earlier ballots have died. Each owner
-drops exactly that tombstone, and takes no lower ballot for it afterwards. What the tombstone covers
-outside the register stays deleted. Never: reaps while an owner is out of reach, or because of its
-age alone. Input: deleted registers (from the scrubber), ReapRegister, RegisterReapAnswer, ticks.
+Promises: a register is dropped only after its tombstone has outlived all earlier ballots, and every
+owner has then said that it holds exactly this tombstone. Each owner drops exactly that, and keeps its
+promises. What the tombstone covers outside the register stays deleted. Never: reaps while an owner is
+out of reach, or because of its age alone. Input: due registers (`state/sweep.py`), ReapRegister,
+RegisterReapAnswer, ticks.
 
-    first owner ─ ReapRegister(drop=False) ─► all owners: "exactly that, and nothing promised since"
-                  ... wait for twice the longest life of a ballot ...
-                ─ ReapRegister(drop=False) ─► all owners: "still so"
-                ─ ReapRegister(drop=True)  ─► all owners drop it, and raise the floor
+    a bare promise    its ballot is dead ─► each owner drops it by itself, and raises the floor
+    an expired value  the first owner in reach has its deletion chosen
+    a tombstone       the first owner sees it past the grace, and waits twice the life of a ballot
+                      ─ ReapRegister(drop=False) ─► all owners: "exactly that"
+                      ─ ReapRegister(drop=True)  ─► all owners drop it, and raise the floor
     An owner that misses the last message gives the tombstone back by a repair. It is reaped again
 
 Why must all owners agree? One that was away may still hold the old value, which would outlive a
-tombstone that only a majority has. Why twice? A proposer that was outbid takes "nothing is there" as
-proof that its write was never chosen, and makes it again: it must have given up before. Why a floor?
-After two of three owners have dropped the tombstone, a new value must be above the one that the
-third still has. `tests/sim/registers/test_register_reaping.py` breaks each of the three.
+tombstone that only a majority has. Why wait? A proposer that was outbid takes "nothing is there" as
+proof that its write was never chosen, and makes it again: it must have given up before. Its write
+came before the tombstone, so the wait needs no wall clock. Why a floor? After two of three owners
+have dropped the tombstone, a new value must be above the one that the third still has.
+`tests/sim/registers/test_register_reaping.py` breaks each of the three.
 
 Versions that slipped in beside the register (`worlds.py`) may be covered by the tombstone. So an
 owner that has any, or may get any from a hint, makes the tombstone one of them before it drops the
@@ -27,7 +29,9 @@ See Rystsov, "CASPaxos" (2018) §3.1, and docs/cases.md 19.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable, Collection
+from enum import Enum, auto
 
 import msgspec
 from msgspec import Struct
@@ -35,7 +39,8 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import Register, decode_register
+from kvnode.core.state.sweep import NOT_DUE, Sweep
+from kvnode.core.values.consensus import EMPTY, Register, decode_register
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.consensus import ReapRegister, RegisterReapAnswer
 from kvnode.protocol.types import (
@@ -45,23 +50,45 @@ from kvnode.protocol.types import (
     NodeId,
     WallMillis,
     decode_record,
-    expired,
     time_to_wall,
 )
 
 
+class Chore(Enum):
+    """What is to be done with a register once it is due."""
+
+    NONE = auto()
+    FORGET = auto()
+    EXPIRE = auto()
+    REAP = auto()
+
+
+def due_at(register: Register, grace_ms: int) -> tuple[WallMillis, Chore]:
+    """When a register needs the reaper, and for what."""
+    if not register.value:
+        return _dead_at(register.promised), Chore.FORGET
+    version = decode_record(register.value)[0]
+    if version.value is None:
+        return time_to_wall(register.accepted.time) + grace_ms, Chore.REAP
+    return (version.expires_at, Chore.EXPIRE) if version.expires_at else (NOT_DUE, Chore.NONE)
+
+
+def _dead_at(ballot: Ballot) -> WallMillis:
+    """From when a floor may stand for this ballot. One that is dated ahead would date all new
+    registers of the partition.
+    """
+    return time_to_wall(ballot.time) + config.BALLOTS_DEAD_MS
+
+
 class RegisterBurial(Struct, gc=False):
-    """A deleted register whose owners are being asked."""
+    """A deleted register on its way out."""
 
     key: bytes
     ballot: Ballot
-    waiting: set[NodeId]
     due: Millis
-    """When the owners must have answered."""
-    again_at: Millis = 0
-    """When they are asked for the second time; 0 until all have answered the first time."""
-    second: bool = False
-    """Whether they have been asked for the second time."""
+    """When its owners are asked; after that, when they must have answered."""
+    waiting: set[NodeId] | None = None
+    """The owners that were asked and have not answered."""
 
 
 class RegisterReaper:
@@ -88,23 +115,25 @@ class RegisterReaper:
         self._unsettled = unsettled
         self._outbox = local.outbox
         self._rids = local.questions.asker()
-        self._seen: bytes = b""
-        """The last key that was looked at for a promise without a value."""
-        self._next_look: Millis = 0.0
-        self._burials: dict[bytes, RegisterBurial] = {}
-        """Key -> its burial. Invariant: its owners are being asked, or will be for the second time;
-        else the register would never be reaped."""
-        self._asked: dict[int, RegisterBurial] = {}
-        """Request id -> the burial whose owners are being asked. Invariant: it is in `_burials`."""
+        self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self.visit)
+        self._expiries = 0.0
+        """How many more deletions of expired values may be proposed in this tick."""
+        self._ticked: Millis = 0.0
+        self._burials: OrderedDict[bytes, RegisterBurial] = OrderedDict()
+        """Tombstones that wait for earlier ballots to die, the oldest first. The pace of the sweep
+        bounds their number."""
+        self._asked: OrderedDict[int, RegisterBurial] = OrderedDict()
+        """Request id -> a burial whose owners are being asked, the oldest first. Invariant: some
+        owner is waited for."""
 
     def on_ring(self, changed: Collection[int]) -> None:
         """Some partitions have other owners now: those that were asked may not be all."""
         partition = self._local.routes.partition
-        self._burials = {k: b for k, b in self._burials.items() if partition(k) not in changed}
-        self._asked = {rid: b for rid, b in self._asked.items() if partition(b.key) not in changed}
-        assert not any(partition(key) in self._local.routes.pending for key in self._burials), (
-            "a register would be dropped while its partition moves"
-        )
+        for rid in [rid for rid, burial in self._asked.items() if partition(burial.key) in changed]:
+            del self._asked[rid]
+        assert not any(
+            partition(b.key) in self._local.routes.pending for b in self._asked.values()
+        ), "a register would be dropped while its partition moves"
 
     def why(self, key: bytes) -> str:
         """Why this register is still here; empty if it is not deleted, or may be reaped."""
@@ -118,75 +147,112 @@ class RegisterReaper:
         left = died + local.settings.grace_ms - local.wall
         if left > 0:
             return f"it is younger than the grace: {left // 1000} s are left"
-        return (
-            f"every owner must hold just this, and still after {config.BALLOTS_DEAD_MS // 1000} s"
-        )
+        return f"every owner must hold just this, once it has rested for {config.BALLOTS_DEAD_MS // 1000} s"
 
-    # ---- the first owner's side ------------------------------------------------------------
+    # ---- what is due -----------------------------------------------------------------------
 
-    def on_dead(self, key: bytes) -> None:
-        """The scrubber met a register that is deleted, or has a time to live: ask its owners, if
-        this node is the first one.
+    def visit(self, key: bytes, kept: bytes) -> WallMillis | None:
+        """Act on a register of the store if it is due. Returns when it is, or was; None if it has
+        to wait for the next tick.
         """
-        local = self._local
-        partition = local.routes.partition(key)
-        try:
-            # The scrubber reads the disk. This turn may have promised or accepted more.
-            kept = self._outbox.register(key)
-        except Unreadable:
-            return None
-        if not kept:
-            return None
+        if is_hole(kept):
+            return NOT_DUE
         register = decode_register(kept)
-        if register.accepted == NO_BALLOT:
-            return self._forget_promise(partition, key, register.promised)
-        if local.routes.owners[partition][0] != local.me or not local.standing.votes(partition):
-            return None
-        # A clock that is known to be wrong must not delete what has hours to live.
-        if register.value and expired(decode_record(register.value)[0], local.expires_by):
-            return self._expire(key)
-        if self._unsettled(partition) or self._left_over():
-            return None
-        if key in self._burials or len(self._burials) >= config.BURIALS_MAX:
-            return None
-        if self._is_just(register, register.accepted):
-            self._burials[key] = burial = RegisterBurial(key, register.accepted, set(), 0.0)
-            self._ask(burial)
-        return None
+        due, chore = due_at(register, self._local.settings.grace_ms)
+        if chore is Chore.NONE or not self._sweep.is_due(due):
+            return due
+        if chore is Chore.FORGET:
+            self._forget_promise(key)
+        elif chore is Chore.REAP:
+            self._bury(key, register.accepted)
+        elif due <= self._local.expires_by and self._is_first_in_reach(key):
+            if self._expiries <= 0:
+                return None
+            self._expiries -= 1
+            self._expire(key)
+        return due
 
-    def _look_for_promises(self) -> None:
-        """Look at a few registers for one that accepted nothing. A command that finds no key leaves
-        such a one, and the scrubber may never come by: it is no entry of the hash tree.
-        """
+    def _own(self, key: bytes) -> Register:
+        """This node's register, with what this turn made of it; the empty one if it is damaged."""
         try:
-            page = self._outbox.registers(self._seen, b"", config.PROMISES_LOOKED_AT)
+            return decode_register(self._outbox.register(key))
         except Unreadable:
-            return
-        self._seen = page[-1][0] if len(page) == config.PROMISES_LOOKED_AT else b""
-        for key, kept in page:
-            if kept and not is_hole(kept):
-                register = decode_register(kept)
-                if register.accepted == NO_BALLOT:
-                    partition = self._local.routes.partition(key)
-                    self._forget_promise(partition, key, register.promised)
+            return EMPTY
 
-    def _forget_promise(self, partition: int, key: bytes, promised: Ballot) -> None:
+    def _forget_promise(self, key: bytes) -> None:
         """Drop a register that accepted nothing, once its ballot is dead. The floor keeps the
         promise for it.
         """
-        if time_to_wall(promised.time) + config.BALLOTS_DEAD_MS < self._local.proven_wall:
-            raise_floor(self._outbox, partition, promised)
+        own = self._own(key)
+        if own != EMPTY and not own.value and _dead_at(own.promised) < self._local.proven_wall:
+            raise_floor(self._outbox, self._local.routes.partition(key), own.promised)
             self._outbox.keep_register(key, b"")
+
+    def _is_first_in_reach(self, key: bytes) -> bool:
+        local = self._local
+        partition = local.routes.partition(key)
+        up = (node for node in local.routes.owners[partition] if node not in local.peers.suspected)
+        return next(up, None) == local.me and local.standing.votes(partition)
+
+    def on_tick(self, now: Millis) -> None:
+        """Go on with the sweep, ask about tombstones that have waited, and give up those whose
+        owners do not answer.
+        """
+        local = self._local
+        passed, self._ticked = min(now - self._ticked, config.POLL_MS_MAX), now
+        self._expiries = passed * config.EXPIRIES_PER_S / 1_000
+        for kept in self._outbox.new_registers.values():
+            if kept and not is_hole(kept):
+                due, chore = due_at(decode_register(kept), local.settings.grace_ms)
+                self._sweep.note(kept, due)
+                self._expiries += chore is Chore.EXPIRE and due > local.cluster_wall
+        self._outbox.new_registers.clear()
+        self._sweep.on_tick(now)
+        while self._asked and next(iter(self._asked.values())).due <= now:
+            self._asked.popitem(last=False)
+        while self._burials and next(iter(self._burials.values())).due <= now:
+            self._ask(self._burials.popitem(last=False)[1])
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        self._sweep.check_invariants()
+        for burial in self._asked.values():
+            assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"
+
+    # ---- the first owner's side ------------------------------------------------------------
+
+    def _bury(self, key: bytes, ballot: Ballot) -> None:
+        """Begin the wait of a tombstone. One that fails later is met again by the next pass."""
+        begun = self._burials.get(key)
+        if (begun is None or begun.ballot != ballot) and self._may_lead(key):
+            self._burials.pop(key, None)  # or the new one would take its place in the order
+            self._burials[key] = RegisterBurial(
+                key, ballot, self._local.now + config.BALLOTS_DEAD_MS
+            )
+
+    def _may_lead(self, key: bytes) -> bool:
+        """Whether this node is the first owner of a key, and can count on all the others."""
+        local = self._local
+        partition = local.routes.partition(key)
+        owners = local.routes.owners[partition]
+        return (
+            owners[0] == local.me
+            and local.standing.votes(partition)
+            and local.peers.suspected.isdisjoint(owners)
+            and not self._unsettled(partition)
+            and not self._left_over()
+        )
 
     def _ask(self, burial: RegisterBurial) -> None:
         local = self._local
+        if not self._may_lead(burial.key) or not self._may_go(self._own(burial.key), burial.ballot):
+            return None
         burial.waiting = set(local.routes.peers[local.routes.partition(burial.key)] or ())
         burial.due = local.now + config.EXCHANGE_STEP_MS
         rid = self._rids.next()
         self._asked[rid] = burial
         self._tell(rid, burial, drop=False)
-        if not burial.waiting:
-            self._all_agree(rid, burial)
+        return None if burial.waiting else self._all_agree(rid, burial)
 
     def _tell(self, rid: int, burial: RegisterBurial, *, drop: bool) -> None:
         local = self._local
@@ -207,57 +273,21 @@ class RegisterReaper:
     def on_register_reap_answer(self, sender: NodeId, told: RegisterReapAnswer) -> None:
         """An owner says whether it holds exactly that tombstone."""
         burial = self._asked.get(told.rid)
-        if burial is None or sender not in burial.waiting:
+        if burial is None or not burial.waiting or sender not in burial.waiting:
             return self._local.ignore("register_reap_answer")
         if not told.same:
-            return self._give_up(told.rid, burial)
+            del self._asked[told.rid]
+            return None
         burial.waiting.discard(sender)
-        return self._all_agree(told.rid, burial) if not burial.waiting else None
+        return None if burial.waiting else self._all_agree(told.rid, burial)
 
     def _all_agree(self, rid: int, burial: RegisterBurial) -> None:
-        """All other owners hold exactly it. If this one does too, wait, or drop it the second time."""
+        """All other owners hold exactly it. If this one still does, all drop it."""
         del self._asked[rid]
-        try:
-            own = decode_register(self._outbox.register(burial.key))
-        except Unreadable:
-            own = None
-        if own is None or not self._is_just(own, burial.ballot) or self._left_over():
-            del self._burials[burial.key]
-        elif not burial.again_at:
-            burial.again_at = self._local.now + config.BALLOTS_DEAD_MS
-        else:
-            assert burial.second
-            del self._burials[burial.key]
-            self._tell(self._rids.next(), burial, drop=True)
-            self._drop(burial.key, burial.ballot)
-
-    def _give_up(self, rid: int, burial: RegisterBurial) -> None:
-        """It cannot be reaped yet. The scrubber will meet it again."""
-        del self._asked[rid]
-        del self._burials[burial.key]
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        if not self._burials and not self._asked:
-            return
-        asked = {burial.key for burial in self._asked.values()}
-        later = {key for key, one in self._burials.items() if one.again_at and not one.second}
-        assert asked | later == self._burials.keys(), (
-            f"of {list(self._burials)} the owners of {asked} are asked, and of {later} again later"
-        )
-
-    def on_tick(self, now: Millis) -> None:
-        """Give up registers whose owners do not answer; ask for the second time."""
-        if now >= self._next_look:
-            self._next_look = now + config.PROMISES_LOOK_MS
-            self._look_for_promises()
-        for rid, burial in list(self._asked.items()):
-            if burial.due <= now:
-                self._give_up(rid, burial)
-        for burial in list(self._burials.values()):
-            if 0 < burial.again_at <= now and not burial.second:
-                burial.second = True
-                self._ask(burial)
+        own = self._own(burial.key)
+        if self._may_go(own, burial.ballot) and not self._left_over():
+            self._tell(rid, burial, drop=True)
+            self._drop(burial.key, own)
 
     # ---- the other owners' side ------------------------------------------------------------
 
@@ -267,49 +297,47 @@ class RegisterReaper:
         partition = local.routes.partition(ask.key)
         if sender not in (local.routes.peers[partition] or ()):
             return local.ignore("reap_register")
-        try:
-            own = decode_register(self._outbox.register(ask.key))
-        except Unreadable:
-            return self._outbox.ack(sender, RegisterReapAnswer(ask.rid, same=False))
+        own = self._own(ask.key)
         sure = ask.deadline >= local.steady and local.standing.votes(partition)
-        same = sure and self._is_just(own, ask.ballot)
+        same = sure and self._may_go(own, ask.ballot)
         if not ask.drop:
             # An ack, because the tombstone may not be durable here yet.
             self._outbox.ack(sender, RegisterReapAnswer(ask.rid, same))
         elif same:
-            self._drop(ask.key, ask.ballot)
+            self._drop(ask.key, own)
         return None
 
-    def _is_just(self, register: Register, ballot: Ballot) -> bool:
-        """Whether the register is exactly that tombstone, is old enough by this node's clock, and
-        has promised nothing since.
+    def _may_go(self, register: Register, ballot: Ballot) -> bool:
+        """Whether the register is exactly that tombstone, and old enough by this node's clock. So
+        must be a later promise, such as a refused write leaves.
         """
-        died = died_at(register)
-        if died is None or not register.promised == register.accepted == ballot:
+        if register.accepted != ballot:
             return False
-        return died + self._local.settings.grace_ms <= self._local.proven_wall
+        due, chore = due_at(register, self._local.settings.grace_ms)
+        if register.promised != ballot:
+            due = max(due, _dead_at(register.promised))
+        return chore is Chore.REAP and due <= self._local.proven_wall
 
-    def _drop(self, key: bytes, ballot: Ballot) -> None:
+    def _drop(self, key: bytes, tombstone: Register) -> None:
         """Drop a tombstone, or leave it for another time if it may cover versions here that cannot
         be read.
         """
+        ballot = tombstone.accepted
         assert ballot != NO_BALLOT, f"{key!r} would be dropped, and no floor would stand for it"
         hinted = self._hints_since() <= time_to_wall(ballot.time) + config.CLOCK_AHEAD_MAX_MS
         try:
             if hinted or self._outbox.read(key) is not None:
-                self._outbox.merge(key, decode_register(self._outbox.register(key)).value)
+                self._outbox.merge(key, tombstone.value)
         except (Unreadable, msgspec.ValidationError):
             return
         partition = self._local.routes.partition(key)
-        raise_floor(self._outbox, partition, ballot)
+        raise_floor(self._outbox, partition, tombstone.promised)
         note_reaped(self._outbox, partition, ballot)
         self._outbox.keep_register(key, b"")
         self._local.counters["registers_reaped"] += 1
 
 
 def died_at(register: Register) -> WallMillis | None:
-    """When a register was deleted; None if it is not."""
-    record = decode_record(register.value) if register.value else ()
-    if len(record) != 1 or record[0].value is not None:
-        return None
-    return time_to_wall(record[0].time)
+    """When the deletion of a register was last accepted; None if it is not deleted."""
+    due, chore = due_at(register, 0)
+    return due if chore is Chore.REAP else None

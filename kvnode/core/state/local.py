@@ -36,9 +36,9 @@ class Local:
 
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters", "deaf", "disk_id",
-        "durability", "events", "latency", "me", "median_ahead", "now", "outbox", "peers", "questions", "rng",
-        "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
-        "waiting_since",
+        "durability", "events", "latency", "majority_ahead", "me", "median_ahead", "now", "outbox",
+        "peers", "questions", "rng", "routes", "settings", "skewed", "standing", "started", "steady",
+        "store", "turns", "waiting_since",
     )  # fmt: skip
 
     def __init__(
@@ -87,6 +87,9 @@ class Local:
         """How far the members' wall clocks are apart, in ms, as far as this node can tell."""
         self.median_ahead = 0
         """How far the median of the members' wall clocks is ahead of this node's, in ms."""
+        self.majority_ahead: int | None = None
+        """How far ahead the clocks of a majority of all members are at least; None while fewer have
+        been heard."""
         self.skewed = False
         """Whether any peer's clock is so far off that deadlines must allow for it."""
         self.deaf = False
@@ -136,6 +139,14 @@ class Local:
         wrong.
         """
         return 0 if self.standing.refusal else min(self.clock.wall, self.steady)
+
+    @property
+    def confirmed_wall(self) -> WallMillis:
+        """A time that this node's clocks and those of a majority have all reached; 0 if none is
+        known. What cannot be undone is judged by it.
+        """
+        ahead = self.majority_ahead
+        return 0 if ahead is None else min(self.proven_wall, self.clock.wall + ahead)
 
     def until(self, peer: NodeId, left: Millis | None = None) -> WallMillis:
         """The deadline of what is sent to this peer now, by the peer's steady clock.

@@ -85,6 +85,10 @@ class Outbox:
         self._confirmed: dict[Address, list[int]] = {}
         """The request ids in this turn's `ReplicaWritten` to each address."""
         self._committing: deque[tuple[int, dict[bytes, Held], dict[bytes, bytes]]] = deque()
+        self.new_records: dict[bytes, Held] = {}
+        """What was committed since the reaper last looked, which it does at each tick."""
+        self.new_registers: dict[bytes, bytes] = {}
+        """The same for the reaper of registers."""
         self.any_registers = _any(store)
         """False means that no register was ever kept here. A quick test before a lookup."""
         self.volatile = False
@@ -350,7 +354,9 @@ class Outbox:
         assert number < self._number, f"turn {number} is durable, and turn {self._number} under way"
         self.durable = number
         while self._committing and self._committing[0][0] <= number:
-            self._committing.popleft()
+            _, records, registers = self._committing.popleft()
+            self.new_records |= records
+            self.new_registers |= registers
         while self._later and self._later[0][0] <= number:
             self._ripe += self._later.popleft()[1]
 

@@ -11,7 +11,6 @@ a damaged key stays damaged until it is written again. Never: keeps hints, or kn
 from __future__ import annotations
 
 from collections.abc import Iterator
-from heapq import nsmallest
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, weigh
@@ -44,6 +43,7 @@ class Contents:
         self.live_bytes = 0
         """Bytes of those keys and their values."""
         self._order = KeyOrder(SORT_ALL)
+        self._register_order = KeyOrder(SORT_ALL)
         self._leaves: dict[int, set[bytes]] = {}
         """Leaf of the tree -> keys with a record."""
         self._register_leaves: dict[int, set[bytes]] = {}
@@ -82,8 +82,17 @@ class Contents:
         self, after: bytes, prefix: bytes, limit: int
     ) -> list[tuple[bytes, bytes | None]]:
         """Up to `limit` registers above `after` whose key starts with `prefix`, in byte order."""
-        keys = (k for k in self.kept_registers if k > after and k.startswith(prefix))
-        return [(key, self._register_or_none(key)) for key in nsmallest(limit, keys)]
+        keys = self._register_order.page(after, prefix, limit)
+        return [(key, self._register_or_none(key)) for key in keys]
+
+    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
+        """The next `limit` records in byte order; None for a damaged one."""
+        keys = self._order.page(after, b"", limit)
+        return [(key, None if key in self.damaged else self.records[key]) for key in keys]
+
+    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
+        """The next `limit` registers in byte order; None for a damaged one."""
+        return self.registers(after, b"", limit)
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
@@ -142,9 +151,12 @@ class Contents:
             keys = self._register_leaves.setdefault(leaf_of(key), set())
             if register:
                 self.kept_registers[key] = register
-                keys.add(key)
-            else:
-                keys.discard(key)
+                if key not in keys:
+                    keys.add(key)
+                    self._register_order.fresh.append(key)
+            elif key in keys:
+                keys.remove(key)
+                self._register_order.remove(key)
 
     def _count(self, old: int, new: int) -> None:
         """The value of one key went from one size to another; 0 stands for no value."""

@@ -118,6 +118,18 @@ class Store(Protocol):
         """
         ...
 
+    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
+        """The next `limit` rows of records in byte order; fewer only at the end.
+
+        A row is None if it is damaged, or was dropped lately: `scan` passes over those, however
+        long that takes. Raises `Unreadable` if not even the keys can be read.
+        """
+        ...
+
+    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
+        """The same for registers."""
+        ...
+
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
         ...

@@ -156,6 +156,14 @@ class SqliteEngine:
         """
         return self._layers.registers(after, prefix, limit)
 
+    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
+        """The next `limit` rows of records; None for a damaged or dropped one. Raises `Unreadable`."""
+        return self._layers.records_after(after, limit)
+
+    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
+        """The same for registers."""
+        return self._layers.registers_after(after, limit)
+
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
         return self._layers.register_leaves(start, end)

@@ -195,13 +195,7 @@ class Layers:
         """
         left = step = limit
         while True:
-            rows = dict(self.table.rows(after, prefix, step))
-            keys = set(rows)
-            for layer in (self.frozen, self.memtable):
-                if layer.records:
-                    keys.update(layer.order.page(after, prefix, step))
-            # The first `step` keys of all sources together are among the first `step` keys of each.
-            found = sorted(keys)[:step]
+            found, rows = self._record_keys(after, prefix, step)
             for row in self._newest(found, rows):
                 yield row
                 left -= 1
@@ -211,6 +205,31 @@ class Layers:
                 return
             # Some keys were dropped, and the table still has them. Continue behind them.
             after, step = found[-1], config.SCAN_PAGE_MAX
+
+    def _record_keys(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> tuple[list[bytes], dict[bytes, bytes]]:
+        """The next keys of any layer, dropped ones included, and the table's rows for them."""
+        rows = dict(self.table.rows(after, prefix, limit))
+        keys = set(rows)
+        for layer in (self.frozen, self.memtable):
+            if layer.records:
+                keys.update(layer.order.page(after, prefix, limit))
+        # The first `limit` keys of all sources together are among the first `limit` keys of each.
+        return sorted(keys)[:limit], rows
+
+    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
+        """The next `limit` rows of records; None for a damaged or dropped one. Raises `Unreadable`."""
+        keys, rows = self._record_keys(after, b"", limit)
+        page: list[tuple[bytes, Held | None]] = []
+        for key in keys:
+            try:
+                held = self._held.get(key) or self.frozen.records.get(key)
+                held = held or self.table.decode(key, rows[key])
+            except Unreadable:
+                held = GONE
+            page.append((key, None if held is GONE else held))
+        return page
 
     def _newest(self, keys: list[bytes], rows: dict[bytes, bytes]) -> Iterator[Stored]:
         newest, frozen = self._held, self.frozen.records
@@ -306,27 +325,36 @@ class Layers:
         """
         page: list[tuple[bytes, bytes | None]] = []
         step = limit
-        while self._registers_kept:
-            rows = dict(self.table.register_rows(after, prefix, step))
-            fresh = {
-                key: layer.registers[key]
-                for layer in (self.frozen, self.memtable)
-                for key in layer.register_order.page(after, prefix, step)
-            }
-            keys = rows.keys() | fresh.keys()
-            found = sorted(keys)[:step]
-            for key in found:
-                register = (
-                    fresh[key] if key in fresh else self.table.decode_register(key, rows[key])
-                )
-                if register is None:
-                    self.cache.take((key,))  # as in `registers_in`
-                if register != b"":
-                    page.append((key, register))
+        while found := self._register_page(after, prefix, step):
+            page += [row for row in found if row[1] != b""]
             if len(page) >= limit or len(found) < step:
                 break
-            after, step = found[-1], config.SCAN_PAGE_MAX
+            after, step = found[-1][0], config.SCAN_PAGE_MAX
         return page[:limit]
+
+    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
+        """The same as `records_after`, for registers."""
+        return [(key, kept or None) for key, kept in self._register_page(after, b"", limit)]
+
+    def _register_page(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> list[tuple[bytes, bytes | None]]:
+        """The next registers of any layer: empty for a dropped one, None for a damaged one."""
+        if not self._registers_kept:
+            return []
+        rows = dict(self.table.register_rows(after, prefix, limit))
+        fresh = {
+            key: layer.registers[key]
+            for layer in (self.frozen, self.memtable)
+            for key in layer.register_order.page(after, prefix, limit)
+        }
+        page = []
+        for key in sorted(rows.keys() | fresh.keys())[:limit]:
+            register = fresh[key] if key in fresh else self.table.decode_register(key, rows[key])
+            if register is None:
+                self.cache.take((key,))  # as in `registers_in`
+            page.append((key, register))
+        return page
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""

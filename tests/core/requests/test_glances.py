@@ -104,7 +104,9 @@ def test_where_all_owners_are_needed_each_counts_once(ask: m.Get) -> None:
 
 def test_an_expired_register_is_left_to_the_proposer() -> None:
     """Its end has to be decided."""
-    hand = holding(STRONG, record=blob(replace(OLD, expires_at=WALL)))
+    hand = holding(STRONG, record=blob(replace(OLD, expires_at=WALL + 1)))
+    hand.wait(0)  # the sweep has been, and found nothing due
+    hand.wall += 1
     assert one(N2, hand.hear(CLIENT, patient(mode=STRONG)), m.ReadRegister)
 
 

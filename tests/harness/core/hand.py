@@ -166,6 +166,13 @@ class Hand:
                 peer, 0, 0
             )
 
+    def trust(self) -> None:
+        """Nobody is suspected for the silence during the leaps of time so far."""
+        for peer in self.local.routes.others:
+            self.local.peers.clear(peer)
+            self.node.membership._accuse(peer, self.local.me, None)
+            self.node.membership._seen[peer].arrivals.beat(self.now)
+
     def lose(self, *peers: NodeId) -> Sent:
         """The transport could not reach these peers."""
         self.node.begin(self.now, self.wall, self._durable)

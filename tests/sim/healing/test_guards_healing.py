@@ -148,7 +148,8 @@ def test_a_tombstone_that_one_owner_has_not_got_is_not_reaped_at_the_others() ->
         hand.wait(hand.local.settings.grace_ms / 2)
     held = hand.store.get(b"k")
     assert held is not None
-    hand.node._reaper.on_dead(b"k", held)
+    hand.trust()
+    hand.node._reaper.visit(b"k", held)
     sent = hand.wait(1) + hand.commit()
     asked = {who: message for who, message in sent if isinstance(message, m.Reap)}
     assert set(asked) == {N2, N3}

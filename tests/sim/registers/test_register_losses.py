@@ -113,30 +113,25 @@ def test_what_an_operator_gave_up_once_is_not_given_up_for_the_next_loss() -> No
 
 @pytest.mark.usefixtures("hasty")
 def test_a_reaped_register_does_not_return_with_a_young_copy_of_a_disk() -> None:
-    """An owner is cut off while a value is deleted, for longer than the grace. It is back, and the
-    register is reaped everywhere. Then its disk is put back from a copy of a moment before, which has
-    the value and is young enough to go on.
+    """A value is deleted by a clock that is a grace behind, so the register is soon reaped everywhere.
+    Then a disk is put back from a copy of a moment before, which has the value and is young enough to
+    go on.
     """
     settings = Settings(
         deadline_ms=1_000,
         write_deadline_ms=1_000,
-        grace_ms=20_000,
+        grace_ms=58_000,
         repair_interval_ms=2_000,
-        scrub_interval_ms=1_000,
     )
     world = World(seed=1, settings=settings)
-    world.run(3_000)
     _, second, third = world.owners("k")
-    written(world, "v", second)
-    world.run(1_000)
-    world.partition({third}, {*world.names} - {third})
     world.run(3_000)
-    written(world, None, second)
-    world.run(settings.grace_ms)
-    assert world.wait(world.put("something else", "x", third, w=1)).written
+    world.wall_skew(second, -settings.grace_ms)
+    written(world, "v", second)
     world.run(2_500)
     copy = world.backup(third)
-    world.heal()
+    written(world, None, second)
+    world.wall_skew(second, 0)
     world.run_until(lambda: not any(world.disk(name).accepted(b"k") for name in world.names))
 
     world.restore(third, copy)
@@ -312,7 +307,7 @@ def test_nobody_buries_a_tombstone_that_the_first_owner_has_not_on_its_disk() ->
     """
     hand = aged()
     scrubs_now(hand)
-    assert told_to_reap(hand.wait(config.SLOW_TICK_MS)) == []
+    assert told_to_reap(hand.wait(config.SLOW_TICK_MS) + hand.wait(config.BALLOTS_DEAD_MS)) == []
     assert told_to_reap(hand.commit()) == [N2, N3]
 
 
@@ -322,7 +317,8 @@ def test_a_register_is_not_reaped_while_a_former_owner_may_still_have_it() -> No
     """
     hand = aged(oldest_hint=config.UNKNOWN_AGE)
     scrubs_now(hand)
-    assert told_to_reap(hand.wait(config.SLOW_TICK_MS) + hand.commit()) == []
+    sent = hand.wait(config.SLOW_TICK_MS) + hand.wait(config.BALLOTS_DEAD_MS) + hand.commit()
+    assert told_to_reap(sent) == []
 
 
 def test_a_register_is_not_forgotten_in_the_turn_in_which_it_accepts_a_value() -> None:

@@ -262,26 +262,15 @@ def test_an_owner_that_missed_the_drop_gives_the_tombstone_back_and_it_is_reaped
 
 
 def slow_clock_writes_below(world: World) -> list[list[bytes]]:
-    """A tombstone carried on by a clock that is ahead; n1 and n3 drop it, n2 does not; then n3
-    writes.
-    """
+    """n1 and n3 drop a tombstone, n2 does not; then n3 writes, by a clock that is behind it."""
     deleted(world)
-    world.crash("n3")
-    world.run(2_500)
-    assert isinstance(put(world, None).result, Written)
-    world.wall_skew("n1", 50_000)
-    world.restart("n3")
-    for name in ("n2", "n3"):
-        world.node(name).node.exchanges._on_register = lambda key: None  # n1 is to carry it on
-    world.run(2_500)
-    world.node("n1").node._registering.repair.want(b"k")
-    world.run(2_500)
-    assert len({decode_register(register).accepted for register in kept(world).values()}) == 1
-    world.wall_skew("n1", 0)
     drops_missed_by(world, "n2")
     world.run_until(lambda: sum(map(bool, kept(world).values())) == 1, within_ms=120_000)
     world.network.holds_cut = 0.0
     world.partition({"n2"}, {"n1", "n3"})
+    world.crash("n3")
+    world.wall_skew("n3", -50_000)
+    world.restart("n3")
     world.run(2_500)
     assert isinstance(put(world, "new", "n3", timeout_ms=5_000).result, Written)
     world.heal()
@@ -294,8 +283,8 @@ def slow_clock_writes_below(world: World) -> list[list[bytes]]:
 def test_what_is_written_after_a_reaping_is_above_every_tombstone_that_is_left(
     world: World,
 ) -> None:
-    """One owner still has the tombstone, of a ballot far ahead: the new value wins over it all the
-    same.
+    """One owner still has the tombstone, of a ballot ahead of the writer's clock: the new value wins
+    over it all the same.
     """
     assert slow_clock_writes_below(World(seed=1, settings=RARELY)) == [[b"new"]] * 2
 
@@ -397,13 +386,12 @@ def test_a_proposer_of_before_the_deletion_does_not_write_again_after_it(world: 
 def a_majority_is_enough(patch: pytest.MonkeyPatch) -> None:
     ask = RegisterReaper._ask
 
-    def some(self: RegisterReaper, burial: regreaper.Burial) -> None:
+    def some(self: RegisterReaper, burial: regreaper.RegisterBurial) -> None:
         ask(self, burial)
-        burial.waiting -= self._local.peers.avoided.keys()
-        if not burial.waiting:
-            rid = next(rid for rid, asked in self._asked.items() if asked is burial)
-            self._all_agree(rid, burial)
+        if burial.waiting:
+            burial.waiting -= self._local.peers.avoided.keys()
 
+    patch.setattr(RegisterReaper, "_may_lead", lambda self, key: self._local.me == "n1")
     patch.setattr(RegisterReaper, "_ask", some)
 
 
@@ -461,12 +449,12 @@ def test_without_waiting_a_write_is_made_twice(monkeypatch: pytest.MonkeyPatch) 
 def dropped_by_time(patch: pytest.MonkeyPatch) -> None:
     """Each owner drops its tombstones as it finds them."""
 
-    def drop(self: RegisterReaper, key: bytes) -> None:
+    def drop(self: RegisterReaper, key: bytes, ballot: Ballot) -> None:
         tombstone = decode_register(self._outbox.register(key))
         if died_at(tombstone) is not None:
-            self._drop(key, tombstone.accepted)
+            self._drop(key, tombstone)
 
-    patch.setattr(RegisterReaper, "on_dead", drop)
+    patch.setattr(RegisterReaper, "_bury", drop)
 
 
 DELETING = RegisterShape(
@@ -522,10 +510,10 @@ def test_a_careful_reaper_leaves_one_history(monkeypatch: pytest.MonkeyPatch) ->
     reaped = 0
     drop = RegisterReaper._drop
 
-    def count(self: RegisterReaper, key: bytes, ballot: Ballot) -> None:
+    def count(self: RegisterReaper, key: bytes, tombstone: Register) -> None:
         nonlocal reaped
         reaped += 1
-        drop(self, key, ballot)
+        drop(self, key, tombstone)
 
     monkeypatch.setattr(RegisterReaper, "_drop", count)
     for seed in range(1, many(3, 5) + 1):
