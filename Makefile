@@ -113,6 +113,7 @@ web-apps: setup
 	$(BIN)/python -m tests.tools.suites.web_apps $(WEB)
 
 fuzz: setup
+	$(BIN)/python -m tests.harness.kvctl.filefuzz
 	$(BIN)/python -m tests.tools.fuzz
 
 # The asynchronous client's operations, from those of the synchronous one.

@@ -268,10 +268,8 @@ def write(
             for row in ((view.table.columns,) if header else ()) + view.table.rows:
                 print("\t".join(row), file=stream)
         case "name":
-            for line in rows_of(view):
-                name = next((line[name] for name in NAMES if line.get(name) is not None), None)
-                if name is not None:
-                    print(show(str(name)), file=stream)
+            for name in names_of(view):
+                print(name, file=stream)
         case "table" | "wide":
             text = view.text if form == "wide" or view.brief is None else view.brief
             if text is not None:
@@ -346,6 +344,17 @@ def _write_document(
 def rows_of(view: View) -> Sequence[Mapping[str, Json]]:
     """The rows of a reply as objects, or the reply itself if it is a single one."""
     return (view.data,) if view.lines is None else view.lines
+
+
+def names_of(view: View) -> list[str]:
+    """The name of each row. Where a list has no field for that, it is the first cell."""
+    found = (next((row[n] for n in NAMES if row.get(n) is not None), None) for row in rows_of(view))
+    names = [show(str(name)) for name in found if name is not None]
+    rows = view.table.rows
+    if names or not rows:
+        return names
+    is_list = view.lines is not None or len(rows) > 1 or view.table.columns[0].lower() in NAMES
+    return [row[0] for row in rows] if is_list else []
 
 
 def unknown_field(view: View, form: str) -> str:

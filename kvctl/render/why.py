@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvctl.facts.health import span
-from kvctl.output import Object, Table, View, cells, key_fields, show, tally, utc, word
+from kvctl.output import Object, Table, View, cells, key_fields, show, suggest, tally, utc, word
 from kvctl.render.dots import LEGEND, Dot, DotNames, by_time, dot_of, dots_in, seen_by
 from kvctl.render.explain import (
     hints_of,
@@ -198,7 +198,7 @@ def _value_reason(key: bytes, history: KeyHistory) -> Reason:
         evidence += [
             f"{history.names.of(last)} is dated {later} after {history.names.of(first)}, but "
             f"clocks decide nothing",
-            f"a put with the context of `kvctl get {name}` replaces them all",
+            suggest("a put with the context of `kvctl get {}` replaces them all", name),
         ]
     elif history.live:
         (version,) = history.live

@@ -18,6 +18,7 @@ from concurrent.futures import ProcessPoolExecutor
 from msgspec import Struct
 
 from kvctl.local.processes import end_with_parent
+from kvctl.output import suggest
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.campaign import run
 from kvnode.sim.cases.case import NATIVE, Case, keep
@@ -66,7 +67,8 @@ class Wanted(Struct, frozen=True, kw_only=True):
         """The command that runs this seed again."""
         length = f"--seconds {self.seconds}" if self.seconds else f"--minutes {self.minutes}"
         words = [
-            f"kvctl simulate --seed {seed} --nodes {self.nodes} {length}",
+            suggest("kvctl simulate --seed {} --nodes {}", seed, self.nodes),
+            length,
             f"--profile {self.profile} --mode {self.mode} --rate {self.rate}",
         ]
         words += [f"--clients {self.clients}"] if self.clients != NATIVE else []

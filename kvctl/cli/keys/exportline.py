@@ -223,7 +223,7 @@ def _truth(given: object) -> bool:
 def _bits(fields: Mapping[str, object], name: str, bits: int) -> int:
     if fields.get(name) is None:
         return 0
-    text = str(fields[name])
+    text = str(fields[name]).removesuffix(".0")  # a column with gaps is often saved as floats
     if not re.fullmatch("[0-9]{1,10}", text) or int(text) >> bits:
         raise Invalid(f"{name} is a whole number from 0 to {2**bits - 1}, not {excerpt(text)!r}")
     return int(text)

@@ -24,7 +24,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
 
 from kvctl.cli.keys import exportline, importtable
 from kvctl.cli.keys.exportfile import Seals, seal_in
-from kvctl.cli.keys.exportline import DECODER, Line, Members, excerpt, json_problem
+from kvctl.cli.keys.exportline import DECODER, Line, Members, excerpt, is_text, json_problem
 from kvctl.client.errors import Invalid
 from kvctl.output import SPOOL_BYTES
 from kvnode.config.textfile import BOM, binary_format, encoding_of
@@ -54,6 +54,8 @@ _FOREIGN = (
     ),
     (r"KEY {2,}VALUE", "a table that kvctl printed for people", EXPORT),
     (r"count: \d+\s+items:", "the YAML that kvctl printed", EXPORT),
+    (r"```", "Markdown", "delete the lines with ```"),
+    (r"(//|/\*|#).*\s+[\[{]", "JSON below a comment", "delete the comment"),
     (r"<[?!\w]", "XML or HTML", READS),
     (r"(?i)(insert into|create table|-- )", "SQL", READS),
     (r"(---|(- )?[\w.-]+:)\s", "YAML", READS),
@@ -108,6 +110,7 @@ def _form(
     head = list(islice(((n, t.lstrip(BOM)) for n, t in pieces if t.strip(_SPACE)), HEAD_LINES))
     texts = [text.strip(_SPACE) for _, text in head]
     if not texts:
+        note("the file is empty")
         return _json_lines, False
     if _JSON.match(texts[0]):
         if _is_document(texts):
@@ -117,7 +120,7 @@ def _form(
         return _json_lines, source.gzipped or seal_in(texts[0]) is not None
     if any(text.startswith("{") and re.search(r'"key"\s*:', text) for text in texts):
         return _json_lines, False
-    if "\0" in "".join(texts):
+    if "\0" in texts[0] or any("\0" in text and not is_text(text) for text in texts):
         raise Invalid("this is binary data, not text", READS)
     layout = importtable.layout_of(head, name)
     if layout is None:

@@ -26,6 +26,7 @@ DELIMITERS = "\t;,"
 ADD_HEADER = "make the first line the names of the columns: key,value"
 _HEADINGS = {"key", "keys", "k", "name", "id", "value", "values", "v", "val", "data", "wert"}
 """A first row with one of these words is a header, if not the right one."""
+_SUM = re.compile("(Grand [Tt]otal|Total|TOTAL|Subtotal|Sum|SUM):?")
 _ESCAPE = re.compile(r"\\([\\ntrN]|x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8})")
 """What `kvctl scan` and databases write in TSV for a special character, and spreadsheets do not."""
 
@@ -61,7 +62,7 @@ def layout_of(head: Sequence[tuple[int, str]], name: str) -> TableLayout | None:
         if len(cells) < 2:
             continue
         shown = ", ".join(f"`{excerpt(cell)}`" for cell in cells[:8])
-        if len(cells) > 2 or _HEADINGS.intersection(_names(cells)):
+        if any(cells[2:]) or _HEADINGS.intersection(_names(cells)):
             raise Invalid(
                 f"no line names the columns `key` and `value`; line {number} has {shown}",
                 ADD_HEADER,
@@ -165,6 +166,8 @@ def _row_problem(cells: Sequence[str], raw: str, layout: TableLayout) -> str:
     key = cells[columns.index("key")]
     if key != key.strip() and f'"{key}"' not in raw:
         return "the key begins or ends with a space: delete it, or put the key in quotes"
+    if _SUM.fullmatch(key) and f'"{key}"' not in raw:
+        return "this may be a spreadsheet's row of sums: delete it, or put the key in quotes"
     if layout.delimiter == "\t" and _ESCAPE.search(raw):
         return "in TSV a backslash may be an escape or itself: use CSV, or `kvctl export`"
     if layout.maybe_scan and re.search(r'(^|\t)"| \| ', raw):

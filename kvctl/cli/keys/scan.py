@@ -138,7 +138,7 @@ def watch(
         now = look(ctl, key, prefix, mode, first=before is None)
         if now is not None:
             for kind, item in changes(before, now):
-                ctl.show(change_view(kind, item, time.time_ns() // 1_000_000))
+                ctl.show(change_view(kind, item, time.time_ns() // 1_000_000), continued=True)
             sys.stdout.flush()
             before = now
         left = pause if end is None else min(pause, end - time.monotonic())

@@ -168,7 +168,7 @@ def show_summary(ctl: Ctl, work: Importing, failed: int, dry_run: bool, took_ms:
         "expired": work.expired,
     }
     data: Object = {**figures, "dry_run": True} if dry_run else {**figures}
-    if ctl.form_given is None and not sys.stdout.isatty():
+    if ctl.piped_by_default:
         print(to_json({**data, "schema": schema("import")}))
         return
     table = Table(tuple(map(str.upper, figures)), (tuple(map(str, figures.values())),))

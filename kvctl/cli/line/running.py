@@ -87,6 +87,7 @@ class Ctl:
     def __init__(self, shared: Shared) -> None:
         self.shared = shared
         self._client: Client | None = None
+        self._shown = False
 
     @property
     def form_given(self) -> str | None:
@@ -98,6 +99,13 @@ class Ctl:
     def form(self) -> str:
         """The format to use. By default it is a table on a terminal, and TSV elsewhere."""
         return self.form_given or ("table" if sys.stdout.isatty() else "tsv")
+
+    @property
+    def piped_by_default(self) -> bool:
+        """Whether stdout is no terminal, and neither a format nor a header was asked for. Some
+        commands have an output of their own for that.
+        """
+        return self.form_given is None and not self.shared.header and not sys.stdout.isatty()
 
     @property
     def wants_story(self) -> bool:
@@ -170,12 +178,17 @@ class Ctl:
 
     # ---- to the user -----------------------------------------------------------------------
 
-    def show(self, view: View) -> None:
-        """Print data on stdout. Raises `Usage` for a template with a field that there is not."""
+    def show(self, view: View, *, continued: bool = False) -> None:
+        """Print data on stdout. Raises `Usage` for a template with a field that there is not.
+
+        continued: these rows go on a list that grows, whose columns are named only once.
+        """
         problem = output.unknown_field(view, self.form)
         if problem:
             raise Usage(problem)
-        output.write(view, self.form, sys.stdout, header=self.shared.header)
+        header = False if continued and self._shown else self.shared.header
+        self._shown = True
+        output.write(view, self.form, sys.stdout, header=header)
 
     def show_stream(self, rows: Stream[Any]) -> None:
         """Print any number of rows on stdout, without holding them all. Raises `Usage` as `show`."""

@@ -126,27 +126,31 @@ def _launcher(ctl: Ctl, text: str) -> Launcher:
 def _tell(ctl: Ctl, turn: Turn, *, applied: bool) -> None:
     """Print a decision as one line."""
     from kvctl.facts.health import size
-    from kvctl.output import escape, schema, to_json, utc
+    from kvctl.output import Table, View, escape, schema, to_json, utc
 
     decision, members = turn.decision, turn.members
     at = utc(time.time_ns() // 1_000_000)
+    line: Object = {
+        "at": at,
+        "decision": decision.do,
+        "cause": decision.cause,
+        "reason": decision.reason,
+        "node": decision.node,
+        "members": members or None,
+        "bytes_per_member": round(turn.bytes / members) if members else None,
+        "ops_per_s": None if turn.ops_per_s is None else round(turn.ops_per_s, 1),
+        "applied": applied and turn.plan is not None,
+        "plan": turn.plan,
+        "retired": list(turn.retired),
+        "problem": turn.problem or None,
+    }
     if ctl.form in ("json", "jsonl"):
-        line: Object = {
-            "schema": schema("autoscale"),
-            "at": at,
-            "decision": decision.do,
-            "cause": decision.cause,
-            "reason": decision.reason,
-            "node": decision.node,
-            "members": members or None,
-            "bytes_per_member": round(turn.bytes / members) if members else None,
-            "ops_per_s": None if turn.ops_per_s is None else round(turn.ops_per_s, 1),
-            "applied": applied and turn.plan is not None,
-            "plan": turn.plan,
-            "retired": list(turn.retired),
-            "problem": turn.problem or None,
-        }
-        print(to_json(line))
+        print(to_json({**line, "schema": schema("autoscale")}))
+    elif ctl.shared.header or ctl.form_given not in (None, "table", "wide"):
+        names = ("at", "decision", "members", "bytes_per_member", "node", "reason")
+        row = tuple("-" if line[name] is None else escape(str(line[name])) for name in names)
+        table = Table(tuple(map(str.upper, names)), (row,))
+        ctl.show(View("autoscale", line, table), continued=True)
     else:
         each = (
             f"{members} members, {size(round(turn.bytes / members))} each"

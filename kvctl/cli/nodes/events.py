@@ -98,16 +98,21 @@ def _follow(
     """
     from kvctl.facts.happenings import SAME_MS, happenings
     from kvctl.output import schema, to_json
-    from kvctl.render.cluster import event_json, happening_row, last_of
+    from kvctl.render.cluster import event_json, events_view, happening_row, last_of
 
     # A node counts its events from 1 again when it restarts, so the number alone is not enough.
     seen = {(e.node, e.number, e.wall_ms) for e in found}
     told: dict[str, int] = {}
     last = last_of(limit)
+    if ctl.shared.header and ctl.form in ("table", "wide", "tsv"):
+        print("\t".join(events_view(()).table.columns))
     while True:
         if ctl.form in ("json", "jsonl"):
             for event in found[last]:
                 print(to_json({**event_json(event), "schema": schema("events")}))
+        elif ctl.form not in ("table", "wide", "tsv"):
+            if found[last]:
+                ctl.show(events_view(found[last]))
         else:
             for one in happenings(found)[last]:
                 if any(one.at_ms - told.get(fact, 0) > SAME_MS for fact in one.facts):

@@ -245,8 +245,9 @@ def _show_lines(ctl: Ctl, lines: list[str]) -> None:
     names = ("at", "level", "kind", "text")
     rows = tuple(tuple(show(str(o.get(n, "-"))) for n in names) for o in objects)
     table = Table(tuple(n.upper() for n in names), rows)
-    if ctl.form in ("table", "wide"):
+    if ctl.form in ("table", "wide") and not ctl.shared.header:
         print("\n".join("  ".join(row) for row in rows) if rows else "", end="\n" if rows else "")
     else:
-        ctl.show(View("node.logs", {"lines": objects, "count": len(objects)}, table, objects))
+        data: Object = {"lines": objects, "count": len(objects)}
+        ctl.show(View("node.logs", data, table, objects), continued=True)
     sys.stdout.flush()

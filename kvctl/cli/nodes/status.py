@@ -6,7 +6,6 @@ anything.
 
 from __future__ import annotations
 
-import sys
 import time
 from typing import TYPE_CHECKING, Annotated
 
@@ -49,7 +48,7 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     if watch:
         return shown(ctl, lambda: check_view(findings(ctl.look(), ended_nodes(ctl))), watch, every)
     found = findings(ctl.look(), ended_nodes(ctl))
-    if ctl.form_given is None and not sys.stdout.isatty():
+    if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
         print(check_lines(found))
     else:

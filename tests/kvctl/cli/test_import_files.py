@@ -37,7 +37,7 @@ FORMS = {
     "csv with spaces": 'key, value\na:1, Grüße\na:2, "two; or 2,5"\n',
     "spreadsheet": 'Prices, March\n\n;VALUE;Key;\n;Grüße;a:1;\n;;;\n;"two; or 2,5";a:2;\n',
     "two files joined": "key\tvalue\na:1\tGrüße\n\ufeffkey\tvalue\na:2\ttwo; or 2,5\n",
-    "tsv without a header": "a:1\tGrüße\na:2\ttwo; or 2,5\n",
+    "tsv without a header": "a:1\tGrüße\t\na:2\ttwo; or 2,5\n",
 }
 
 
@@ -94,6 +94,7 @@ def test_what_is_wrong_with_a_whole_file_is_one_error_before_any_key(
         ("key,value\nTotal", "lacks the key or the value"),
         ("key,value\na ,1", "space"),
         ("key,value\n# tea, milk", "comment"),
+        ("key,value\nTotal,17", "row of sums"),
         ("key,value\n,1", "key is empty"),
         ("key\tvalue\na\tone\\ntwo", "backslash"),
         ('a\t"quoted"', "`kvctl scan` and spreadsheets"),
