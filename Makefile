@@ -120,6 +120,15 @@ fuzz: setup
 async: setup
 	$(BIN)/python -m tests.tools.make_async
 
+# Record today's layouts of frames and stored records, after a change that keeps the promises.
+.PHONY: layouts release
+layouts: setup
+	$(BIN)/python -m tests.releases.layouts
+
+# Record what a release writes and offers, for all later ones to keep: make release NAME=1.0 [SOURCE=DIR]
+release: setup
+	$(BIN)/python -m tests.releases.record $(NAME) $(SOURCE)
+
 lint: setup
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .

@@ -1,0 +1,233 @@
+"""What each release wrote is read by today's code: data directories, contexts, exports, recordings
+and the frames of its client. `record.py` says what is in `stored/`.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import tarfile
+from collections.abc import Iterator
+from contextlib import closing
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pymemcache
+import pytest
+import redis
+import zmq
+
+from kvctl import Client
+from kvctl.console.model.recording import Recording
+from kvctl.console.model.replay import Replay
+from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvnode.config import Settings
+from kvnode.core.topology.heldring import BEFORE, RING
+from kvnode.core.values.store import Aside
+from kvnode.protocol.ring import Ring
+from kvnode.protocol.types import decode_record
+from kvnode.shell.engines import open_engine
+from kvnode.shell.store import Engine
+from tests.conftest import Kvctl
+from tests.harness.live.procs import Cluster, free_ports
+from tests.harness.shell.store import wait
+from tests.releases.layouts import RELEASES
+
+EACH_RELEASE = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
+ARCHIVES = [archive for release in RELEASES for archive in sorted(release.glob("*.tar.xz"))]
+NODES = ("n1", "n2", "n3", "n4")
+
+
+def written(release: Path, engine: str = "sqlite") -> dict[str, Any]:
+    """What the cluster of a release held."""
+    return json.loads((release / "manifest.json").read_text())["engines"][engine]
+
+
+def assert_holds(kv: Client, keys: dict[str, Any], *, expiry_ms: int = 0) -> None:
+    """Every key has its values and its expiry, on all owners, and there is no other key."""
+    for key, told in keys.items():
+        every = None if told["mode"] == "strong" else "all"
+        item = kv.fetch(key.encode("latin-1"), mode=told["mode"], r=every)
+        assert sorted(each.value.decode("latin-1") for each in item.siblings) == told["values"], key
+        if item.found:
+            assert abs(item.expires_at - told["expires_at"]) <= expiry_ms, key
+    listed = {item.key.decode("latin-1") for item in kv.scan()}
+    of_doors = {key for key in listed if key.endswith((":hash", ":counter", ":flags"))}
+    assert listed - of_doors == {key for key, told in keys.items() if told["values"]}
+
+
+# ---- data directories --------------------------------------------------------------------------
+
+
+def readdress(engine: Engine, addresses: dict[bytes, bytes]) -> None:
+    """Put other addresses into the rings of a directory: its ports may be taken here."""
+    first = replaced(msgspec.msgpack.encode(engine.identity.ring), addresses)
+    engine.save_ring(msgspec.msgpack.decode(first, type=Ring))
+    facts = {name: replaced(engine.fact(name), addresses) for name in (RING, BEFORE)}
+    engine.submit(1, {}, Aside({}, facts))
+    wait(engine, 1)
+
+
+def replaced(data: bytes, addresses: dict[bytes, bytes]) -> bytes:
+    """The data with each address replaced by one of the same length."""
+    for old, new in addresses.items():
+        assert len(old) == len(new)
+        data = data.replace(old, new.replace(b":", b"\0"))
+    for new in addresses.values():
+        data = data.replace(new.replace(b":", b"\0"), new)
+    return data
+
+
+def tombstones(engine: Engine, keys: dict[str, Any]) -> Iterator[str]:
+    """The keys whose record in this directory says that they are deleted."""
+    for key in keys:
+        held = engine.get(key.encode("latin-1"))
+        if held is not None and all(each.value is None for each in decode_record(held.blob)):
+            yield key
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: f"{path.parent.name}-{path.name}")
+def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl: Kvctl) -> None:
+    """`kvctl up` on its home: values, siblings, registers, expiries, hashes, flags, tombstones and
+    hints are there, n4 has what it missed, and the contexts of that time still match.
+    """
+    name = archive.name.partition(".")[0]
+    if name == "rocksdb" and find_spec("rocksdict") is None:
+        pytest.skip("needs rocksdict")
+    told, folder = written(archive.parent, name), kvctl.home / "clusters" / "local"
+    keys = told["keys"]
+    with tarfile.open(archive) as packed:
+        packed.extractall(kvctl.home, filter="data")
+    ports = free_ports(len(NODES), in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS))
+    addresses = {
+        old.encode(): b"127.0.0.1:%d" % port
+        for old, port in zip(told["addresses"], ports, strict=True)
+    }
+    (folder / "cluster.json").write_bytes(
+        replaced((folder / "cluster.json").read_bytes(), addresses)
+    )
+    hints, deleted = {}, set()
+    for node in NODES:
+        with closing(
+            open_engine(name, folder / node / "data", node, "fsync", Settings())
+        ) as engine:
+            hints[node] = sum(hint is not None for hint in engine.hints().values())
+            deleted.update(tombstones(engine, keys))
+            readdress(engine, addresses)
+    assert hints == told["hints"] and sum(hints.values()) > 5
+    assert deleted == {key for key in keys if "deleted" in key and "strong" not in key}
+
+    kvctl._forked = True
+    for line in ("up", "wait converged"):
+        ran = kvctl(*line.split())
+        assert ran.code == 0, ran.errors
+    with Client(f"127.0.0.1:{ports[0]}", timeout=20) as kv:
+        assert_holds(kv, keys)
+        for key, was in keys.items():
+            if was["values"]:
+                raw = key.encode("latin-1")
+                kv.put(raw, b"new", mode=was["mode"], if_match=was["context"])
+                assert kv.get(raw, mode=was["mode"]).value == b"new"
+    for prefix in told["door_prefixes"]:
+        with redis.Redis("127.0.0.1", ports[3] + REDIS_PORTS) as door:
+            assert door.hgetall(prefix + "hash") == {b"f": b"1", b"g": b"2"}
+            assert door.incr(prefix + "counter") == 42
+        address = ("127.0.0.1", ports[3] + MEMCACHED_PORTS)
+        with closing(pymemcache.Client(address, deserializer=lambda *got: got[1:])) as other:
+            assert other.get(prefix + "flags") == (b"v", 42)
+
+
+# ---- files -------------------------------------------------------------------------------------
+
+
+@EACH_RELEASE
+def test_the_export_of_a_release_imports(release: Path, kvctl: Kvctl, tmp_path: Path) -> None:
+    """With siblings, registers and expiries; what has expired since is left out."""
+    with Cluster(tmp_path, 1) as cluster, cluster.client(20) as kv:
+        ran = kvctl(
+            "import",
+            str(release / "export.jsonl"),
+            "--connect",
+            cluster.endpoints,
+            "--timeout",
+            "20s",
+        )
+        assert ran.code == 0, ran.errors
+        assert_holds(kv, written(release)["keys"], expiry_ms=20_000)
+
+
+@EACH_RELEASE
+def test_the_recording_of_a_release_replays(release: Path, kvctl: Kvctl, tmp_path: Path) -> None:
+    """Its report has the figures that the release itself found."""
+    path, told = release / "console.kvrec", written(release)["report"]
+    ran = kvctl("report", str(path), "--html", str(tmp_path / "report.html"), "-o", "json")
+    assert {name: ran.json[name] for name in told} == told
+    view = Replay(Recording(path), playing=False).view_at(told["samples"] - 1)
+    assert tuple(row.id for row in view.rows) == NODES
+
+
+# ---- frames ------------------------------------------------------------------------------------
+
+AT_THAT_TIME = """
+import runpy, sys, time
+began = time.monotonic_ns()
+time.time_ns = lambda: {wall_ms} * 10**6 + (time.monotonic_ns() - began) // 10
+sys.argv = sys.argv[3:]
+runpy.run_module("kvnode", run_name="__main__")
+"""
+"""Runs a node whose clock starts when the frames were recorded, and is slow: they hold deadlines."""
+
+
+class Frames(msgspec.Struct):
+    """The content of frames.json."""
+
+    wall_ms: int
+    sent: list[bytes]
+    answered: list[bytes]
+
+
+def opened(frame: bytes) -> tuple[list[Any], list[list[Any]]]:
+    """The greeting and the messages of a frame, read without today's types."""
+    start = frame[0] + 1
+    return msgspec.msgpack.decode(frame[1:start]), msgspec.msgpack.decode(frame[start:])
+
+
+def gist(reply: list[Any]) -> Any:
+    """What of an answer is the same on every node: its tag, and an error or the values read."""
+    tag = reply[0]
+    if tag == GOT:
+        return tag, [each[3] for each in msgspec.msgpack.decode(reply[3])] if reply[3] else []
+    return (tag, reply[3]) if tag == FAILED else tag
+
+
+GOT, FAILED = 21, 23
+
+
+@EACH_RELEASE
+def test_a_node_serves_the_frames_of_a_release(release: Path, tmp_path: Path) -> None:
+    """Each request gets the answer that it got then, under a greeting that its client accepts."""
+    frames = msgspec.json.decode((release / "frames.json").read_bytes(), type=Frames)
+    expected = {reply[1]: reply for frame in frames.answered for reply in opened(frame)[1]}
+    assert len(expected) > 20
+    wrap = (sys.executable, "-c", AT_THAT_TIME.format(wall_ms=frames.wall_ms))
+    with (
+        closing(Cluster(tmp_path, 1)) as cluster,
+        zmq.Context() as context,
+        context.socket(zmq.DEALER) as link,
+    ):
+        cluster.start("n1", wrap=wrap)
+        cluster.wait_up(sure=True)
+        link.linger, link.rcvtimeo = 0, 30_000
+        link.connect(f"tcp://{cluster.endpoints}")
+        for frame in frames.sent:
+            link.send(frame)
+            version, waiting = opened(frame)[0][0], {ask[1] for ask in opened(frame)[1]}
+            while waiting:
+                greeting, replies = opened(link.recv())
+                assert greeting[0] == version
+                for reply in replies:
+                    waiting.remove(reply[1])
+                    assert gist(reply) == gist(expected[reply[1]]), reply
+                    assert len(reply) >= len(expected[reply[1]])
