@@ -29,7 +29,7 @@ GROUPS = {
     },
     "Prove": {
         "demo": "programs.demo", "scenario": "programs.scenario", "simulate": "programs.simulate",
-        "bench": "programs.bench",
+        "bench": "programs.bench", "load": "programs.load",
     },
 }  # fmt: skip
 """The module of this package that has each command, in the order and the groups of the help text.

@@ -40,6 +40,7 @@ from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.node import NodePage
 from kvctl.console.text.help import help_lines
 from kvctl.console.text.status import State
+from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.tones import Line, clean
@@ -117,10 +118,12 @@ class Console(App[None]):
         cluster: Cluster | None = None,
         story: Story | None = None,
         commands: Commands | None = None,
+        traffic: Traffic | None = None,
     ) -> None:
         """`runner` runs commands and `asker` sends questions to the cluster. `cluster` is set for a
         cluster on this machine, whose logs can be read; `story` for a demo that runs at the same
-        time. `commands` names the words that can follow in a kvctl command.
+        time. `commands` names the words that can follow in a kvctl command. `traffic` runs a
+        load; without it the console offers none.
         """
         super().__init__()
         self.register_theme(NIGHT)
@@ -131,6 +134,7 @@ class Console(App[None]):
         self.runner = runner or Runner()
         self.cluster = cluster
         self.story = story
+        self.traffic = traffic
         self.asker = asker or Mute()
         self.view = ClusterView()
         self.completer = Completer(lambda: self.view, commands)
@@ -145,6 +149,7 @@ class Console(App[None]):
         self.journal: list[Event] = []
         """What was done in this console, as events."""
         self._before = ""
+        self._traffic_key = next(key.keys for key in keymap.APP_KEYS if key.id == "traffic")
         self._turns = KeyQueue(self, super().on_event)
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
@@ -172,7 +177,9 @@ class Console(App[None]):
         if os.environ.get("SSH_CONNECTION") or os.environ.get("SSH_TTY") or self.is_web:
             self.animation_level = "none"
         try:
-            self.set_keymap(keymap.read_keymap(home() / "keys.toml", self.key_ids()))
+            own = keymap.read_keymap(home() / "keys.toml", self.key_ids())
+            self.set_keymap(own)
+            self._traffic_key = own.get("traffic", self._traffic_key)
         except Invalid as error:
             self.say(error.message, "bad")
         self.feed.start(self._take)
@@ -185,6 +192,8 @@ class Console(App[None]):
     def on_unmount(self) -> None:
         """Stop the running commands and the feed."""
         self.runner.interrupt()
+        if self.traffic is not None:
+            self.traffic.stop()
         self.feed.stop()
 
     def _handle_exception(self, error: Exception) -> None:
@@ -225,6 +234,17 @@ class Console(App[None]):
     def now_ms(self) -> int:
         """The time from which ages are counted."""
         return self.feed.now_ms()
+
+    def picture_ms(self) -> int:
+        """The time by which drawings move. It stands still while the display is frozen."""
+        return self.view.at_ms if self.state.held else self.now_ms()
+
+    def traffic_line(self, *, invite: bool) -> Line:
+        """The counts of the console's own load. With `invite`, an idle cluster names its key."""
+        if self.traffic is None or self.state.readonly:
+            return ()
+        idle = invite and self.view.point.ops_s == 0
+        return self.traffic.line(self._traffic_key, self.size.width, idle=idle)
 
     def on_new_view(self, message: NewView) -> None:
         """Show a new view, unless the display is paused."""
@@ -341,6 +361,8 @@ class Console(App[None]):
         """Return False for keys that would do nothing here. They are neither shown nor listed."""
         if action == "suspend_process" and self.is_web:
             return False
+        if action == "traffic" and self.traffic is None:
+            return False
         if action in keymap.CHANGING and self.state.readonly:
             return False
         return super().check_action(action, parameters)
@@ -348,6 +370,15 @@ class Console(App[None]):
     def action_heal_all(self) -> None:
         """Heal all faults."""
         self.act(Action(("fault", "heal", "--all")))
+
+    def action_traffic(self) -> None:
+        """Start the load, or stop it."""
+        if self.traffic is not None and self.traffic.running:
+            self.traffic.stop()
+            self.add_event(f"stopped: {self.traffic.action.short}")
+            self._renew()
+        else:
+            self.act(LOAD)
 
     def action_hold(self) -> None:
         """Pause or resume the display."""
@@ -428,6 +459,10 @@ class Console(App[None]):
             return
         self.say(f"$ {action.short} ...", "accent")
         self.add_event(f"$ {action.short}")
+        if action.verb == LOAD.verb and not action.read_only and self.traffic is not None:
+            self.traffic.start(action)  # it has no end to wait for
+            self.state.held = False
+            return
         if action.read_only:
             outcome = await self.runner.run(action, "-o", "table")
         else:

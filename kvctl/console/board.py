@@ -59,6 +59,14 @@ class Board(Protocol):
         """The time from which ages are counted."""
         ...
 
+    def picture_ms(self) -> int:
+        """The time by which drawings move. It stands still while the display is frozen."""
+        ...
+
+    def traffic_line(self, *, invite: bool) -> Line:
+        """The counts of the console's own load. With `invite`, an idle cluster names its key."""
+        ...
+
     def all_events(self) -> Sequence[Event]:
         """The events of all nodes and of this console, oldest first."""
         ...

@@ -42,7 +42,7 @@ class ScreenTab(Struct, frozen=True):
 
 SCREEN_TABS = (
     ScreenTab("1", "overview", "whether the cluster takes reads and writes, and what is wrong"),
-    ScreenTab("2", "ring", "all partitions, with their owners and live replicas"),
+    ScreenTab("2", "ring", "the ring with its nodes, and where a key lives"),
     ScreenTab("3", "nodes", "all nodes, and how they see each other"),
     ScreenTab("4", "hints", "writes stored for owners that are unreachable"),
     ScreenTab("5", "repair", "how replicas are compared and repaired"),
@@ -88,6 +88,14 @@ APP_KEYS = (
         action="heal_all",
         label="Heal all",
         about="heal all faults",
+        show=True,
+    ),
+    Key(
+        id="traffic",
+        keys="L",
+        action="traffic",
+        label="Load",
+        about="start or stop traffic that is read back and counted: kvctl load",
         show=True,
     ),
     Key(
@@ -350,6 +358,14 @@ NODE_KEYS = (
         show=True,
     ),
 )
+OTHER_VIEW = Key(
+    id="other_view",
+    keys="v",
+    action="view",
+    label="View",
+    about="change between the drawing and the exact figures",
+    show=True,
+)
 REPAIR_PARTITION = Key(
     id="repair_one",
     keys="r",
@@ -370,14 +386,14 @@ PANE_KEYS = (
 CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
-        "new", "order", "put", "repair", "stage", "throttle",
+        "new", "order", "put", "repair", "stage", "throttle", "traffic",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""
 
 
-def bindings(keys: Iterable[Key]) -> list[BindingType]:
-    """Convert keys to Textual's bindings."""
+def bindings(keys: Iterable[Key], *, priority: bool = False) -> list[BindingType]:
+    """Convert keys to Textual's bindings. With `priority` they go before those of the focused widget."""
     return [
         Binding(
             key.keys,
@@ -387,6 +403,7 @@ def bindings(keys: Iterable[Key]) -> list[BindingType]:
             key_display=key.shown_as or None,
             tooltip=key.about,
             id=key.id,
+            priority=priority,
         )
         for key in keys
     ]

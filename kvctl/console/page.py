@@ -44,6 +44,8 @@ class Page(Screen[None]):
     """Selector of the widget that has the focus when the page opens. Default: the first table."""
     ANSWERS: ClassVar[bool] = False
     """Whether the page itself says how the cluster is, so that the status lines need not."""
+    INVITES_TRAFFIC: ClassVar[bool] = False
+    """Whether the page says which key starts traffic, while the cluster is idle."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
     HORIZONTAL_BREAKPOINTS = WIDTHS
     VERTICAL_BREAKPOINTS = HEIGHTS
@@ -70,6 +72,7 @@ class Page(Screen[None]):
         yield Text(id="status")
         yield from self.body()
         yield Toast()
+        yield Text(id="traffic")
         yield Text(id="story")
         yield ScreenNames()
         yield Offers()
@@ -180,6 +183,10 @@ class Page(Screen[None]):
             )
             self.query_one(ScreenNames).show(self.board.current_mode)
             self.query_one(Toast).show(self.board.last_line, *self.size)
+            traffic = self.query_one("#traffic", Text)
+            counts = self.board.traffic_line(invite=self.INVITES_TRAFFIC)
+            traffic.display = bool(counts) and not self.has_class("-low")
+            traffic.show([counts])
             story = self.query_one("#story", Text)
             story.display = bool(self.board.story_line)
             story.show([self.board.story_line])
@@ -204,8 +211,12 @@ class Page(Screen[None]):
 
     def prompt(self, kind: str) -> None:
         """Open the prompt for a `command` or a `filter`."""
-        hint = COMMAND_HINT if kind == COMMAND else self.FILTER_HINT
+        hint = COMMAND_HINT if kind == COMMAND else self.filter_hint()
         self.query_one(Prompt).ask(kind, hint)
+
+    def filter_hint(self) -> str:
+        """Return what the prompt for a filter asks for."""
+        return self.FILTER_HINT
 
     def filter(self, text: str) -> None:
         """Show only the rows that contain this text."""

@@ -5,5 +5,6 @@ replicas.py     the copies of one key, on every side of a split
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it
+load.py         steady writes that are read back and counted, `kvctl load`
 bench.py        the benchmark, `kvctl bench`
 """

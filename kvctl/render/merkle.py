@@ -139,7 +139,7 @@ def step_text(trace: ExchangeTrace, path: TreePath, step: int) -> str:
     if not path.keys:
         return "No key was sent here: a write that was on its way had arrived by then."
     listed = counted(trace.keys_compared, "key")
-    return f"They compare {listed} where hashes differ, and send only what the other lacks."
+    return f"They compare {listed} where hashes differ, and send what one lacks."
 
 
 def trace_json(trace: ExchangeTrace, keys: int) -> Object:
@@ -217,12 +217,15 @@ def tree_lines(
     spare_rows = height - 2 - 2 * len(path.levels) - len(crossings)
     digits = pitch == 3 and spare_rows >= len(path.levels)
     boxed = spare_rows - digits * len(path.levels) >= 2
+    stems = spare_rows - digits * len(path.levels) - 2 >= len(path.levels)
     lines = _root_lines(trace, path, layout, boxed=boxed)
     at = layout.centre
     for level in path.levels[:step]:
         lines += _level_lines(level, layout, at, digits=digits)
         if level.followed is not None:
             at = layout.columns(len(level.ours))[level.followed]
+            stem = [(" " * at, "plain"), ("┃", "warn")]
+            lines += [layout.row(stem, ("", "plain"), stem)] * stems
     if step is None or step > len(path.levels):
         for i, (name, ways) in enumerate(crossings, 1):
             lines.append(_key_line(name, ways, layout, at, last=i == len(crossings)))

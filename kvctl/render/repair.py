@@ -15,6 +15,8 @@ from kvctl.render.merkle import keys_covered, trace_json, trace_text
 from kvnode.protocol.reports import ExchangeTrace, ExchangeView, NodeReport, RepairView
 from kvnode.protocol.requests import ClusterReport
 
+NO_EVENTS = 1 << 62
+"""Whoever asks for the events after this number gets traces alone."""
 EXCHANGES_SHOWN = 20
 """How many exchanges are listed below the table. A node can have several."""
 

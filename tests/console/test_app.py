@@ -205,7 +205,7 @@ async def test_the_matrix_shows_both_sides_of_a_partition() -> None:
 async def test_partitions_are_cells_and_enter_opens_one() -> None:
     """Arrows move the cursor, and the selected partition is described below the grid."""
     async with opened(SPLIT) as (app, pilot):
-        await pilot.press("2")
+        await pilot.press("2", "v")
         await settled(pilot)
         await pilot.press("right", "right", "down")
         await settled(pilot)
@@ -443,7 +443,7 @@ async def test_rows_out_of_sight_are_counted() -> None:
         await pilot.press("G")
         await settled(pilot)
         assert "▲ 4-12 of 12" in screen_text(app)
-        await pilot.press("2")
+        await pilot.press("2", "v")
         await settled(pilot)
         assert "▼ 0-191 of 256 partitions" in screen_text(app)
 
@@ -464,7 +464,7 @@ async def test_all_plots_have_one_time_axis() -> None:
 @pytest.mark.parametrize(
     ("moment", "keys", "shown"),
     [
-        (SPLIT, "2", ("OWNER  NODE", "SIDE")),
+        (SPLIT, "2v", ("OWNER  NODE", "SIDE")),
         (SPLIT, "3", ("Node n1", "hints for it")),
         (KILLED, "4", ("Node n3", "address")),
         (KILLED, "6", ("Fault ", "or kvctl fault heal f1")),
@@ -478,7 +478,7 @@ async def test_what_is_under_the_cursor_is_shown_beside_its_list(
 ) -> None:
     """Nobody has to open an item to see what it is."""
     async with opened(moment) as (app, pilot):
-        await pilot.press(keys)
+        await pilot.press(*keys)
         await settled(pilot)
         text = screen_text(app)
         assert all(part in text for part in shown), text

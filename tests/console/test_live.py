@@ -5,6 +5,7 @@ The tests read everything off the screen, as a person would.
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -14,6 +15,7 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from kvctl import Client, KvError
@@ -170,5 +172,48 @@ def test_a_node_is_killed_watched_and_healed_from_the_console(
         terminal.wait("f1 kill n3|n3 is")
         terminal.press("q")
         terminal.wait("ended with 0")
+    finally:
+        terminal.close()
+
+
+def loads(home: Path) -> list[psutil.Process]:
+    """The processes of `kvctl load` that run in this home."""
+    return [
+        process
+        for process in psutil.process_iter(["cmdline", "environ"])
+        if "load" in (process.info["cmdline"] or ())
+        and (process.info["environ"] or {}).get("KVCTL_HOME") == str(home)
+    ]
+
+
+def test_a_stopped_cluster_is_started_traffic_is_counted_and_a_repair_is_drawn(
+    kvctl: Kvctl, tmp_path: Path
+) -> None:
+    """The way of a new user. The load ends with a console that is killed."""
+    kvctl.up(3, "-q", "16")
+    assert kvctl("down").code == 0
+    command = [sys.executable, "-m", "kvctl", "dashboard"]
+    env = os.environ | {"KVCTL_HOME": str(kvctl.home)}
+    terminal = Terminal(tmp_path / "tmux", command, env, (120, 36))
+    try:
+        terminal.wait(r"Cluster local is stopped. Start it \(kvctl up\)\? \[Y/n\]")
+        terminal.press("Enter")
+        terminal.wait("The cluster is idle. Press L for traffic: kvctl load")
+        terminal.press("L")
+        terminal.wait(r"\$ kvctl load  [1-9][\d,]+ acknowledged, [1-9][\d,]+ read back, 0 lost")
+        terminal.press("L")
+        terminal.wait("load ended")
+        assert eventually(lambda: not loads(kvctl.home))
+        assert kvctl("fault", "wipe", "n2", "--yes").code == 0
+        assert kvctl("fault", "restart", "n2").code == 0
+        terminal.press("5")
+        screen = terminal.wait(r"━ load:\w+:\d+ ━")
+        partition = re.findall(r"Hash trees of partition (\d+)", screen)[0]
+        explained = kvctl("explain", "--partition", partition, "-o", "table").text
+        assert "roots differ" in explained and "━ load:" in explained
+        terminal.press("L")
+        assert eventually(lambda: bool(loads(kvctl.home)))
+        loads(kvctl.home)[0].parent().kill()
+        assert eventually(lambda: not loads(kvctl.home))
     finally:
         terminal.close()

@@ -37,6 +37,9 @@ SIZES = {"120x36": (120, 36), "80x24": (80, 24)}
 PAGES = {
     "node": ("3", "enter"),
     "partition": ("2", "enter"),
+    "way": ("2", "slash", "a", "enter"),
+    "grid": ("2", "v"),
+    "counters": ("5", "v"),
     "help": ("6", "question_mark"),
     "new-fault": ("6", "n"),
     "kill": ("3", "ctrl+k"),

@@ -1,50 +1,198 @@
-"""Pictures of the console for the README, drawn from the recording that the tests replay: they
-cannot lie.
+"""Pictures of the console for the documents, taken while it watches five real nodes.
 
-python -m tests.tools.console_pictures DIRECTORY        (make pictures)
+    python -m tests.tools.console_pictures DIRECTORY        (make pictures)
+
+It takes about two minutes. Latencies are those of the machine, so run it on a quiet one.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
+import tempfile
+import time
+from collections.abc import Callable
 from pathlib import Path
 
+from textual.pilot import Pilot
+
+from kvctl import Client, KvError
+from kvctl.console.actions import Runner
 from kvctl.console.app import Console
-from tests.harness.kvctl.pilot import DRAINING, SPLIT, Noted, Still, view_of
+from kvctl.console.model.asker import Asker
+from kvctl.console.model.feeds import LiveFeed
+from kvctl.console.model.sampler import Poller, Sampler
+from kvctl.console.traffic import Traffic
+from kvctl.local import cluster as local
+from kvctl.render.merkle import paths_of
+from kvnode.protocol.ring import partition_of
+from tests.conftest import Kvctl
+from tests.tools.console_svg import Frame, cells_of, svg_of
 
-PICTURES = {
-    "overview": (SPLIT, ("1",)),
-    "nodes": (SPLIT, ("3",)),
-    "plots": (DRAINING, ("8",)),
-}
-FONTS = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
+SIZE = (120, 36)
+KEYS, PARTITIONS = 100_000, 32
+KEY = "cart:1"
+ANIMATION_BYTES_MAX = 1_000_000
+PATIENCE_S = 120.0
 
 
-async def draw(directory: Path) -> None:
-    """Each picture, as SVG."""
+class Session:
+    """A console on a real cluster, and the frames taken of it."""
+
+    def __init__(self, kvctl: Kvctl, app: Console, pilot: Pilot[None], directory: Path) -> None:
+        self.kvctl, self.app, self.pilot, self.directory = kvctl, app, pilot, directory
+        self.frames: list[Frame] = []
+
+    async def run(self, *words: str) -> None:
+        """Run a command, while the console goes on."""
+        ran = await asyncio.to_thread(self.kvctl, *words)
+        assert ran.code == 0, (words, ran.errors)
+
+    async def press(self, *keys: str) -> None:
+        """Press keys, and let the console paint."""
+        await self.pilot.press(*keys)
+        await self.pilot.pause(0.3)
+
+    async def until(self, true: Callable[[], object]) -> None:
+        """Wait until this is so in a console that shows no message."""
+        end = time.monotonic() + PATIENCE_S
+        while not true() or self.app.last_line:
+            assert time.monotonic() < end, "waited for in vain"
+            await asyncio.sleep(0.1)
+        await self.pilot.pause(0.3)
+
+    def state(self, node: str) -> str:
+        """The state of a node, as it is shown."""
+        row = self.app.view.row(node)
+        return row.shown_state if row is not None else ""
+
+    def frame(self, seconds: float = 1.0, caption: str = "") -> Frame:
+        """What is on the screen."""
+        strips = self.app.screen._compositor.render_strips()
+        return Frame([cells_of(strip) for strip in strips], seconds, caption)
+
+    async def film(self, caption: str, frames: int, every_s: float, shown_s: float) -> None:
+        """Add frames to the animation."""
+        for _ in range(frames):
+            self.frames.append(self.frame(shown_s, caption))
+            await asyncio.sleep(every_s)
+
+    def save(self, name: str, frames: list[Frame] | None = None) -> int:
+        """Write frames, or else the screen as it is. Returns the size."""
+        path = self.directory / f"console-{name}.svg"
+        size = path.write_bytes(svg_of(frames or [self.frame()], "kvctl dashboard").encode())
+        print(f"{path}: {size:,} bytes", flush=True)
+        return size
+
+
+async def hints(session: Session, victim: str) -> None:
+    """A node dies under load, hints pile up, and flow back."""
+    await session.press("2", "L", "slash", *KEY, "enter")
+    await session.until(lambda: session.app.traffic.counts.acknowledged > 500)
+    await session.film("The hash of a key is a place on the ring. Three nodes own it.", 3, 1, 1.2)
+    await session.run("hints", "throttle", "70")
+    await session.run("fault", "kill", victim, "--yes")
+    await session.until(lambda: session.state(victim) == "down")
+    session.save("ring")
+    await session.film(f"{victim} dies. Its arcs go dark, and a fallback stands in.", 3, 1, 1.2)
+    await session.press("escape")
+    await session.film(f"Writes go on. The others keep hints for {victim}.", 7, 1, 0.5)
+    await session.run("fault", "heal", "--all")
+    await session.until(lambda: all(held.hints.reachable for held in session.app.view.hints))
+    back = f"{victim} is back, and the hints flow to it."
+    end = len(session.frames) + 40
+    while session.app.view.point.hints and len(session.frames) < end:
+        await session.film(back, 1, 0.25, 0.2)
+    await session.until(lambda: session.app.view.point.hints == 0)
+    await session.film("Every acknowledged write was read back.", 1, 0, 2.0)
+    assert session.app.traffic.counts.lost == 0
+    await session.press("L")
+
+
+async def tree(session: Session, victim: str) -> None:
+    """One write misses a node, its hint is dropped, and an exchange finds it."""
+    await session.run("wait", "converged", "--timeout", "90s")
+    await session.run("fault", "kill", victim, "--yes")
+    await session.until(lambda: session.state(victim) == "down")
+    await session.run("put", KEY, "milk, bread")
+    await session.until(lambda: session.app.view.point.hints)
+    await asyncio.to_thread(session.kvctl, "hints", "drop", victim, "--yes")  # not on the dead one
+    await session.until(lambda: session.app.view.point.hints == 0)
+    await session.run("fault", "heal", "--all")
+    await session.press("5")
+
+    def found() -> bool:
+        traces = session.app.view.traces
+        return bool(traces) and [key.key for key in traces[-1].trace.keys] == [KEY.encode()]
+
+    await session.until(lambda: found() and not session.app.view.point.exchanges_left)
+    session.save("repair")
+    steps = paths_of(session.app.view.traces[-1].trace)[0].steps
+    caption = f"Later {victim} misses a write, and the hint is lost. Hash trees find the key."
+    for step in range(1, steps + 1):
+        await session.press("right")
+        await session.film(caption, 1, 0, 4.0 if step == steps else 1.6)
+    assert session.save("story", session.frames) < ANIMATION_BYTES_MAX
+
+
+async def split(session: Session) -> None:
+    """The network is split under load."""
+    await session.press("escape", "L", "1")
+    await session.until(lambda: session.app.traffic.counts.acknowledged > 500)
+    await session.run("fault", "partition", "n1,n2", "n3,n4,n5", "--for", "120s", "--yes")
+    view = lambda: session.app.view  # noqa: E731
+    await session.until(lambda: len(view().quorums.sides) == 2 and (view().point.hints or 0) > 600)
+    for key, name in (("2", "split"), ("3", "nodes"), ("8", "plots")):
+        await session.press(key)
+        session.save(name)
+    await session.run("fault", "heal", "--all")
+    await session.run("hints", "throttle", "5000")
+    await session.until(lambda: view().point.hints == 0)
+    await session.run("fault", "kill", "n3", "--yes")
+    await session.press("1")
+    await session.until(lambda: (view().point.hints or 0) > 400)
+    session.save("overview")
+
+
+def fill() -> str:
+    """Write the keys. Returns the last owner of `KEY`."""
+    with Client() as client:
+        for first in range(0, KEYS, 1_000):
+            pairs = {f"user:{i}": b"%d" % i for i in range(first, first + 1_000)}
+            outcomes = client.put_many(pairs, w="all", timeout=30)
+            assert not any(isinstance(outcome, KvError) for outcome in outcomes.values())
+        client.put(KEY, b"milk", w="all")
+        return client.admin.ring().owner_ids(partition_of(KEY.encode(), PARTITIONS))[-1]
+
+
+async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
+    """Open the console, and take all pictures."""
+    cluster = local.load("local")
+    feed = LiveFeed(Sampler(Poller(cluster.addresses, cluster)))
+    app = Console(feed, runner=Runner(), asker=Asker(None), cluster=cluster, traffic=Traffic())
+    async with app.run_test(size=SIZE) as pilot:
+        session = Session(kvctl, app, pilot, directory)
+        await session.until(lambda: app.view.ring)
+        await hints(session, victim)
+        await tree(session, victim)
+        await split(session)
+
+
+def main(directory: Path) -> None:
+    """Start a cluster of its own, take the pictures, and stop it."""
     directory.mkdir(exist_ok=True)
-    for name, (moment, keys) in PICTURES.items():
-        app = Console(Still(view_of(moment)), runner=Noted())
-        async with app.run_test(size=(120, 36)) as pilot:
-            await pilot.pause(0.2)
-            for key in keys:
-                await pilot.press(key)
-                await pilot.pause(0.2)
-            picture = app.export_screenshot(title="kvctl dashboard")
-        start, end = picture.find("@font-face"), picture.rfind("@font-face")
-        assert 0 <= start < end, "Textual draws its SVG another way now"
-        # No font is fetched from anywhere: those of the reader do.
-        rest = picture[picture.find("}", end) + 1 :]
-        picture = picture[:start] + rest.replace("Fira Code, monospace", FONTS).replace(
-            "Fira Code", "monospace"
-        )
-        assert "http" not in picture.replace("http://www.w3.org/2000/svg", "").replace(
-            "https://www.textualize.io", ""
-        )
-        (directory / f"console-{name}.svg").write_text(picture)
-        print(directory / f"console-{name}.svg")
+    for name in ("NO_COLOR", "KVCTL_CONNECT"):
+        os.environ.pop(name, None)
+    with tempfile.TemporaryDirectory() as home:
+        kvctl = Kvctl(Path(home))
+        os.environ["KVCTL_HOME"] = home
+        try:
+            kvctl.up(5, "-q", str(PARTITIONS))
+            asyncio.run(take(kvctl, directory, fill()))
+        finally:
+            kvctl.end()
 
 
 if __name__ == "__main__":
-    asyncio.run(draw(Path(sys.argv[1])))
+    main(Path(sys.argv[1]))

@@ -362,11 +362,22 @@ def explain(
 def explain_partition(ctl: Ctl, partition: int) -> None:
     """Show what each owner holds of a partition.
 
-    If that differs, say why, and what will end it.
+    If that differs, say why, and what will end it. Draw the hash trees of its last exchange.
     """
-    from kvctl.render.repair import partition_view
+    import shutil
+
+    from kvctl.render.repair import NO_EVENTS, partition_view
+    from kvnode.protocol.requests import EventList, Events
 
     told = ctl.look(roots=True)
     if not 0 <= partition < told.ring.q:
         raise Invalid(f"partition must be 0..{told.ring.q - 1}, not {partition}")
-    ctl.show(partition_view(told, partition))
+    reported = {report.id for report in told.reports if report is not None}
+    answers = ctl.client().admin.ask_each(
+        lambda rid, _: Events(rid, NO_EVENTS, traces_of=partition),
+        reported.intersection(told.ring.owner_ids(partition)),
+    )
+    traces = [
+        t for answer in answers.values() if isinstance(answer, EventList) for t in answer.traces
+    ]
+    ctl.show(partition_view(told, partition, traces, shutil.get_terminal_size().columns - 1))

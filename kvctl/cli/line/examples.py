@@ -302,6 +302,10 @@ EXAMPLES = {
         kvctl bench --workload a --in-flight 100
         kvctl bench --op get --rate 500             # latency at a steady 500 requests a second
     """,
+    "load": """
+        kvctl load --for 2s                         # exit 1 if an acknowledged write is lost
+        kvctl load --rate 500 --for 2s -o jsonl
+    """,
     "simulate": """
         kvctl simulate --seed 1..10 --minutes 1
         kvctl simulate --mode strong --minutes 1

@@ -9,5 +9,6 @@ cluster can do.
     demo.py          stories that are told on a cluster of their own
     scenario.py      faults and load from a file, with a verdict
     simulate.py      the same with random faults, in the simulator
+    load.py          steady traffic, and a count of what was lost
     bench.py         how many requests a second, and how long they take
 """

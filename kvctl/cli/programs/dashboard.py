@@ -1,7 +1,7 @@
 """`kvctl dashboard`: opens the console. Textual is imported only then.
 
 Promises: the console also opens if no node answers, and shows that. Leaving it changes nothing.
-Never: runs without a terminal.
+Never: runs without a terminal; starts a cluster without asking.
 """
 
 from __future__ import annotations
@@ -44,6 +44,8 @@ def dashboard(
     if record is not None and replay is not None:
         raise Usage("--record and --replay cannot be used together")
     need_terminal()
+    if replay is None and not readonly:
+        offer_cluster(ctl)
     tell_opening()
     # until the first screen is there: imports leave nothing to collect
     gc.disable()
@@ -52,6 +54,7 @@ def dashboard(
     from kvctl.console.app import Console
     from kvctl.console.ending import run_console
     from kvctl.console.model.asker import Asker, Mute
+    from kvctl.console.traffic import Traffic
 
     cluster = None if replay is not None else _cluster(ctl)
     feed = _replayed(replay) if replay is not None else _live(ctl, record, cluster)
@@ -63,9 +66,36 @@ def dashboard(
         asker=asker,
         cluster=cluster,
         commands=partial(offers, ctl.connect),
+        traffic=Traffic(ctl.connect),
     )
     tell_opening(over=True)
     raise typer.Exit(run_console(app))
+
+
+def offer_cluster(ctl: Ctl) -> None:
+    """Ask whether to start a cluster, if none is known or the last one is stopped, and start it."""
+    from kvctl.client import endpoints
+    from kvctl.client.errors import NoEndpoint
+    from kvctl.local import cluster as local
+    from kvctl.output import escape, suggest
+
+    if not sys.stdin.isatty():
+        return
+    try:
+        kind, _, name = endpoints.resolve(ctl.connect).origin.partition(" ")
+        if kind != "cluster" or local.load(name).running():
+            return
+        question = f"Cluster {name} is stopped. Start it"
+    except NoEndpoint:
+        if local.names():  # its file cannot be read: that is the error to tell
+            return
+        name, question = "local", "There is no cluster. Start five nodes on this machine"
+    line = "kvctl up" if name == "local" else suggest("kvctl up --name {}", name)
+    print(escape(f"{question} ({line})? [Y/n] "), end="", file=sys.stderr, flush=True)
+    if sys.stdin.readline().lower() in ("\n", "y\n", "yes\n"):
+        from kvctl.cli.nodes.up import up
+
+        up(ctl, name=name)
 
 
 def tell_opening(*, over: bool = False) -> None:

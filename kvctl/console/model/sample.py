@@ -10,7 +10,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from kvctl.render.faults import Listed
-from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.requests import ClusterReport, Event
 from kvnode.protocol.ring import Q_MAX, Q_MIN, Ring
 from kvnode.protocol.types import NodeId
@@ -51,6 +51,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Faults of processes. Faults inside nodes are in the reports."""
     problem: str = ""
     """Why nothing could be seen; empty when something was."""
+    traces: tuple[ExchangeTrace, ...] = ()
+    """The newest exchanges that repaired keys since the last poll, or else the last exchange."""
 
 
 def nonsense(answer: ClusterReport) -> str:

@@ -22,7 +22,7 @@ from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.console.model.sample import GONE, HELD, RUNS, NodeProcess, Sample, nonsense
 from kvnode.protocol import requests as m
-from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
 
@@ -42,6 +42,7 @@ DIRECT_S = 0.5
 OWN_MS = 50
 """How long those wait for the others: only their own reports are needed."""
 EVENTS_S = 0.3
+TRACES_A_SAMPLE = 4
 ADDRESSES_MAX = 256
 STOP_S = 2.0
 
@@ -121,7 +122,7 @@ class Poller:
         fresh = [node for node in self._silent if node not in reports.keys() | gone | self._was]
         reports |= self._direct(client, fresh)
         self._was = set(self._silent)
-        events = self._events(client, reports)
+        events, traces = self._events(client, reports)
         if self._late:
             self._late = False
             self._avoid(before)
@@ -131,6 +132,7 @@ class Poller:
             reports=tuple(reports.get(member.id) for member in answer.ring.members),
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
+            traces=traces,
         )
 
     def _status(
@@ -190,23 +192,31 @@ class Poller:
                 found |= {r.id: r for r in outcome.reports if r is not None and r.id == node}
         return found
 
-    def _events(self, client: Client, reports: Mapping[NodeId, NodeReport]) -> tuple[m.Event, ...]:
-        """Fetch the new events of each node that reported. A restarted node counts from 1 again."""
+    def _events(
+        self, client: Client, reports: Mapping[NodeId, NodeReport]
+    ) -> tuple[tuple[m.Event, ...], tuple[ExchangeTrace, ...]]:
+        """Fetch the new events and traces of each node that reported. A restarted node counts its
+        events from 1 again.
+        """
         after = {}
         for node, report in reports.items():
             boot, number = self._told.get(node, (report.boot, 0))
             after[node] = number if boot == report.boot else 0
         outcomes = client.admin.ask_each(
-            lambda rid, node: m.Events(rid, after[node]), after, EVENTS_S
+            lambda rid, node: m.Events(rid, after[node], traces=True), after, EVENTS_S
         )
         found: list[m.Event] = []
+        traces: list[ExchangeTrace] = []
         for node, outcome in outcomes.items():
             if isinstance(outcome, m.EventList):
                 events = [e for e in outcome.events if e.node == node and e.number > after[node]]
                 found += events
+                traces += [trace for trace in outcome.traces if trace.node == node]
                 last = max((e.number for e in events), default=after[node])
                 self._told[node] = (reports[node].boot, last)
-        return tuple(found)
+        traces.sort(key=lambda trace: trace.ended_ms)
+        repairs = [trace for trace in traces if trace.keys_repaired][-TRACES_A_SAMPLE:]
+        return tuple(found), tuple(repairs or traces[-1:])
 
     def _learn(self, ring: Ring) -> None:
         """Remember the addresses of all members, in case the known ones disappear."""

@@ -15,13 +15,15 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
+from kvctl.console.model.progress import exchanges_left
 from kvctl.console.model.rates import LastReport, Rates, percentiles, rates_of, total
 from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
 from kvctl.facts.faults import Told
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
 from kvctl.render.faults import Listed, of_nodes
-from kvnode.protocol.reports import NodeReport
+from kvctl.render.merkle import keys_covered
+from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.requests import Event
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
@@ -33,6 +35,7 @@ POINTS_MAX_LARGE = 120
 LARGE = 32
 EVENTS_MAX = 2_000
 WINDOWS_MAX = 200
+TRACES_MAX = 100
 SINCE_MS_MAX = 3_600_000
 """A fault that claims an older start, or one in the future, starts when it was first seen."""
 
@@ -64,6 +67,7 @@ class Point(Struct, frozen=True, gc=False):
     """Repaired keys per second."""
     hints_for: tuple[tuple[NodeId, int], ...] = ()
     nodes: tuple[NodePoint, ...] = ()
+    exchanges_left: int | None = None
 
 
 class NodeRow(Struct, frozen=True):
@@ -125,6 +129,14 @@ class Window(Struct, frozen=True):
     until_ms: int | None = None
 
 
+class SeenTrace(Struct, frozen=True):
+    """The trace of an exchange."""
+
+    trace: ExchangeTrace
+    keys: int
+    """About how many keys its partition had at that time."""
+
+
 class ClusterView(Struct, frozen=True, kw_only=True):
     """Everything the pages show."""
 
@@ -142,6 +154,8 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     events: tuple[Event, ...] = ()
     points: tuple[Point, ...] = ()
     last_reports: Mapping[NodeId, LastReport] = {}
+    traces: tuple[SeenTrace, ...] = ()
+    """Exchanges that repaired keys, oldest first; while there are none, the last other one."""
 
     @property
     def problem(self) -> str:
@@ -196,7 +210,20 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         events=events,
         points=(*view.points[-most + 1 :], point),
         last_reports=kept,
+        traces=_traces(view.traces, sample, ring),
     )
+
+
+def _traces(old: tuple[SeenTrace, ...], sample: Sample, ring: Ring) -> tuple[SeenTrace, ...]:
+    """Add the traces of a sample."""
+    known = [seen.trace for seen in old]
+    new = [
+        SeenTrace(trace, keys_covered(trace, ring, sample.reports))
+        for trace in sample.traces
+        if trace not in known and 0 <= trace.partition < ring.q
+    ]
+    repairs = [seen for seen in (*old, *new) if seen.trace.keys_repaired]
+    return tuple(repairs[-TRACES_MAX:] or (*old, *new)[-1:])
 
 
 def _blind(
@@ -384,4 +411,5 @@ def _point(
         repaired_s=total(r.repaired_s for r in all_rates),
         hints_for=tuple(waiting.items()),
         nodes=tuple(row.point for row in rows),
+        exchanges_left=exchanges_left(sample.reports),
     )

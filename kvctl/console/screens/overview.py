@@ -12,6 +12,7 @@ from typing import ClassVar
 
 from textual.binding import BindingType
 from textual.containers import Horizontal, Vertical
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
@@ -29,9 +30,11 @@ from kvctl.console.screens.node import NodePage
 from kvctl.console.text import cells
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.figures import count, rate, size, took
+from kvctl.console.text.ringscene import DOZEN, RingScene, title_of
 from kvctl.console.text.status import TONES, WIDE, answer_of
 from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
+from kvctl.console.widgets.drawing import RingDrawing
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import Column, KeyTable
@@ -42,6 +45,10 @@ PLOT_MS = 60_000
 TALL = 30
 """The height from which events have a frame of their own."""
 TROUBLES_MOST = 9
+TROUBLES_BELOW_RING = 6
+AROUND_RING = 15
+"""Lines that the rest of the page needs above and below the circle, without the answer."""
+RING_MOST = 24
 ANSWER_LINES_LOW = 2
 """Lines of the answer on a very low terminal: the word is in the first one."""
 MIDDLE = {"-wide": (8, 10), "-narrow": (5, 8)}
@@ -83,6 +90,7 @@ class Overview(Page):
 
     NAME = "overview"
     ANSWERS = True
+    INVITES_TRAFFIC = True
     FOCUS = "#troubles"
     BINDINGS: ClassVar[list[BindingType]] = bindings(KEYS)
 
@@ -91,8 +99,12 @@ class Overview(Page):
         yield Text(id="verdict")
         yield Text(id="strip", classes="frame")
         with Horizontal(id="middle"):
-            yield KeyTable(NODE_COLUMNS, id="nodes", empty="no node has answered yet", opens="node")
-            yield Plot(took, id="plot", empty="no requests")
+            yield RingDrawing(self.board.picture_ms, id="circle")
+            with Horizontal(id="figures"):
+                yield KeyTable(
+                    NODE_COLUMNS, id="nodes", empty="no node has answered yet", opens="node"
+                )
+                yield Plot(took, id="plot", empty="no requests")
         yield KeyTable(TROUBLE_COLUMNS, id="troubles", empty="nothing is wrong", opens="details")
         with Vertical(id="below"):
             yield Text(id="events", classes="frame")
@@ -113,22 +125,46 @@ class Overview(Page):
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
         self._show_answer(view)
-        strip = self.query_one("#strip", Text)
-        strip.show(strip_lines(view, strip.size.width))
-        strip.border_subtitle = cells.scale(view, strip.size.width)
         rows = [node_row(row) for row in worst_first(view)]
         self.query_one("#nodes", KeyTable).show(rows)
+        self._show_ring(view)
         troubles = troubles_of(view, now_ms)
         self._commands = {trouble.key: trouble.command for trouble in troubles}
         listed = self.query_one("#troubles", KeyTable)
         listed.show([trouble_row(trouble) for trouble in troubles])
         # The events get the lines that the troubles do not need.
         tall = self.size.height >= TALL
-        listed.styles.height = min(len(troubles) + 3, TROUBLES_MOST) if tall else "1fr"
+        most = TROUBLES_BELOW_RING if self._roomy else TROUBLES_MOST
+        listed.styles.height = min(len(troubles) + 3, most) if tall else "1fr"
         events = self.query_one("#events", Text)
         events.show(event_lines(self.board.all_events(), max(1, events.size.height)))
         if self.size.width >= WIDE:
             self._show_latency(view)
+
+    @property
+    def _roomy(self) -> bool:
+        """Whether there is room for the ring as a circle."""
+        return self.has_class("-wide", "-tall")
+
+    def _show_ring(self, view: ClusterView) -> None:
+        """Show the ring as a circle, or else as a line."""
+        circle, strip = self.query_one(RingDrawing), self.query_one("#strip", Text)
+        if not self._roomy:
+            strip.show(strip_lines(view, strip.size.width))
+            strip.border_subtitle = cells.scale(view, strip.size.width)
+        elif view.ring is None:
+            circle.draw(None)
+        else:
+            nodes = self.query_one("#nodes", KeyTable)
+            chosen = nodes.cursor_key if len(view.rows) > DOZEN else ""
+            scene = RingScene(view, view.ring, selected=chosen)
+            circle.border_title = Content(title_of(scene))
+            circle.draw(scene)
+
+    def on_key_table_row_highlighted(self, event: KeyTable.RowHighlighted) -> None:
+        """Show the arcs of the node that is selected now, if there are too many for all."""
+        if event.table.id == "nodes" and len(self.board.view.rows) > DOZEN:
+            self._show_ring(self.board.view)
 
     def _show_answer(self, view: ClusterView) -> None:
         """Show the availability, and give the nodes as many lines as they need."""
@@ -140,7 +176,10 @@ class Overview(Page):
         answer.show(lines)
         answer.styles.height = len(lines)
         least, most = MIDDLE["-wide" if self.has_class("-wide") else "-narrow"]
-        self.query_one("#middle").styles.height = min(max(least, len(view.rows) + 3), most)
+        nodes = min(max(least, len(view.rows) + 3), most)
+        circle = min(self.size.height - AROUND_RING - len(lines), RING_MOST)
+        self.query_one("#middle").styles.height = circle if self._roomy else nodes
+        self.query_one("#nodes").styles.height = nodes if self._roomy else "1fr"
 
     def _show_latency(self, view: ClusterView) -> None:
         since_ms = max(view.at_ms - PLOT_MS, 0)

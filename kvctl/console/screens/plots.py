@@ -79,6 +79,7 @@ class Plots(Page):
     """Four plots."""
 
     NAME = "plots"
+    INVITES_TRAFFIC = True
     FOCUS = "#none"
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
 

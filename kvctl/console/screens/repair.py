@@ -1,8 +1,8 @@
-"""Repair: how far each node has compared its replicas with other owners, and the running exchanges.
+"""Repair: the hash trees of one exchange, step by step; or the counters of all nodes.
 
-Promises: the figures are the nodes' own, counted since their start; each running exchange is shown
-at its current step. Never: shows a percentage: how much two replicas differ is known only at the
-end.
+Promises: trees and figures are the nodes' own; an exchange that is being stepped through stays, however
+many others end. Never: shows a share of one exchange: how much two replicas differ is known only at
+its end.
 """
 
 from __future__ import annotations
@@ -12,20 +12,23 @@ from typing import ClassVar
 
 from textual.binding import BindingType
 from textual.widget import Widget
+from textual.widgets import Input
 
 from kvctl.console.actions import Action
-from kvctl.console.keymap import Key, bindings
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.keymap import OTHER_VIEW, Key, bindings
+from kvctl.console.model.view import ClusterView, NodeRow, SeenTrace
 from kvctl.console.page import Page
 from kvctl.console.screens.node import NodePage
 from kvctl.console.screens.partition import PartitionPage
 from kvctl.console.text.events import event_lines
-from kvctl.console.text.figures import count, rate, size, span
+from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line
+from kvctl.console.text.figures import clock, count, rate, size, span
 from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Line
+from kvctl.console.widgets.tones import Line, wrapped
 from kvctl.output import show
+from kvctl.render.merkle import paths_of
 from kvctl.render.repair import repair_word
 from kvnode.protocol.reports import ExchangeView
 
@@ -56,6 +59,36 @@ EXCHANGE_COLUMNS = (
     Column("REPAIRED", right=True),
     Column("BYTES", right=True, rank=1),
 )
+TRACE_COLUMNS = (
+    Column("AT"),
+    Column("PARTITION", right=True),
+    Column("BETWEEN", most=32),
+    Column("HASHES", right=True),
+    Column("KEYS", right=True),
+    Column("REPAIRED", right=True),
+    Column("BYTES", right=True, rank=1),
+)
+LAST = "last"
+"""The row that always stands for the newest exchange."""
+TREE_KEYS = (
+    Key(
+        id="tree_on",
+        keys="right",
+        action="step(1)",
+        label="Step",
+        about="go through the exchange step by step, from its root",
+        show=True,
+    ),
+    Key(id="tree_back", keys="left", action="step(-1)", label="Step back", about="one step back"),
+    Key(
+        id="tree_path",
+        keys="o",
+        action="path",
+        label="Other path",
+        about="follow another branch that differed",
+        show=True,
+    ),
+)
 ACTS = (
     Key(
         id="run_repair",
@@ -80,11 +113,19 @@ class Repair(Page):
     """The repair of all nodes."""
 
     NAME = "repair"
-    FOCUS = "#walks"
-    BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
+    FOCUS = "#traces, #walks"
+    BINDINGS: ClassVar[list[BindingType]] = [
+        *bindings(TREE_KEYS, priority=True),  # a table would scroll sideways
+        *bindings((OTHER_VIEW, *ACTS)),
+    ]
 
     def body(self) -> Iterable[Widget]:
-        """A summary, the nodes, the running exchanges, and the latest events."""
+        """The bar; the trees and the exchanges that have ended; or else a summary, the nodes, the
+        running exchanges, and the latest events.
+        """
+        yield Text(id="progress")
+        yield Text(id="trees", classes="frame")
+        yield KeyTable(TRACE_COLUMNS, id="traces", empty="none yet", opens="partition")
         yield Text(id="sum")
         yield KeyTable(NODE_COLUMNS, id="by-node", empty="no node has answered yet", opens="node")
         yield KeyTable(
@@ -100,10 +141,96 @@ class Repair(Page):
         self.query_one("#by-node").border_title = "Nodes, since their start"
         self.query_one("#walks").border_title = "Running exchanges"
         self.query_one("#repaired").border_title = "Events"
+        self.query_one("#traces").border_title = "Exchanges"
+        self._held: SeenTrace | None = None
+        """The exchange that is being stepped through, or whose paths are."""
+        self._step: int | None = None
+        self._path = 0
         super().on_mount()
+
+    @property
+    def drawn(self) -> bool:
+        """Whether the trees are shown, and not the counters."""
+        return not self.has_class("other-view")
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the repair."""
+        self.query_one("#progress", Text).show([progress_line(view, self.size.width)])
+        if self.drawn:
+            rows = [trace_row(seen) for seen in reversed(view.traces)]
+            last = [trace_row(seen, LAST) for seen in view.traces[-1:]]
+            self.query_one("#traces", KeyTable).show([*last, *rows] if len(rows) > 1 else last)
+            self._show_trees()
+        else:
+            self._show_counters(view)
+
+    def _chosen(self) -> SeenTrace | None:
+        """The exchange that is held, or under the cursor, or the last one."""
+        traces, key = self.board.view.traces, self.query_one("#traces", KeyTable).cursor_key
+        under = next((seen for seen in traces if trace_key(seen) == key), None)
+        return self._held or under or (traces[-1] if traces else None)
+
+    def _show_trees(self) -> None:
+        trees, seen = self.query_one("#trees", Text), self._chosen()
+        if seen is None:
+            trees.border_title, trees.border_subtitle = "Hash trees", ""
+            trees.show(wrapped(((NO_TRACE, "dim"),), trees.size.width))
+            return
+        trace, paths = seen.trace, paths_of(seen.trace)
+        at = self._path % len(paths)
+        trees.border_title = f"Hash trees of partition {trace.partition}, {clock(trace.ended_ms)}"
+        trees.border_subtitle = "● differs  ○ equal" + f"  path {at + 1} of {len(paths)}" * (
+            len(paths) > 1
+        )
+        trees.show(exchange_lines(seen, paths[at], self._step, *trees.size))
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for the keys of the trees while the counters are shown, or a line is typed."""
+        if action in ("step", "path"):
+            return self.drawn and not isinstance(self.focused, Input)
+        return super().check_action(action, parameters)
+
+    def action_view(self) -> None:
+        """Change between the trees and the counters."""
+        self.toggle_class("other-view")
+        self.take_focus()
+        self.refresh_bindings()
+        self.renew()
+
+    def action_step(self, by: int) -> None:
+        """Go one step on or back. Before the first and after the last, the whole exchange is shown."""
+        seen = self._chosen()
+        if seen is not None:
+            paths = paths_of(seen.trace)
+            steps = [*range(paths[self._path % len(paths)].steps), None]
+            at = steps.index(self._step) if self._step in steps else -1
+            self._step = steps[(at + by) % len(steps)]
+            self._held = seen if self._step is not None or self._path else None
+            self._show_trees()
+
+    def action_path(self) -> None:
+        """Follow the next path of the exchange."""
+        self._held, self._step, self._path = self._chosen(), None, self._path + 1
+        self._show_trees()
+
+    def on_key_table_row_highlighted(self, event: KeyTable.RowHighlighted) -> None:
+        """Show the exchange that is selected now."""
+        if event.table.id == "traces":
+            self._let_go()
+
+    def _let_go(self) -> None:
+        self._held, self._step, self._path = None, None, 0
+        self._show_trees()
+
+    def end_prompt(self) -> bool:
+        """Close the prompt, or remove the filter, or let go of the exchange that is held."""
+        if super().end_prompt():
+            return True
+        held = self._held is not None
+        self._let_go()
+        return held
+
+    def _show_counters(self, view: ClusterView) -> None:
         exchanges = running(view)
         self.query_one("#sum", Text).show([summary_line(view, len(exchanges))])
         self.query_one("#by-node", KeyTable).show([node_row(row) for row in view.rows])
@@ -126,11 +253,18 @@ class Repair(Page):
         """Open a node, or the partition of an exchange."""
         if event.table.id == "by-node":
             self.app.push_screen(NodePage(self.board, event.key))
+        elif event.table.id == "traces":
+            if (seen := self._chosen()) is not None:
+                self.app.push_screen(PartitionPage(self.board, seen.trace.partition))
         else:
             self.app.push_screen(PartitionPage(self.board, int(event.key.partition(" ")[0])))
 
     def subject(self) -> Action:
-        """Return the command that repairs the selected partition, or that shows the repair."""
+        """Return the command that prints the trees, repairs the selected partition, or shows the
+        repair.
+        """
+        if self.drawn and (seen := self._chosen()) is not None:
+            return Action(("explain", "--partition", str(seen.trace.partition)))
         walk = self.query_one("#walks", KeyTable)
         if walk.has_focus and walk.cursor_key:
             return Action(("repair", "run", "--partition", walk.cursor_key.partition(" ")[0]))
@@ -209,5 +343,27 @@ def exchange_row(node: str, exchange: ExchangeView) -> table.Row:
             count(exchange.keys_compared),
             (count(exchange.keys_repaired), "good" if exchange.keys_repaired else "plain"),
             size(exchange.bytes_sent),
+        ),
+    )
+
+
+def trace_key(seen: SeenTrace) -> str:
+    """Return what tells an exchange from all others."""
+    return f"{seen.trace.partition} {seen.trace.node} {seen.trace.peer} {seen.trace.ended_ms}"
+
+
+def trace_row(seen: SeenTrace, key: str = "") -> table.Row:
+    """Return the table row of an exchange that has ended."""
+    trace = seen.trace
+    return table.Row(
+        key or trace_key(seen),
+        (
+            (key, "accent") if key else clock(trace.ended_ms),
+            str(trace.partition),
+            f"{show(trace.node)} > {show(trace.peer)}",
+            count(trace.nodes_compared),
+            count(trace.keys_compared),
+            (count(trace.keys_repaired), "good" if trace.keys_repaired else "plain"),
+            size(trace.bytes_sent),
         ),
     )

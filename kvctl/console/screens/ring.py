@@ -1,28 +1,48 @@
-"""Ring: every partition as a cell.
+"""Ring: a circle with the nodes and the way of a key, or every partition as a cell.
 
-Promises: each cell shows the figures of one partition; a legend explains letters and marks. Never:
+Promises: a key is marked while it is typed; each cell shows the figures of one partition; a
+legend explains letters and marks. Never:
 hides a partition without a quorum: it has a mark, and the title counts it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import ClassVar
 
+from textual import work
 from textual.binding import BindingType
+from textual.containers import Horizontal
+from textual.content import Content
 from textual.widget import Widget
 
+from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
-from kvctl.console.keymap import REPAIR_PARTITION, bindings
+from kvctl.console.keymap import OTHER_VIEW, REPAIR_PARTITION, Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
+from kvctl.console.screens.key import KeyPage
+from kvctl.console.screens.node import NodePage
 from kvctl.console.screens.partition import PartitionPage, owner_lines
 from kvctl.console.text import cells
+from kvctl.console.text.ringscene import (
+    DOZEN,
+    RingScene,
+    legend_lines,
+    share_lines,
+    title_of,
+    way_line,
+    way_lines,
+)
+from kvctl.console.widgets.drawing import RingDrawing
 from kvctl.console.widgets.grid import Cells, PartitionCell
 from kvctl.console.widgets.pane import Text
-from kvctl.console.widgets.tones import Cell, Line
+from kvctl.console.widgets.prompt import FILTER
+from kvctl.console.widgets.tones import Cell, Line, text_of, wrapped
 from kvctl.output import show
-from kvnode.protocol.ring import SLOTS, Ring
+from kvnode.protocol.requests import Plan
+from kvnode.protocol.ring import SLOTS, Ring, partition_of
 
 MARKS = "ABC3 owners A, B and C; 3 are live   · one failure away   ! no quorum"
 FRAME = 2
@@ -34,29 +54,111 @@ AROUND = 4
 PREVIEW = 9
 """How many lines the selected partition can use. It has at least `ABOUT`."""
 ABOUT = 4
+PLAN_S = 3.0
+READING = (
+    "The hash of a key is a place on this ring. The ring is cut into {q} partitions, and each has {n} "
+    "owners that keep its keys."
+)
+INVITE: Line = (
+    *(("/  ", "head"), "type a key   "),
+    *(("←→ ", "head"), "partitions   "),
+    *(("↑↓ ", "head"), "one node's arcs"),
+)
+FIND = Key(
+    id="ring_key",
+    keys="slash",
+    action="find",
+    label="Key",
+    about="type a key, and see its place, its owners and its fallbacks",
+    show=True,
+    shown_as="/",
+)
+MOVES = (
+    Key(id="ring_left", keys="left", action="turn(-1)", label="Left", about="previous partition"),
+    Key(id="ring_right", keys="right", action="turn(1)", label="Right", about="next partition"),
+    Key(id="ring_up", keys="up,k", action="choose(-1)", label="Up", about="previous node"),
+    Key(id="ring_down", keys="down,j", action="choose(1)", label="Down", about="next node"),
+    Key(
+        id="open",
+        keys="enter",
+        action="open",
+        label="Open",
+        about="open the key, the partition or the node that is marked",
+        show=True,
+    ),
+)
 
 
 class RingScreen(Page):
-    """All partitions."""
+    """All partitions, as a circle or as a grid."""
 
     NAME = "ring"
     FOCUS = "#grid"
-    BINDINGS: ClassVar[list[BindingType]] = bindings((REPAIR_PARTITION,))
+    INVITES_TRAFFIC = True
+    BINDINGS: ClassVar[list[BindingType]] = bindings((FIND, OTHER_VIEW, *MOVES, REPAIR_PARTITION))
 
     def body(self) -> Iterable[Widget]:
-        """The cells, and the selected partition."""
+        """The circle with the way of a key; the cells with the selected partition."""
+        with Horizontal(id="drawn"):
+            yield RingDrawing(self.board.picture_ms, id="circle")
+            yield Text(id="way", classes="frame")
+        yield Text(id="way-line")
         yield Cells(id="grid")
         yield Text(id="about", classes="frame")
 
     def on_mount(self) -> None:
-        """Set the titles."""
+        """Set the titles, and look for a staged plan regularly."""
         self.query_one("#grid").border_title = "Ring"
         self.query_one("#about").border_title = "Partition"
-        self._only = ""
+        self.query_one(Cells).can_focus = False
+        self._only = self._node = ""
+        self._key = b""
+        self._marked = False
+        """Whether the partition under the cursor is marked on the circle."""
+        self._plan: Plan | None = None
+        self._asking = False
         super().on_mount()
+        self._ask_plan()
+        self.set_interval(PLAN_S, self._ask_plan)
+
+    def filter_hint(self) -> str:
+        """Return what the prompt asks for in this view."""
+        return "a key, to see where it lives" if self.drawn else "text in the name of an owner"
+
+    @property
+    def drawn(self) -> bool:
+        """Whether the circle is shown, and not the grid."""
+        return not self.has_class("other-view")
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the ring."""
+        if self.drawn:
+            self._show_circle(view)
+        else:
+            self._show_grid(view)
+
+    def _show_circle(self, view: ClusterView) -> None:
+        circle, way = self.query_one(RingDrawing), self.query_one("#way", Text)
+        if view.ring is None:
+            circle.draw(None)
+            return
+        plan = self._plan if self._plan and self._plan.epoch == view.ring.epoch else None
+        scene = RingScene(
+            view,
+            view.ring,
+            key=self._key,
+            partition=self._cursor(view.ring) if self._marked else None,
+            selected=self._node,
+            plan=plan.ring if plan is not None else None,
+        )
+        circle.border_title = Content(title_of(scene))
+        circle.draw(scene)
+        marked = scene.partition is not None
+        way.border_title = "Key" if self._key else "Partition" if marked else "How to read it"
+        way.show(panel_lines(scene, way.size.width))
+        self.query_one("#way-line", Text).show([(" ", *(way_line(scene) if marked else INVITE))])
+
+    def _show_grid(self, view: ClusterView) -> None:
         grid, ring = self.query_one(Cells), view.ring
         if ring is None:
             grid.show(())
@@ -68,6 +170,64 @@ class RingScreen(Page):
             about.show(preview_lines(view, grid.cursor, self.size.width - 4))
         else:
             about.show(about_lines(view, grid.cursor, self.size.width - 4))
+
+    def _cursor(self, ring: Ring) -> int:
+        return self.query_one(Cells).cursor % ring.q
+
+    @work(group="plan")
+    async def _ask_plan(self) -> None:
+        """Fetch the plan, whose moves are drawn before they are committed."""
+        if self._asking or not (self.is_current and self.drawn) or self.board.state.held:
+            return
+        self._asking, plan = True, None
+        with suppress(KvError):  # the status lines say when nobody answers
+            plan = await self.board.asker.ask(lambda client: client.admin.plan())
+        self._asking = False
+        self._plan = plan if plan is not None and plan.changes and not plan.problem else None
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for the keys of the circle while the grid is shown, or a line is typed."""
+        if action in ("find", "turn", "choose", "open"):
+            return self.drawn and self.focused is None
+        return super().check_action(action, parameters)
+
+    def action_view(self) -> None:
+        """Change between the circle and the grid."""
+        self.toggle_class("other-view")
+        self.query_one(Cells).can_focus = not self.drawn
+        self.take_focus()
+        self.refresh_bindings()
+        self.renew()
+
+    def action_find(self) -> None:
+        """Ask for a key."""
+        self.prompt(FILTER)
+
+    def action_turn(self, by: int) -> None:
+        """Mark the next partition, or the previous one."""
+        if self.board.view.ring is not None:
+            grid = self.query_one(Cells)
+            grid.cursor = (grid.cursor + by * self._marked) % self.board.view.ring.q
+            self._key, self._marked = b"", True
+            self.renew()
+
+    def action_choose(self, by: int) -> None:
+        """Select the next node, or the previous one. After the last one comes none, if all fit."""
+        rows = self.board.view.rows
+        nodes = [""] * (len(rows) <= DOZEN) + [str(row.id) for row in rows]
+        at = nodes.index(self._node) if self._node in nodes else 0
+        self._node = nodes[(at + by) % len(nodes)]
+        self.renew()
+
+    def action_open(self) -> None:
+        """Open the key, or else the partition or the node that is marked."""
+        ring = self.board.view.ring
+        if self._key:
+            self.app.push_screen(KeyPage(self.board, self._key))
+        elif not self._marked and self.board.view.row(self._node) is not None:
+            self.app.push_screen(NodePage(self.board, self._node))
+        elif ring is not None:
+            self.app.push_screen(PartitionPage(self.board, self._cursor(ring)))
 
     def _share_out(self, grid: Cells) -> bool:
         """Give the cells the lines that they need. Returns whether many are left for the selected
@@ -96,23 +256,51 @@ class RingScreen(Page):
         self.app.push_screen(PartitionPage(self.board, event.partition))
 
     def filter(self, text: str) -> None:
-        """Show only partitions that a node with this text in its name owns."""
-        self._only = text
+        """Mark a key on the circle. In the grid, show only partitions that a node with this text in
+        its name owns.
+        """
+        ring = self.board.view.ring
+        if not self.drawn:
+            self._only = text
+        else:
+            self._key = text.encode("utf-8", "surrogateescape")
+            if self._key and ring is not None:
+                self.query_one(Cells).cursor = partition_of(self._key, ring.q)
         self.renew()
 
     def end_prompt(self) -> bool:
-        """Close the prompt, or else remove the filter. The filter of this page is not a table's."""
-        had = bool(self._only)
-        self._only = ""
-        return super().end_prompt() or had
+        """Close the prompt, or else remove the filter and the marks, which are no table's."""
+        if super().end_prompt():
+            return True
+        had = bool(self._only or self._key or self._marked or self._node)
+        self._only, self._key, self._marked, self._node = "", b"", False, ""
+        self.renew()
+        return had
 
     def subject(self) -> Action:
-        """Return the command that repairs the selected partition."""
+        """Return the command that explains the key, or that repairs the selected partition."""
+        if self._key and self.drawn:
+            return Action(("explain", "--", self._key.decode("utf-8", "surrogateescape")))
+        return self._repair()
+
+    def _repair(self) -> Action:
         return Action(("repair", "run", "--partition", str(self.query_one(Cells).cursor)))
 
     def action_repair(self) -> None:
         """Repair the selected partition."""
-        self.board.act(self.subject())
+        self.board.act(self._repair())
+
+
+def panel_lines(scene: RingScene, width: int) -> list[Line]:
+    """The way of the marked key, or else how to read the circle; then what its marks mean."""
+    lines: list[Line] = []
+    if scene.partition is not None:
+        quorum = "".join(map(text_of, cells.quorum_line(scene.view, scene.partition)))
+        lines += [*way_lines(scene), (), *wrapped((quorum,), width), ()]
+    else:
+        lines += wrapped((READING.format(q=scene.ring.q, n=scene.ring.n),), width)
+        lines += [(), INVITE[:2], INVITE[2:4], INVITE[4:], (), *share_lines(scene, width), ()]
+    return [*lines, *legend_lines(scene)]
 
 
 def cell_of(view: ClusterView, ring: Ring, partition: int, only: str = "") -> PartitionCell:

@@ -5,6 +5,9 @@ events.py     events, with similar ones folded into one line
 facts.py      one node in words
 matrix.py     how each node sees every other node
 cells.py      the ring as a line of cells
+ringscene.py  what the drawn ring shows: its nodes, the way of a key, the moves
+ringpicture.py  that scene as a circle, on a `canvas.py` of half-blocks and braille
+exchanges.py  the bar of the repair, and one exchange with its caption
 help.py       the keys of a page, and what its words mean, from `words.py`
 figures.py    numbers, sizes and times in the form people read
 summary.py    a whole recording in figures

@@ -42,6 +42,11 @@ def _of(*names: str, **others: str) -> dict[str, str]:
 WORDS: Mapping[str, Mapping[str, str]] = {
     "overview": _of("quorum", "owner", "live", *NODE),
     "ring": _of("quorum", "owner", "live")
+    | {
+        "arc": "a few partitions, in the colour of the first owner of one of them.",
+        "fallback": "a node that keeps a write as a hint while an owner is out of reach.",
+        "to come": "hints that other nodes keep for this one.",
+    }
     | {"ABC2·": "owners A, B and C, 2 of them live. · is one failure away, ! has no quorum."},
     "nodes": _of(*NODE, "FOR IT", "ERR/S", "PHI", "CPU", "OWNS", "CLIENTS", "COMMANDS/S"),
     "hints": {
@@ -53,6 +58,8 @@ WORDS: Mapping[str, Mapping[str, str]] = {
     },
     "repair": _of("exchange")
     | {
+        "hash tree": "each hash stands for all keys below it, so equal hashes end the search.",
+        "path": "one way from the root to keys that differed. A node records up to four.",
         "WAITING": "exchanges that have not begun yet.",
         "HASHES": "how many hashes of the trees were compared, and KEYS, how many keys.",
         "REPAIRED": "keys that differed and are equal now.",

@@ -3,6 +3,7 @@ selects something.
 
 table.py         a table whose cursor follows its row
 grid.py          the partitions as cells
+drawing.py       the ring as a circle
 plot.py          a plot over time
 pane.py          lines of text, with or without scrolling
 dialogs.py       confirmations, forms and texts over a page

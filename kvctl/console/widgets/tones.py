@@ -14,6 +14,7 @@ from typing import TypeAlias
 from rich.cells import cell_len, set_cell_size
 from rich.segment import Segment
 from rich.style import Style
+from textual.color import Color
 from textual.strip import Strip
 from textual.widget import Widget
 
@@ -28,6 +29,14 @@ GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN = "good", "warn", "bad", "dim", "head"
 FAULT, ONE, TWO, THREE = "fault", "one", "two", "three"
 """Tones of plots: the time of a fault, and up to three series."""
 TONES = (GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN, FAULT, ONE, TWO, THREE)
+COLOURS = (
+    "#4e9ff5", "#f5a142", "#4fc98a", "#c583f0", "#f2709c", "#3ccfd9",
+    "#d9cf4a", "#8088ff", "#e8765a", "#9bcf53", "#c9a27e", "#8fb3c9",
+)  # fmt: skip
+"""The tones of nodes. They are the same in every theme, and stand out on dark and light grounds."""
+MIXED = {"faint": "plain/35", "red": "bad/100"}
+"""Tones that are made of others. A drawing may mix its own: `warn/50` is half as strong, `one on two`
+has a background, and `ground` is the colour of the widget. `bright` is plain and bold."""
 TONE_CLASSES = {f"tone--{tone}" for tone in (*TONES, "cursor", "blur")}
 """The component classes of every screen. Textual computes each of them at every change of screen or
 focus, so widgets share those of their screen."""
@@ -127,6 +136,15 @@ class Toned(Widget):
 
     def _style_of(self, name: str) -> Style:
         """Compute the style of a tone over the widget's background."""
+        if name == "bright":
+            return self.tone(PLAIN) + Style(bold=True)
+        if f"tone--{name}" not in TONE_CLASSES:
+            front, _, back = name.partition(" on ")
+            return Style(
+                color=self._mixed(front).rich_color,
+                bgcolor=self._mixed(back).rich_color if back else None,
+                bold=front == "ground" or None,
+            )
         styles = self.screen.get_component_styles(f"tone--{name}")
         ground = self.background_colors[1] + styles.background
         return (
@@ -136,6 +154,18 @@ class Toned(Widget):
             )
             + styles.text_style
         )
+
+    def _mixed(self, name: str) -> Color:
+        """Compute the colour of a tone that has no rule in the style sheet."""
+        ground = self.background_colors[1]
+        base, _, percent = MIXED.get(name, name).partition("/")
+        if base == "ground":
+            return ground
+        if base in COLOURS:
+            colour = Color.parse(base)
+        else:
+            colour = ground + self.screen.get_component_styles(f"tone--{base}").color
+        return ground.blend(colour, int(percent or 100) / 100)
 
     def painted(self, strip: Strip) -> Strip:
         """Draw the widget's own colours behind a strip."""

@@ -86,6 +86,7 @@ RUNS = {
     "scenario run": "{home}/short.toml",
     "simulate": "--seed 1 --jobs 1 --nodes 3 --clients redis --seconds 1",
     "bench": "--keys 2 --duration 10ms --in-flight 1",
+    "load": "--keys 2 --for 1ms",
     "demo": "",
     "node add": "",
     "cluster join": "n4 --dry-run",

@@ -1,0 +1,67 @@
+"""The repair in pictures: the bar over all partitions, and one exchange with its caption. Pure.
+
+Promises: a repair that does not move says what it waits for. Never: draws the trees itself: the command
+line draws the same ones, in `kvctl/render/merkle.py`.
+"""
+
+from __future__ import annotations
+
+from textwrap import wrap
+
+from kvctl.console.model.progress import repair_progress
+from kvctl.console.model.view import ClusterView, SeenTrace
+from kvctl.console.text.figures import span
+from kvctl.console.widgets.tones import Line
+from kvctl.output import show
+from kvctl.render.merkle import TreePath, cost_text, counted, step_text, tree_lines
+
+NO_TRACE = (
+    "No exchange has ended yet. Owners compare the hash trees of their partitions in the background, "
+    "and r compares all of them now."
+)
+
+
+def progress_line(view: ClusterView, width: int) -> Line:
+    """One bar for the repair of all partitions, with its time left."""
+    reports = [row.current for row in view.rows if row.current is not None]
+    if not reports:
+        return ((" no node answers: the state of the repair is not known", "warn"),)
+    known = [(p.at_ms, p.exchanges_left) for p in view.points if p.exchanges_left is not None]
+    progress = repair_progress(known)
+    silent = [show(row.id) for row in view.rows if not row.fresh]
+    paused = any(report.repair is not None and report.repair.paused for report in reports)
+    if progress is None:
+        share, text = 1.0, "paused" if paused else "no known difference"
+    else:
+        share = progress.done / (progress.done + progress.left)
+        if paused:
+            end = "paused"
+        elif progress.left_ms is not None:
+            end = f"{span(progress.left_ms + 999)} left"
+        elif silent or view.quorums.split:
+            end = f"waits for {','.join(silent[:3]) or 'the split to end'}"
+        else:
+            end = "time not known yet"
+        text = f"{share:.0%}  {counted(progress.left, 'exchange')} to go, {end}"
+    head = " all partitions "
+    room = max(8, width - len(head) - max(len(text), 44 if width > 100 else 0) - 3)
+    full = int(share * room)
+    tone = "good" if progress is None and not paused else "warn"
+    return ((head, "dim"), ("━" * full, tone), ("─" * (room - full), "faint"), (f"  {text}", tone))
+
+
+def exchange_lines(
+    seen: SeenTrace, path: TreePath, step: int | None, width: int, height: int
+) -> list[Line]:
+    """The trees up to a step, and at the bottom what that step did and what the exchange cost."""
+    at = path.steps - 1 if step is None else step
+    number = "" if step is None else f"Step {at + 1} of {path.steps}. "
+    said = wrap(number + step_text(seen.trace, path, at), max(20, width))
+    caption: list[Line] = [((part.center(width), "plain"),) for part in said]
+    caption.append(((cost_text(seen.trace, seen.keys).center(width), "head"),))
+    # The same room in each step, so that the trees do not change their shape while they grow.
+    room = height - (2 if width > 100 else 3)
+    whole = len(tree_lines(seen.trace, path, width, room))
+    above: list[Line] = [()] * (max(0, room - whole) // 2)
+    lines = [*above, *tree_lines(seen.trace, path, width, room, step)][: height - len(caption)]
+    return [*lines, *[()] * (height - len(lines) - len(caption)), *caption]

@@ -1,0 +1,355 @@
+"""The ring, drawn as a circle with its nodes. Pure.
+
+Promises: slot 0 is at the top, and slots grow clockwise; each arc has the colour of the first owner of
+one of its partitions, always the same; every partition without a quorum has a dot; without colour,
+letters and shapes say the same. Never: gives the place of a node a meaning: it owns arcs all around.
+
+    outside   the letters of the arcs, the mark of a key, a thin arc for each replica that moves
+    band      the arcs; dark where the first owner is out of reach
+    inside    the nodes, the way of a key, hints on their way, dots for lost quorums
+
+While the network is split, each side has a ring of its own, as that side sees it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from functools import lru_cache
+from itertools import pairwise
+from typing import NamedTuple
+
+from kvctl.console.text.canvas import XY, Canvas, between
+from kvctl.console.text.figures import count
+from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, STANDS_IN, RingScene, Stop
+from kvctl.console.widgets.tones import Line, fit, width_of
+from kvctl.facts.health import UP, reached, set_bits
+from kvctl.output import show
+from kvnode.protocol.ring import SLOTS, hash_slot, majority
+
+RADIUS_MIN = 7
+SIDE_CELLS_MIN = 24
+"""The least width of the ring of one side."""
+MARGIN = 2
+"""Pixels around the band, for what is drawn outside it."""
+CARD = 14
+"""The width of the text beside the ring that describes a node."""
+NAME_MAX = 8
+ARC_PIXELS_MIN = 2.3
+ARCS_A_NODE = 11
+"""More arcs than this for each node look like noise."""
+PHASES = 3
+"""Frames after which hints on their way are at the same places again."""
+SAMPLES = (0.125, 0.375, 0.625, 0.875)
+"""Where a pixel is probed, in both directions, to find how much of it the band covers."""
+
+
+class RingStyle(NamedTuple):
+    """How a picture is drawn."""
+
+    width: int
+    height: int
+    colour: bool = True
+    phase: int = 0
+
+
+class Circle(NamedTuple):
+    """Where one ring stands, and who sees it."""
+
+    x: int
+    y: int
+    radius: int
+    nodes: Sequence[str]
+    reach: frozenset[str]
+
+    @property
+    def inner(self) -> float:
+        """The radius of the inner edge of the band."""
+        return self.radius - max(2, round(self.radius * 0.16))
+
+    def at(self, turn: float, radius: float) -> XY:
+        """The point at a share of a whole turn, clockwise from the top."""
+        angle = turn * math.tau
+        return self.x + radius * math.sin(angle), self.y - radius * math.cos(angle)
+
+    def turn_of(self, node: str) -> float:
+        """The direction in which a node stands."""
+        return (self.nodes.index(node) + 0.5) / len(self.nodes)
+
+    def place_of(self, node: str) -> XY:
+        """The middle of the cell in which a node stands."""
+        share = 0 if len(self.nodes) == 1 else 0.62 if len(self.nodes) < 9 else 0.74
+        x, y = self.at(self.turn_of(node), self.inner * share)
+        return round(x), y // 2 * 2 + 1
+
+
+def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
+    """Draw the ring, or one ring for each side of a split."""
+    canvas = Canvas(style.width, style.height)
+    circles = _circles(scene, style)
+    if circles[0].radius < RADIUS_MIN:
+        return [(("too small for the ring", "dim"),)]
+    for circle in circles:
+        cards = len(circles) == 1 and circle.x - circle.radius - MARGIN >= CARD
+        way = scene.way(circle.reach)
+        _band(canvas, scene, circle, colour=style.colour)
+        _lost_quorums(canvas, scene, circle, by_side=len(circles) > 1)
+        _hints(canvas, scene, circle, style.phase)
+        _way(canvas, scene, circle, way)
+        _badges(canvas, scene, circle, style, notes=None if cards else way)
+        if cards:
+            _cards(canvas, scene, circle, way)
+    if len(circles) > 1:
+        _sides(canvas, scene, circles)
+    return canvas.lines()
+
+
+def arcs_of(scene: RingScene, radius: int) -> int:
+    """Into how many arcs a ring of this size is cut."""
+    fitting = int(math.tau * radius / (1.1 if scene.large else ARC_PIXELS_MIN))
+    wanted = min(fitting, ARCS_A_NODE * max(3, len(scene.nodes)))
+    return min(scene.ring.q, 1 << max(4, wanted.bit_length() - 1))
+
+
+def scale_text(scene: RingScene, style: RingStyle) -> str:
+    """Say what an arc stands for."""
+    each = scene.ring.q // arcs_of(scene, _circles(scene, style)[0].radius)
+    return f"an arc is {each} partition{'s' * (each > 1)} of {scene.ring.q}"
+
+
+def flowing(scene: RingScene) -> bool:
+    """Whether hints are being delivered, so that the picture moves."""
+    return any(held.hints.reachable and held.hints.count for held in scene.view.hints)
+
+
+def _circles(scene: RingScene, style: RingStyle) -> list[Circle]:
+    sides = scene.view.quorums.sides
+    if len(sides) < 2 or style.width // len(sides) < SIDE_CELLS_MIN:
+        radius = min(style.height, style.width // 2) - MARGIN
+        beside = style.width // 2 - MARGIN - CARD
+        radius = beside if radius * 0.8 <= beside < radius else radius
+        return [Circle(style.width // 2, style.height, radius, scene.named, scene.live)]
+    reach = reached(scene.ring, scene.view.sample.reports)
+    width = style.width // len(sides)
+    radius = min(style.height - 3, width // 2 - 1) - MARGIN
+    return [
+        Circle(
+            x=i * width + width // 2,
+            y=style.height - 3,
+            radius=radius,
+            nodes=[node for node in scene.named if node in side.nodes],
+            reach=frozenset(scene.nodes[at] for at in set_bits(reach[scene.index[side.nodes[0]]])),
+        )
+        for i, side in enumerate(sides)
+    ]
+
+
+@lru_cache(maxsize=16)
+def _band_pixels(inner: float, outer: float, arcs: int) -> list[tuple[int, int, int, float]]:
+    """The pixels between two radii: place, arc, and how much of the pixel is covered."""
+    found = []
+    span = range(-math.ceil(outer), math.ceil(outer))
+    for x in span:
+        for y in span:
+            if inner - 1 < math.hypot(x + 0.5, y + 0.5) < outer + 1:
+                hits = sum(
+                    inner <= math.hypot(x + i, y + j) < outer for i in SAMPLES for j in SAMPLES
+                )
+                turn = math.atan2(x + 0.5, -y - 0.5) / math.tau % 1
+                found.append((x, y, int(turn * arcs), hits / len(SAMPLES) ** 2))
+    return found
+
+
+def _band(canvas: Canvas, scene: RingScene, circle: Circle, *, colour: bool) -> None:
+    arcs = arcs_of(scene, circle.radius)
+    each = scene.ring.q // arcs
+    shown = [arc * each + each // 4 for arc in range(arcs)]
+    if scene.partition is not None:
+        shown[scene.partition // each] = scene.partition
+    if scene.large:  # a node has few partitions, and each of them counts
+        own = scene.index[scene.selected]
+        for partition, owners in enumerate(scene.ring.owners):
+            if own in owners and scene.ring.owners[shown[partition // each]][0] != own:
+                shown[partition // each] = partition
+    looks = [_look(scene, circle, partition, colour=colour) for partition in shown]
+    for x, y, arc, cover in _band_pixels(circle.inner, circle.radius, arcs):
+        tone, percent = looks[arc]
+        if not colour and percent < 50:
+            if cover > 0.5 and (percent > 30 or (x + y) % 2):
+                canvas.dot((circle.x + x + 0.5, circle.y + y + 0.5), "dim")
+        elif cover > (0.2 if colour else 0.5):
+            edge = 1 if cover > 0.7 or not colour else 0.65 if cover > 0.45 else 0.3
+            canvas.pixels[circle.x + x, circle.y + y] = f"{tone}/{round(percent * edge)}"
+    for arc, partition in enumerate(shown):
+        taker = scene.takers.get(partition)
+        for i in range(8 if taker else 0):
+            for radius in (circle.radius + 1.2, circle.radius + 1.7):
+                canvas.dot(circle.at((arc + i / 8) / arcs, radius), scene.colour(taker or ""))
+        if not colour and not scene.large and not taker and arc % (arcs // 32 or 1) == 0:
+            first = scene.ring.owner_ids(partition)[0]
+            at = circle.at((arc + 0.5) / arcs, circle.radius + 1.4)
+            canvas.label(at, scene.letter(first), "plain" if first in circle.reach else "dim")
+
+
+def _look(scene: RingScene, circle: Circle, partition: int, *, colour: bool) -> tuple[str, int]:
+    """The tone of the arc of a partition, and how bright it is, in percent."""
+    owners = scene.ring.owner_ids(partition)
+    node, percent = str(owners[0]), 100
+    if scene.selected and node != scene.selected:
+        node, percent = (scene.selected, 45) if scene.selected in owners else (node, 22)
+    if node not in circle.reach:
+        return "plain", 14 if percent > 22 else 6
+    if percent == 22:
+        return "plain", percent
+    return scene.colour(node) if colour else "plain", percent
+
+
+def _lost_quorums(canvas: Canvas, scene: RingScene, circle: Circle, *, by_side: bool) -> None:
+    lost = scene.view.quorums.lost_partitions
+    if by_side:
+        reach = {scene.index[node] for node in circle.reach}
+        lost = [
+            partition
+            for partition, owners in enumerate(scene.ring.owners)
+            if len(reach.intersection(owners)) < majority(len(owners))
+        ]
+    for partition in lost:
+        canvas.dot(circle.at((partition + 0.5) / scene.ring.q, circle.inner - 1.6), "red")
+
+
+def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None:
+    """Join each node that keeps hints to their owner. Hints that are delivered move along."""
+    for held in scene.view.hints:
+        owner = held.hints.owner
+        if not held.hints.count or not {held.holder, owner} <= set(circle.nodes):
+            continue
+        start, end = circle.place_of(held.holder), circle.place_of(owner)
+        if held.hints.reachable:
+            canvas.line(start, end, scene.colour(owner) + "/55")
+            beads = max(1, round(math.dist(start, end) / 7))
+            for bead in range(beads):
+                x, y = between(start, end, (bead + phase % PHASES / PHASES) / beads)
+                canvas.text(int(x), int(y // 2), "●", scene.colour(owner))
+        elif scene.partition is None:
+            canvas.line(start, end, "warn/80", every=2)
+
+
+def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) -> None:
+    """Mark the key, and join its place to the nodes that a write goes to."""
+    if scene.partition is None:
+        return
+    turn = hash_slot(scene.key) / SLOTS if scene.key else (scene.partition + 0.5) / scene.ring.q
+    start, hub = circle.at(turn, circle.inner - 1), (circle.x, circle.y // 2 * 2 + 1)
+    # The line to the middle bends through the nearest gap between two nodes.
+    gaps = max(1, len(circle.nodes))
+    bend = circle.at(round(turn * gaps) / gaps, circle.inner * 0.75)
+    curve = [
+        between(between(start, bend, i / 8), between(bend, hub, i / 8), i / 8) for i in range(9)
+    ]
+    for here, there in pairwise(curve):
+        canvas.line(here, there, "plain")
+    for stop in way:
+        if stop.node in circle.nodes and stop.role != FALLBACK:
+            tone = "faint" if stop.role == OUT else scene.colour(stop.node)
+            canvas.line(hub, circle.place_of(stop.node), tone, 1 if stop.role == OWNER else 2)
+    canvas.label(start, "◆", "bright")
+    canvas.label(hub, "◆", "bright")
+    name = _short(show(scene.key), 14) if scene.key else f"p{scene.partition}"
+    x, y = circle.at(turn, circle.radius + 1)
+    x += math.sin(turn * math.tau) * (width_of(name) / 2 + 1)
+    canvas.label((x, min(max(y, 0), 2 * canvas.height - 1)), f" {name} ", "ground on plain")
+
+
+def _badges(
+    canvas: Canvas, scene: RingScene, circle: Circle, style: RingStyle, notes: Sequence[Stop] | None
+) -> None:
+    """Name the nodes. With `notes` there are no cards, and the most urgent fact is below each name."""
+    room = circle.inner * 4 / max(1, len(circle.nodes))
+    roles = {stop.node: stop.words for stop in notes or ()}
+    for node in circle.nodes:
+        at, (state, tone) = circle.place_of(node), scene.state(node)
+        name = _short(show(node), max(3, min(NAME_MAX, int(room))))
+        if not style.colour and not scene.large:
+            name = f"{scene.letter(node)}:{name}" if room > 6 else scene.letter(node)
+        if node in circle.reach:
+            mark = "▸" if node == scene.selected else " " if room > 4 else ""
+            text, look = f"{mark}{name}{' ' * bool(mark)}", f"ground on {scene.colour(node)}"
+            canvas.label(at, text, look if style.colour else "ground on plain")
+        else:
+            canvas.label(at, f"{'×' if node in scene.rows else '+'}{name}", tone)
+        hints = scene.hints(node) if circle.inner > 16 else scene.hints(node).partition(" ")[0]
+        hints = "" if scene.view.quorums.split else hints  # they stand below each side
+        note = roles.get(node) or (state if state != UP else hints)
+        if notes is not None and room > 7 and note:
+            canvas.label(at, note, "plain" if node in roles else "warn" if state == UP else tone, 1)
+    if scene.large:
+        rest = len(circle.reach.difference(circle.nodes))
+        below = 0 if len(circle.nodes) != 1 else 2
+        canvas.label((circle.x, circle.y), f"{rest} more up", "dim", below)
+
+
+def _cards(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) -> None:
+    """Describe each node beside the ring, in its direction."""
+    stops = {stop.node: stop for stop in way}
+    half = (len(circle.nodes) + 1) // 2
+    for right, nodes in ((True, circle.nodes[:half]), (False, circle.nodes[half:][::-1])):
+        pitch = canvas.height / max(1, len(nodes))
+        for i, node in enumerate(nodes):
+            lines = _card(scene, node, stops.get(node))[: max(1, int(pitch))]
+            row = max(0, round((i + 0.5) * pitch - 1.5)) if pitch >= 3 else int(i * pitch)
+            rise = min(abs(2 * y + 1 - circle.y) for y in range(row, row + max(3, len(lines))))
+            edge = round(math.sqrt(max(0, (circle.radius + MARGIN) ** 2 - rise**2))) + 2
+            edge = min(max(edge, circle.radius * 2 // 3), circle.radius + MARGIN)
+            x = circle.x + edge + 1 if right else circle.x - edge - CARD
+            for below, line in enumerate(lines):
+                at = x
+                for text, tone in line:
+                    canvas.text(at, row + below, text, tone)
+                    at += width_of(text)
+
+
+def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str, str]]]:
+    state, tone = scene.state(node)
+    row = scene.rows.get(node)
+    name = _short(show(node), max(3, CARD - 4 - len(state)))
+    mark = "●" if node in scene.live else "+" if row is None else "×"
+    lines = [[(f"{mark} {name} ", scene.colour(node)), (state, tone)]]
+    if stop is not None:
+        words = f"hint {stop.words}" if stop.role == STANDS_IN else stop.words
+        lines.append(
+            [("◆ " + _short(words, CARD - 3), "dim" if stop.role == FALLBACK else "bright")]
+        )
+    if row is not None and row.side is not None:
+        lines.append([(f"  side {row.side}", "warn")])
+    if scene.hints(node):
+        lines.append(
+            [(f"{scene.hints(node):>{min(CARD - 1, len(scene.hints(node)) + 2)}}", "warn")]
+        )
+    gains = sum(taker == node for taker in scene.takers.values())
+    if gains:
+        lines.append([(f"  takes {count(gains)}", "accent")])
+    if row is not None and row.current is not None:
+        lines.append([(f"  {count(row.current.keys)} keys", "dim")])
+    return lines
+
+
+def _sides(canvas: Canvas, scene: RingScene, circles: Sequence[Circle]) -> None:
+    """Say below each ring what its side can serve, and draw the cut between the rings."""
+    width = canvas.width // len(circles)
+    for i, (circle, side) in enumerate(zip(circles, scene.view.quorums.sides, strict=True)):
+        foot = (circle.x, circle.y + circle.radius + MARGIN + 1)
+        served = f"quorum for {side.served} of {scene.ring.q}"
+        hints = sum(scene.rows[node].point.hints for node in side.nodes)
+        names = ",".join(map(show, side.nodes))
+        canvas.label(foot, _short(f"side {i + 1}: {names}", width - 2), "head")
+        canvas.label(foot, served, "plain" if side.served == scene.ring.q else "warn", 1)
+        canvas.label(foot, f"keeps {count(hints)} hints" if hints else "", "dim", 2)
+        for row in range(canvas.height if i else 0):
+            canvas.text(i * width, row, "╲╱"[row % 2], "red")
+
+
+def _short(text: str, width: int) -> str:
+    """A text of at most this width. Names mostly differ at their end, so that is kept."""
+    if width_of(text) <= width:
+        return text
+    return fit(text[::-1], width).rstrip()[::-1]

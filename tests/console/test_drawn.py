@@ -1,0 +1,259 @@
+"""The ring as a circle, the hash trees of an exchange, and the bar of the repair."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from functools import cache
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.client.blocking import Client
+from kvctl.console.app import Console
+from kvctl.console.model.asker import Answer, Asker
+from kvctl.console.model.progress import exchanges_left, repair_progress
+from kvctl.console.model.sample import Sample
+from kvctl.console.model.view import ClusterView, advance
+from kvctl.console.text.exchanges import progress_line
+from kvctl.console.text.ringpicture import RingStyle, ring_lines
+from kvctl.console.text.ringscene import RingScene
+from kvctl.console.widgets.tones import COLOURS, Line, text_of, tone_of, width_of
+from kvnode.core.state.routes import Routes
+from kvnode.protocol.reports import ExchangeTrace
+from kvnode.protocol.requests import Change, ChangeKind, Plan
+from kvnode.protocol.ring import Member, Move, Partition, Ring, partition_of
+from kvnode.protocol.types import NodeId
+from tests.harness.kvctl.pilot import (
+    CALM,
+    DRAINING,
+    KILLED,
+    SPLIT,
+    Noted,
+    Still,
+    awaited,
+    opened,
+    screen_text,
+    settled,
+    until,
+    view_of,
+)
+from tests.harness.kvctl.reports import N1, N2, WALL, repair, report
+from tests.harness.sim.repairs import fill, plant, three
+from tests.harness.sim.repairs import repair as run_repair
+
+BIG = RingStyle(83, 29)
+
+
+def text(lines: Sequence[Line]) -> str:
+    """Lines without their tones."""
+    return "\n".join("".join(map(text_of, line)) for line in lines)
+
+
+def scene_of(moment: int | ClusterView, **chosen: object) -> RingScene:
+    """The scene of a sample of the story, or of a view."""
+    view = view_of(moment) if isinstance(moment, int) else moment
+    assert view.ring is not None
+    return RingScene(view, view.ring, **chosen)  # type: ignore[arg-type]
+
+
+def cluster_of(nodes: int, q: int, down: int = 0, name: str = "n{}") -> ClusterView:
+    """A cluster whose first nodes are down. Partition p belongs to node p and the next two."""
+    names = [NodeId(name.format(i + 1)) for i in range(nodes)]
+    ring = Ring(
+        cluster="c",
+        cluster_id=1,
+        epoch=1,
+        n=3,
+        q=q,
+        members=tuple(Member(node, f"127.0.0.1:{i}", node) for i, node in enumerate(names, 1)),
+        owners=tuple(tuple((p + i) % nodes for i in range(min(3, nodes))) for p in range(q)),
+        since=(1,) * q,
+    )
+    reports = tuple(None if i < down else report(node, peers=()) for i, node in enumerate(names))
+    return advance(ClusterView(), Sample(at_ms=WALL, asked=names[-1], reports=reports), ring)
+
+
+def arc_tones(lines: Sequence[Line], arcs: int) -> list[str]:
+    """The tone in the middle of each arc of a `BIG` ring, clockwise from the top."""
+    cells = [[tone_of(cell) for cell in line for _ in text_of(cell)] for line in lines]
+    angles = [(arc + 0.5) / arcs * math.tau for arc in range(arcs)]
+    return [cells[int(29 - 23 * math.cos(a)) // 2][int(41 + 23 * math.sin(a))] for a in angles]
+
+
+def test_each_arc_has_the_colour_of_its_first_owner_and_a_dead_nodes_arcs_are_dark() -> None:
+    """Sixteen partitions on five nodes, of which the first is down."""
+    lit = [f"{COLOURS[p % 5]}/100" for p in range(16)]
+    assert arc_tones(ring_lines(scene_of(cluster_of(5, 16)), BIG), 16) == lit
+    dark = ["plain/14" if p % 5 == 0 else tone for p, tone in enumerate(lit)]
+    assert arc_tones(ring_lines(scene_of(cluster_of(5, 16, down=1)), BIG), 16) == dark
+
+
+def test_the_way_of_a_key_is_the_one_that_nodes_take() -> None:
+    """While n3 is dead, the first fallback of the nodes' own order stands in for it."""
+    ring = view_of(KILLED).ring
+    assert ring is not None
+    routes = Routes(ring, N1)
+    for partition in range(ring.q):
+        scene = scene_of(KILLED, partition=partition)
+        way, owners = scene.way(scene.live), ring.owner_ids(partition)
+        spare = [node for node in routes.fallbacks(Partition(partition)) if node != "n3"]
+        assert [stop.node for stop in way] == [*owners, *spare]
+        assert [s.node for s in way if s.role == "stands in"] == spare[: "n3" in owners]
+
+
+def test_a_split_has_a_ring_for_each_side_with_its_own_nodes() -> None:
+    """Each says how many partitions have a quorum there."""
+    rows = text(ring_lines(scene_of(SPLIT), BIG)).splitlines()
+    halves = ["\n".join(row[:41] for row in rows), "\n".join(row[41:] for row in rows)]
+    for half, side in zip(halves, view_of(SPLIT).quorums.sides, strict=True):
+        assert f"quorum for {side.served} of 256" in half
+        assert {f"n{i}" for i in range(1, 6) if f" n{i} " in half} == set(side.nodes)
+
+
+def test_hints_move_only_while_they_are_delivered() -> None:
+    """For a dead node they wait."""
+    for moment, pictures in ((KILLED, 1), (DRAINING, 3)):
+        frames = {text(ring_lines(scene_of(moment), BIG._replace(phase=i))) for i in range(3)}
+        assert len(frames) == pictures
+
+
+def test_without_colour_letters_name_the_owners_and_dead_arcs_are_gaps() -> None:
+    """The text alone tells it."""
+    plain = BIG._replace(colour=False)
+    well, hurt = (text(ring_lines(scene_of(cluster_of(4, 16, down)), plain)) for down in (0, 1))
+    assert [well.count(letter) for letter in "ABCD"] == [4 + 1] * 4
+    assert "×A:n1" in hurt
+    assert 0.7 < hurt.count("█") / well.count("█") < 0.8
+
+
+def test_beyond_a_dozen_nodes_one_is_shown_against_the_rest() -> None:
+    """Nodes that are down are named, too."""
+    lines = ring_lines(scene_of(cluster_of(100, 1024, down=1), selected="n50"), BIG)
+    assert all(part in text(lines) for part in ("▸n50", "n1", "98 more up"))
+    tones = " ".join(tone_of(cell) for line in lines for cell in line)
+    assert [colour for colour in COLOURS if colour in tones] == [COLOURS[0]]
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 12, 13])
+def test_the_ring_stays_within_any_size_whatever_the_names(nodes: int) -> None:
+    """Wide and long names and a key with terminal controls do not shift a line."""
+    view = cluster_of(nodes, 64, down=nodes // 2, name="節点-of-a-long-name-{}")
+    for size in ((0, 0), (10, 3), (30, 12), (76, 16), (83, 29), (200, 60)):
+        for colour in (True, False):
+            lines = ring_lines(scene_of(view, key="\x1b[2J漢字".encode()), RingStyle(*size, colour))
+            if len(lines) > 1:
+                assert {width_of(row) for row in text(lines).split("\n")} == {size[0]}
+                assert len(lines) == size[1]
+
+
+@pytest.mark.parametrize("size", [(120, 36), (80, 24)])
+@awaited
+async def test_a_key_is_marked_while_it_is_typed_and_the_grid_is_one_key_away(
+    size: tuple[int, int],
+) -> None:
+    """The grid opens at the partition of the key. Escape removes the mark."""
+    partition = partition_of(b"cart:1", 256)
+    async with opened(CALM, size) as (app, pilot):
+        await pilot.press("2", "slash", *"cart:1")
+        assert f"partition {partition}" in screen_text(app)
+        assert "owner 3" in screen_text(app)
+        await pilot.press("enter", "v")
+        assert f" {partition}  slots" in screen_text(app)
+        await pilot.press("v", "escape")
+        assert "cart:1" not in screen_text(app)
+        await pilot.press("down", "down")
+        assert "n2 against the rest" in screen_text(app)
+
+
+class Planner(Asker):
+    """A cluster with a staged plan."""
+
+    def __init__(self, plan: Plan) -> None:
+        super().__init__(None)
+        self.plan = plan
+
+    async def ask(self, question: Callable[[Client], Answer]) -> Answer:
+        """Return the plan."""
+        return self.plan  # type: ignore[return-value]
+
+
+@awaited
+async def test_a_join_shows_what_will_move_and_then_what_is_left() -> None:
+    """The plan counts only for the ring from which it was made."""
+    view = cluster_of(4, 16)
+    ring, n5 = view.ring, NodeId("n5")
+    assert ring is not None
+    moves = tuple(Move(p, (4, *ring.owners[p][1:])) for p in (1, 6, 11))
+    after = replace(ring, epoch=2, members=(*ring.members, Member(n5, "h:5", n5)), moves=moves)
+    plan = Plan("p", 1, (Change(ChangeKind.JOIN, n5),), after, 3)
+    feed = Still(view)
+    app = Console(feed, runner=Noted(), asker=Planner(plan))
+    async with app.run_test(size=(120, 36)) as pilot:
+        await pilot.press("2")
+        await until(pilot, lambda: "a commit moves 3 partitions" in screen_text(app))
+        assert "n5 staged" in screen_text(app) and "takes 3" in screen_text(app)
+        owners = tuple(moves[0].owners if p == 1 else o for p, o in enumerate(ring.owners))
+        sample = replace(view.sample, reports=(*view.sample.reports, report(n5, peers=())))
+        feed.show(advance(view, sample, replace(after, owners=owners, moves=moves[1:])))
+        await settled(pilot)
+        assert "moving 2 partitions" in screen_text(app)
+    assert arc_tones(ring_lines(scene_of(feed.view), BIG), 16)[1] == f"{COLOURS[4]}/100"
+
+
+@cache
+def repaired() -> tuple[ExchangeTrace, ...]:
+    """The traces of a simulated repair of two keys, which are in different partitions."""
+    world = three()
+    fill(world, 300)
+    for key in (b"milk", b"tea"):
+        plant(world, "n1", key, b"v")
+    run_repair(world)
+    found = [t for node in world.nodes.values() for t in node.local.events.traces_after(0)]
+    return tuple(next(t for t in found if t.keys and t.keys[0].key == k) for k in (b"milk", b"tea"))
+
+
+def with_trace(view: ClusterView, trace: ExchangeTrace) -> ClusterView:
+    """The view after a sample that brings this trace."""
+    return advance(view, replace(view.sample, traces=(trace,)), view.ring)
+
+
+@pytest.mark.parametrize("size", [(120, 36), (80, 24)])
+@awaited
+async def test_an_exchange_is_stepped_through_and_stays_while_others_end(
+    size: tuple[int, int],
+) -> None:
+    """After the last step the screen follows the newest exchange again."""
+    milk, tea = repaired()
+    async with opened(with_trace(view_of(CALM), milk), size) as (app, pilot):
+        assert isinstance(app.feed, Still)
+        await pilot.press("5")
+        assert " milk " in screen_text(app)
+        assert f"{milk.nodes_compared} hashes compared for about" in screen_text(app)
+        await pilot.press("right")
+        assert "Step 1 of" in screen_text(app) and " milk " not in screen_text(app)
+        app.feed.show(with_trace(app.feed.view, tea))
+        await settled(pilot)
+        await pilot.press(*["right"] * (len(milk.branches) + 1))
+        assert " milk " in screen_text(app)
+        await pilot.press("right")
+        assert " tea " in screen_text(app)
+        await pilot.press("G")
+        assert " milk " in screen_text(app)
+        assert app.screen.subject().line == f"kvctl explain --partition {milk.partition}"
+        await pilot.press("v")
+        assert "Running exchanges" in screen_text(app)
+
+
+def test_the_bar_measures_the_repair_against_its_peak() -> None:
+    """An earlier repair does not count, and work that does not shrink has no time left."""
+    history = [(0, 900), (1_000, 0), (2_000, 100), (3_000, 400), (4_000, 300), (5_000, 200)]
+    assert repair_progress(history) == (200, 200, 2_000)
+    assert repair_progress(history[:4]) == (0, 400, None)
+    assert repair_progress(history[:2]) is None
+    routine, ordered = report(N1, repair=repair(waiting=2)), report(N2, repair=repair(waiting=90))
+    assert exchanges_left([routine, ordered, None]) == 90
+    view = cluster_of(3, 16, down=1)
+    reports = (None, report(N2, peers=(), needs_repair=7), view.sample.reports[2])
+    view = advance(view, replace(view.sample, reports=reports), None)
+    assert "7 exchanges to go, waits for n1" in text([progress_line(view, 120)])
