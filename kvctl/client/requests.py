@@ -444,5 +444,5 @@ def in_force(plan: Plan, ring: Ring) -> bool:
     members = {member.id for member in ring.members}
     comes = {change.member.id for change in plan.changes if change.member is not None}
     goes = {change.node for change in plan.changes if change.kind != ChangeKind.JOIN}
-    gone = {*ring.leaving, *(member.id for member in ring.removed)}
+    gone = {*ring.leaving, *ring.former}
     return bool(plan.changes) and ring.epoch > plan.epoch and comes <= members and goes <= gone

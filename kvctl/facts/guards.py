@@ -26,8 +26,7 @@ def newcomer_problem(cluster: ClusterReport, node: str) -> KvError | None:
         cluster.ring, node, waits.address if waits is not None else ""
     )
     if problem:
-        removed = any(former.id == node for former in cluster.ring.removed)
-        return Invalid(problem, "kvctl node add" if removed else "kvctl node ls")
+        return Invalid(problem, "kvctl node ls")
     if waits is None:
         return NoSuchObject(
             f"no node {node} waits outside this cluster",

@@ -379,7 +379,7 @@ class Cluster:
         from kvctl.client.blocking import Client
 
         with Client(",".join(addresses or self.addresses)) as client:
-            return {str(member.id) for member in client.admin.ring().removed}
+            return set(client.admin.ring().former)
 
     def forget(self, name: str) -> None:
         """Do not start this node any more: it has left the cluster and ended. Its data stays."""
@@ -401,7 +401,7 @@ class Cluster:
         self.wait_sees(name, others | {name}, {name: process}, time.monotonic() + START_S)
         if all(node.name != name for node in self.spec.nodes):
             raise LaunchFailed(
-                f"{name} has left the cluster, and never returns under this name", "kvctl node add"
+                f"{name} has left the cluster, and its disk never returns", "kvctl node add"
             )
 
     def wait_sees(
@@ -426,7 +426,7 @@ class Cluster:
             with suppress(KvError), Client(self.node(name).address) as client:
                 told = client.admin.status(0.5)
                 reports = {str(r.id): r.epoch for _, r in known(told) if r is not None}
-                gone = {str(former.id) for former in told.ring.removed} - {name}
+                gone = told.ring.former - {name}
                 if wanted <= reports.keys() | gone and len(set(reports.values())) == 1:
                     return
             if time.monotonic() > deadline:

@@ -50,7 +50,7 @@ class LocalLauncher:
 
     def retire(self, cluster: ClusterReport) -> Sequence[str]:
         """Stop the processes of former members."""
-        former = {member.id for member in cluster.ring.removed}
+        former = cluster.ring.former
         gone = [node.name for node in self._cluster.spec.nodes if node.name in former]
         for name in gone:
             self._cluster.end(name)

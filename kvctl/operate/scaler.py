@@ -128,14 +128,13 @@ def candidate(cluster: ClusterReport) -> str:
 
     Empty if there is none.
     """
-    former = {member.id for member in cluster.ring.removed}
     return next(
         (
             o.member.id
             for o in cluster.outside
             if o.report is not None
             and not o.report.keys
-            and o.member.id not in former
+            and not cluster.ring.was_removed(o.member)
             and cluster.ring.member(o.member.id) is None
         ),
         "",

@@ -77,6 +77,20 @@ SOURCE_PATIENCE_MS = 30_000
 LEAF_PART_BYTES = 4 * 1024 * 1024
 """How much of one leaf goes into one batch of a move, about. The rest follows in the next one."""
 
+CLAIM_MS, CLAIM_LAPSE_MS = 200, 1_000
+"""How often a member at a new address claims it, and how long one claim counts."""
+
+CLAIM_REFUSED_MS = 3_000
+"""A member whose heartbeat still grows so long after a claim to its name is alive, and the claimant
+a clone. Before that, heartbeats of a process that has just ended may still go round."""
+
+FOUNDER_MS, FOUNDER_LAPSE_MS = 50, 2_000
+"""How often a founder without a ring speaks to the others, and how long their words count."""
+
+LONE_FOUNDER_MS = 600
+"""How long a founder that names no other listens for members of a cluster that it founded before,
+on a disk that is lost."""
+
 KNOCK_MS = 500
 """How often a node outside of the cluster tells members that it is there."""
 

@@ -28,9 +28,10 @@ from kvnode import config
 from kvnode.core.placement.soundness import member_problem, ring_problem, successor_problem
 from kvnode.core.state.dispatch import Handler
 from kvnode.core.state.local import Local
+from kvnode.core.topology.speakers import name_of
 from kvnode.core.values.hashtree import LEAVES
 from kvnode.protocol import messages as m
-from kvnode.protocol.names import valid_name
+from kvnode.protocol.names import dialable, valid_name
 from kvnode.protocol.reports import Nonsense
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, NodeId
@@ -54,6 +55,7 @@ class Judge:
             [
                 rule(m.RingTold, self._ring_told),
                 rule(m.Knock, self._knock),
+                rule(m.ClaimAddress, self._claim),
                 rule(m.StagedTold, self._staged_told),
                 rule(m.DecreePrepare, self._ballot),
                 rule(m.DecreePromised, self._decree_promised),
@@ -165,6 +167,9 @@ class Judge:
     def _knock(self, _: Address, told: m.Knock) -> str:
         return member_problem(told.member) or self._leaps(told.epoch)
 
+    def _claim(self, _: Address, claim: m.ClaimAddress) -> str:
+        return "" if dialable(claim.address) else f"{claim.address[:64]!r} cannot be dialled"
+
     def _staged_told(self, _: Address, told: m.StagedTold) -> str:
         for entry in told.entries:
             change = entry.change
@@ -195,7 +200,7 @@ class Judge:
         if (
             not problem
             and ring.epoch != held.epoch + 1
-            and ring.member(NodeId(str(sender))) is None
+            and ring.member(name_of(str(sender))) is None
         ):
             return "its sender is not a member of it"
         return problem

@@ -39,6 +39,7 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handler, from_client, from_node, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
+from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
@@ -92,7 +93,7 @@ class Node:
         """What it keeps for others; the simulator looks."""
         ballots = Ballots(local)
         self._wire_requests()
-        self._wire_liveness(founded=founded)
+        self._wire_liveness(founded=founded, moved=displaced(self.ring, self.id, as_member.address))
         self._wire_registers(ballots)
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
@@ -126,7 +127,7 @@ class Node:
         self._replica, self._scanner = requesting.replica, requesting.scanner
         self._healer = requesting.healer
 
-    def _wire_liveness(self, *, founded: bool) -> None:
+    def _wire_liveness(self, *, founded: bool, moved: bool) -> None:
         local = self._local
         self.membership = Membership(
             local,
@@ -138,6 +139,7 @@ class Node:
         self._tenures = Tenures(
             local,
             known=founded or bool(local.store.fact(WHOLE)),
+            moved=moved,
             on_confirmed=self._on_confirmed,
             on_lost=self._on_lost,
             on_aside=self._stand_aside,
@@ -203,6 +205,7 @@ class Node:
             on_doubt=self._judge.drop,
             rerouted=lambda before, changed: self._rerouting.on_ring(before, changed),
             replay=self.receive,
+            on_superseded=self._tenures.on_superseded,
         )
         """What changes the shape of the cluster; the simulator looks."""
         self._rerouting = Rerouting(
@@ -451,7 +454,7 @@ class Node:
     @property
     def halt(self) -> str:
         """Why this node must stop at once; empty while it may go on."""
-        return self._tenures.halt or self.shaping.topology.rival or self.shaping.topology.removed
+        return self._tenures.halt or self.shaping.halt
 
     @property
     def wake_at(self) -> Millis:

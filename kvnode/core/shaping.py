@@ -21,6 +21,7 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
+from kvnode.core.topology.addresses import Addresses
 from kvnode.core.topology.decree import Decree
 from kvnode.core.topology.gate import Gate
 from kvnode.core.topology.heldring import HeldRing
@@ -55,6 +56,7 @@ class Shaping:
         heard: Callable[[Collection[NodeId]], bool],
         unchecked: Callable[[], bool],
         on_doubt: Callable[[NodeId, str, str], None],
+        on_superseded: Callable[[NodeId], None],
         rerouted: Callable[[Routes, frozenset[int]], None],
         replay: Callable[[NodeId, tuple[m.Message]], None],
     ) -> None:
@@ -87,6 +89,15 @@ class Shaping:
             self.outsiders,
             word=self._word,
             force=self._force,
+        )
+        self.addresses = Addresses(
+            local,
+            as_member.address,
+            self.decree,
+            down=self._down,
+            beat_at=membership.beat_at,
+            on_superseded=on_superseded,
+            stewards=self.steward.stewards,
         )
         self.giving = Source(local, heal)
         self.taking = Taker(
@@ -157,6 +168,8 @@ class Shaping:
             from_node(m.RingTold, self.topology.on_ring_told),
             from_node(m.StagedTold, self.staging.on_staged_told),
             from_node(m.Knock, self.outsiders.on_knock),
+            from_node(m.ClaimAddress, self.addresses.on_claim),
+            from_node(m.ClaimRefused, self.addresses.on_refused),
             from_node(m.DecreePrepare, self.voter.on_prepare),
             from_node(m.DecreePromised, self.decree.on_promised),
             from_node(m.DecreeAccept, self.voter.on_accept),
@@ -188,6 +201,7 @@ class Shaping:
         self.leftovers.look()
         self.steward.on_ring()
         self.outsiders.on_ring()
+        self.addresses.on_ring(before.ring)
         self.staging.on_ring()
         self.voter.on_ring()
         self.decree.on_ring()
@@ -206,6 +220,11 @@ class Shaping:
         self.leftovers.on_exchanged(partition, peer)
 
     # ---- how it stands ---------------------------------------------------------------------
+
+    @property
+    def halt(self) -> str:
+        """Why the shape of the cluster stops this node; empty while it may go on."""
+        return self.topology.rival or self.topology.removed or self.addresses.halt
 
     @property
     def ring(self) -> Ring:
@@ -233,6 +252,7 @@ class Shaping:
         """What must hold between turns, of every mechanism of topology that remembers anything."""
         self.staging.check_invariants()
         self.outsiders.check_invariants()
+        self.addresses.check_invariants()
         self.topology.check_invariants()
         self.gate.check_invariants()
         self.voter.check_invariants()
@@ -275,3 +295,4 @@ class Shaping:
         self.taking.on_tick(now)
         self.leftovers.on_tick(now)
         self.steward.on_tick(now)
+        self.addresses.on_tick(now)

@@ -127,11 +127,14 @@ from kvnode.protocol.topology import (
     AskRing,
     AskVotes,
     Batch,
+    ClaimAddress,
+    ClaimRefused,
     DecreeAccept,
     DecreeAccepted,
     DecreeOutbid,
     DecreePrepare,
     DecreePromised,
+    Founder,
     KeptRegister,
     Knock,
     MovesReady,
@@ -190,6 +193,9 @@ Message: TypeAlias = (
     | RingTold
     | StagedTold
     | Knock
+    | ClaimAddress
+    | ClaimRefused
+    | Founder
     | Stale
     | DecreePrepare
     | DecreePromised
@@ -228,6 +234,8 @@ __all__ = [
     "CancelMoves",
     "Change",
     "ChangeKind",
+    "ClaimAddress",
+    "ClaimRefused",
     "ClearStaged",
     "ClientReply",
     "ClientRequest",
@@ -263,6 +271,7 @@ __all__ = [
     "Failed",
     "Fault",
     "FaultList",
+    "Founder",
     "Get",
     "Glance",
     "Glanced",

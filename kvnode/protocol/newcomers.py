@@ -17,10 +17,5 @@ def newcomer_problem(ring: Ring, name: str, address: str = "") -> str:
     """
     if any(member.id == name for member in ring.members):
         return f"{name} is a member already"
-    if any(former.id == name for former in ring.removed):
-        return (
-            f"{name} was removed, and a removed name never returns: start the node empty, under "
-            f"another name"
-        )
     same = next((member.id for member in ring.members if member.address == address), None)
     return f"{name} has the address of {same}, {address}" if same is not None else ""

@@ -199,6 +199,8 @@ class Change(Struct, frozen=True, array_like=True, gc=False):
     """The node that joins, leaves, is replaced or removed."""
     member: Member | None = None
     """For JOIN, the node as a member; for REPLACE, the one that takes its places."""
+    generation: Count = 0
+    """Which node of that name is meant (`Ring.generation`)."""
 
 
 class Plan(Struct, frozen=True, array_like=True, gc=False):

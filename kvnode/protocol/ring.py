@@ -40,7 +40,7 @@ class Member(Struct, frozen=True, array_like=True):
 
     id: NodeId
     address: str
-    """`host:port` on which the node listens."""
+    """`host:port` at which other nodes and clients reach it."""
     host: str
     """Copies of a partition are kept on different hosts..."""
     rack: str = ""
@@ -87,7 +87,7 @@ class Ring(Struct, frozen=True, array_like=True):
     """Those of them that an operator has replaced. While such a member is down, nobody waits for
     its hints."""
     removed: tuple[Member, ...] = ()
-    """Former members. The name of a removed member never returns."""
+    """Former members. A new node may take the name of one; see `generation`."""
     branch: int = 0
     """0, or the random number that the last `force-remove` began. Nodes of different branches are
     strangers."""
@@ -98,6 +98,15 @@ class Ring(Struct, frozen=True, array_like=True):
     def label(self) -> str:
         """The cluster, as people can tell it from another one of its name."""
         return f"{self.cluster} (id {self.cluster_id:016x})"
+
+    @property
+    def former(self) -> set[NodeId]:
+        """The names of removed members that no member has taken again."""
+        return {m.id for m in self.removed} - {m.id for m in self.members}
+
+    def was_removed(self, node: Member) -> bool:
+        """Whether a member of this name and with this disk was removed."""
+        return any((m.id, m.disk_id) == (node.id, node.disk_id) for m in self.removed)
 
     def generation(self, node: str) -> int:
         """How many members of this name were removed. The next one is another node."""

@@ -18,11 +18,11 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from kvnode import config
-from kvnode.protocol.liveness import Wall
+from kvnode.protocol.liveness import DoorAddress, Wall
 from kvnode.protocol.requests import Change, Row
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, WireKey
-from kvnode.protocol.wire import Blob, Count, Digest, Rid, Wire
+from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 
 class Staged(Struct, frozen=True, array_like=True, gc=False):
@@ -70,6 +70,31 @@ class Knock(Wire, frozen=True, tag=80):
     """Epoch of the ring that it holds."""
     keys: Count
     """How many keys it holds. A node that is not empty may not join."""
+
+
+class ClaimAddress(Wire, frozen=True, tag=120):
+    """Tells that a disk of the sender's name runs at this address, which is not that in the ring."""
+
+    address: DoorAddress
+    epoch: Count
+    """Epoch of the ring that it holds."""
+
+
+class ClaimRefused(Wire, frozen=True, tag=121):
+    """The member of the receiver's name is alive at its address in the ring of this epoch."""
+
+    epoch: Count
+
+
+class Founder(Wire, frozen=True, tag=122):
+    """Tells that the sender has no ring yet, and which cluster its flags describe."""
+
+    member: Member
+    """The sender, with its labels."""
+    cluster: Text
+    n: Count
+    q: Count
+    founders: Annotated[tuple[Member, ...], Meta(max_length=config.MEMBERS_MAX)]
 
 
 class Stale(Wire, frozen=True, tag=81):

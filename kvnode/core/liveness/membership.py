@@ -133,6 +133,11 @@ class Membership:
         seen = self._seen.get(node)
         return 0 if seen is None else seen.alive.epoch
 
+    def beat_at(self, node: NodeId) -> Millis:
+        """When a member's heartbeat last grew; 0 if it has never been heard of."""
+        seen = self._seen.get(node)
+        return seen.at if seen is not None and seen.alive.incarnation else 0
+
     def door_of(self, node: NodeId) -> str:
         """Where a member lets in clients of Redis, as it said last; empty if nowhere."""
         if node == self._local.me:

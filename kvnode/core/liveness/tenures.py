@@ -45,7 +45,7 @@ HISTORY = "tenures"
 LATEST = "tenure"
 """Fact: the last of them, and how far it got."""
 TENURE_OF = "tenure:"
-"""Fact: the last tenure of another member."""
+"""Fact: the last tenure of another member, by its name and generation."""
 NONE = Tenure(0, 0)
 ID_BITS = 62
 
@@ -61,6 +61,8 @@ class History(Struct, frozen=True, array_like=True):
     """Whether a majority of the other members has vouched for this disk at some time."""
     heard: int = 0
     """The number of the last tenure that enough members have confirmed; 0 if that is the last one."""
+    moved: bool = False
+    """Whether this disk has a new address, and not all members have confirmed a tenure there."""
 
 
 class Tenures:
@@ -71,6 +73,7 @@ class Tenures:
         local: Local,
         *,
         known: bool,
+        moved: bool,
         on_confirmed: Callable[[], None],
         on_lost: Callable[[], None],
         on_aside: Callable[[bool], None],
@@ -79,6 +82,7 @@ class Tenures:
         """Begin a tenure above all that this disk knows of.
 
         `known`: the disk was in use before it kept its tenures, or is as old as the cluster.
+        `moved`: its ring gives it another address than it has now.
         `on_confirmed` is called when one more member remembers this tenure, `on_lost` when this
         disk turns out to lack what this member once had. `on_aside(True)` has this node take part
         in nothing but this, `on_aside(False)` lets it serve again. `on_doubt` is told of each
@@ -103,6 +107,7 @@ class Tenures:
         """Whether the next boot must go by that one as well."""
         self._lost = history.lost
         self._settled = history.settled
+        self._moved = moved or history.moved
         self._mine = self._begin(max([self._lost, *self._own]) + 1)
         """The present tenure. Invariant: its number is above all that was lost, and no other member
         is told of a turn that wrote nothing."""
@@ -145,12 +150,16 @@ class Tenures:
         disk it may have replaced. After that it needs as many as make a majority with it: nothing
         is decided with fewer.
 
+        A disk at a new address needs a majority of the others, too. It may be a clone, whose original
+        still votes with any member that has not heard of the move.
+
         A disk that was put back is a member of both majorities itself. So just after a start all that
         are up have to answer: one that is slow may remember what the first ones never knew.
         """
         if self._waits and not self.confirmed | self._local.peers.suspected >= {*others}:
             return False
-        need = (len(others) + 1) // 2 if self._settled else majority(len(others))
+        sole = self._settled and not self._moved
+        need = (len(others) + 1) // 2 if sole else majority(len(others))
         return not others or len(self.confirmed.intersection(others)) >= need
 
     def unchecked(self) -> bool:
@@ -172,8 +181,7 @@ class Tenures:
         """A member has begun a tenure, or says how far it has got: remember that, unless this node
         remembers more.
         """
-        fact = self._outbox.fact(TENURE_OF + sender)
-        known = msgspec.msgpack.decode(fact, type=Tenure) if fact else NONE
+        name, known = self._remembered(sender)
         last = ask.tenure if known.id == ask.tenure.id else ask.known
         if known == NONE or (last.id == known.id and last.turn >= known.turn):
             if known.id != ask.tenure.id:
@@ -184,8 +192,24 @@ class Tenures:
                     known == NONE or known.id != ask.tenure.id or known.turn <= ask.tenure.turn
                 ), f"a copy of {sender}'s disk would pass as the living one"
                 known = ask.tenure
-                self._outbox.note(TENURE_OF + sender, msgspec.msgpack.encode(known))
+                self._outbox.note(name, msgspec.msgpack.encode(known))
         self._outbox.ack(sender, DiskRemembered(ask.rid, known))
+
+    def _remembered(self, member: NodeId) -> tuple[str, Tenure]:
+        """The fact that holds a member's last tenure, and that tenure."""
+        generation = self._local.routes.ring.generation(member)
+        name = f"{TENURE_OF}{member}#{generation}" if generation else TENURE_OF + member
+        fact = self._outbox.fact(name)
+        return name, msgspec.msgpack.decode(fact, type=Tenure) if fact else NONE
+
+    def on_superseded(self, member: NodeId) -> None:
+        """A member has moved, and this node has just heard it at its old address. It may have voted
+        here since it last said how far it got, so no disk can have all of that tenure.
+        """
+        name, known = self._remembered(member)
+        if known != NONE:
+            endless = msgspec.structs.replace(known, turn=1 << ID_BITS)
+            self._outbox.note(name, msgspec.msgpack.encode(endless))
 
     def on_disk_remembered(self, sender: NodeId, told: DiskRemembered) -> None:
         """A member says which tenure it remembers of this node."""
@@ -363,7 +387,7 @@ class Tenures:
         heard = self._heard.number if self._unheard else 0
         if heard:
             self._own[heard] = self._heard
-        history = History(tuple(self._own.values()), self._lost, self._settled, heard)
+        history = History(tuple(self._own.values()), self._lost, self._settled, heard, self._moved)
         self._outbox.note(HISTORY, msgspec.msgpack.encode(history))
         self._outbox.note(LATEST, msgspec.msgpack.encode(self._mine))
 
@@ -393,6 +417,9 @@ class Tenures:
         if not self._settled:  # others may have been removed meanwhile
             self._look_if_alone()
             self._look_if_settled()
+        if self._moved and self.confirmed.issuperset(routes.others):
+            self._moved = False
+            self._note()
         if now >= self._next_mark:
             self._next_mark = now + config.TENURE_MARK_MS
             if self._outbox.written > self._mine.turn:

@@ -1,7 +1,9 @@
 """Founding: the first ring of a new cluster, made from the text that each founder gets.
 
-Promises: the same text, cluster name, n and q give the same ring on every founder.
-Never: draws a random cluster id: the founders could not agree on it without talking.
+Promises: two foundings by the same flags give two cluster ids. Founders whose flags differ are told
+which. Never: talks to other founders, or draws a random number: `shell/joining.py` does.
+
+The upper half of a cluster id is a hash of the founders' flags, and the lower half is random.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from kvnode import config
 from kvnode.core.placement.assignment import assign
 from kvnode.protocol.names import ANYWHERE, NotAnAddress, read_address, valid_name
 from kvnode.protocol.ring import Q_MAX, Q_MIN, Member, Ring
+from kvnode.protocol.topology import Founder
 from kvnode.protocol.types import NodeId
 
 LOOPBACK = re.compile(r"127(\.[0-9]{1,3}){3}|localhost|::1|\[::1\]")
@@ -59,24 +62,53 @@ def parse_members(text: str) -> tuple[Member, ...]:
     return tuple(members[name] for name in sorted(members))
 
 
-def found(cluster: str, members: tuple[Member, ...], n: int, q: int) -> Ring:
-    """The ring of epoch 1. Raises `BadBootstrap`."""
+def found(cluster: str, members: tuple[Member, ...], n: int, q: int, chance: int = 0) -> Ring:
+    """The ring of epoch 1. `chance` is 32 random bits. Raises `BadBootstrap`."""
     if not valid_name(cluster):
         raise BadBootstrap(f"{cluster!r} is not a name: letters, digits and ._- only, 64 at most")
     if not 1 <= n <= config.COPIES_MAX:
         raise BadBootstrap(f"n must be 1..{config.COPIES_MAX}, not {n}")
     if not Q_MIN <= q <= Q_MAX or q & (q - 1):
         raise BadBootstrap(f"q must be a power of two, {Q_MIN}..{Q_MAX}, not {q}")
-    text = ",".join(f"{m.id}={m.address}" for m in members)
-    digest = blake2b(f"{cluster}|{n}|{q}|{text}".encode(), digest_size=8).digest()
+    digest = blake2b(
+        f"{cluster}|{n}|{q}|{bootstrap_text(members)}".encode(), digest_size=8
+    ).digest()
     owners = assign(members, q, n)
     return Ring(
         cluster=cluster,
-        cluster_id=int.from_bytes(digest, "big"),
+        cluster_id=int.from_bytes(digest, "big") ^ chance,
         epoch=1,
         n=n,
         q=q,
         members=members,
         owners=owners,
         since=(1,) * q,
+    )
+
+
+def bootstrap_text(members: tuple[Member, ...]) -> str:
+    """Members as `--bootstrap` names them."""
+    return ",".join(f"{member.id}={member.address}" for member in members)
+
+
+def founded_alike(one: Ring, other: Ring) -> bool:
+    """Whether two rings are of clusters that were founded by the same flags."""
+    return one.cluster_id >> 32 == other.cluster_id >> 32
+
+
+def differing_flags(mine: Founder, theirs: Founder | Ring, who: str) -> str:
+    """In which flags another founder, or a cluster that exists, differs from this founder. Empty if
+    in none. `who` names the other.
+    """
+    flags: dict[str, tuple[object, object]] = {
+        "--cluster": (mine.cluster, theirs.cluster),
+        "-n": (mine.n, theirs.n),
+        "-q": (mine.q, theirs.q),
+    }
+    if isinstance(theirs, Founder):
+        flags["--bootstrap"] = bootstrap_text(mine.founders), bootstrap_text(theirs.founders)
+    return "; ".join(
+        f"{flag} is {here} on {mine.member.id}, and {there} on {who}"
+        for flag, (here, there) in flags.items()
+        if here != there
     )

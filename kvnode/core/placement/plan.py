@@ -102,6 +102,8 @@ def _problem_with(ring: Ring, change: Change) -> str:
     if change.kind in (ChangeKind.JOIN, ChangeKind.REPLACE):
         if change.member is None:
             return "nothing is known of the node that is to join"
+        if ring.was_removed(change.member):
+            return f"{change.member.id} was removed, and its disk never returns: start it empty"
         problem = newcomer_problem(ring, change.member.id, change.member.address)
         if problem:
             return problem
@@ -214,7 +216,7 @@ def _warnings(
             sum(len(b) < len(a) // 2 + 1 for a, b in zip(ring.owners, base.owners, strict=True))
             - nobody
         )
-        yield "what only the removed members held is lost, and they never return under their names"
+        yield "what only the removed members held is lost, and their disks are never taken back"
         yield (
             f"{nobody} of {ring.q} partitions lose every copy, {fewer} more the majority of theirs"
         )

@@ -62,8 +62,6 @@ def _members_problem(ring: Ring) -> str:
     addresses = {member.address for member in ring.members}
     if min(len(names), len(addresses)) < len(ring.members):
         return "two members have the same name or address"
-    if not names.isdisjoint(member.id for member in ring.removed):
-        return "a member has a name that was removed"
     if not names.issuperset((*ring.leaving, *ring.lost)):
         return "a node is leaving that is not a member"
     return ""
@@ -96,12 +94,13 @@ def successor_problem(held: Ring, ring: Ring) -> str:
         return "it is of another cluster"
     if ring.branch != held.branch:
         return ""  # an operator's force-remove may remove any member and change any owner
-    former = {member.id for member in ring.removed}
-    if not former.issuperset(member.id for member in held.removed):
-        return "a removed name returns"
-    gone = {member.id for member in held.members} - {member.id for member in ring.members}
-    if not former.issuperset(gone):
+    if ring.removed[: len(held.removed)] != held.removed:
+        return "a removed member returns"
+    removed = {member.id for member in ring.removed[len(held.removed) :]}
+    before = {member.id for member in held.members}
+    if not removed.issuperset(before - {member.id for member in ring.members}):
         return "a member is missing that was never removed"
+    gone = removed & before
     if ring.epoch == held.epoch + 1 and not gone.issubset(held.leaving):
         return "a member was removed that was not leaving"
     return _changes_problem(held, ring)

@@ -1,5 +1,5 @@
-"""Transitions: the rings that can follow a ring. Moves took a step, members left, or moves were
-cancelled.
+"""Transitions: the rings that can follow a ring. Moves took a step, members left, moves were
+cancelled, or members have new addresses.
 
 Promises: the new ring is of the next epoch, and `since` names that epoch for exactly those
 partitions whose owners or moves it changes; owners stay distinct. Never: decides which ring comes
@@ -8,7 +8,7 @@ next: that is chosen by consensus (`topology/decree.py`).
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
@@ -71,6 +71,19 @@ def departed(ring: Ring, gone: Collection[NodeId]) -> Ring:
         lost=tuple(node for node in ring.lost if node not in gone),
         removed=(*ring.removed, *(member for member in ring.members if member.id in gone)),
     )
+
+
+def readdressed(ring: Ring, addresses: Mapping[NodeId, str]) -> Ring:
+    """These members have new addresses. A partition that one of them is taking over begins anew, as
+    the disk may be a copy that lacks some of it.
+    """
+    epoch = ring.epoch + 1
+    since = list(ring.since)
+    for move in ring.moves:
+        if ring.step(move).gained in addresses:
+            since[move.partition] = epoch
+    members = tuple(replace(m, address=addresses.get(m.id, m.address)) for m in ring.members)
+    return replace(ring, epoch=epoch, members=members, since=tuple(since))
 
 
 def idle(ring: Ring) -> list[NodeId]:

@@ -35,10 +35,10 @@ class Local:
     """One node's own state, shared by its mechanisms."""
 
     __slots__ = (
-        "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters", "deaf", "disk_id",
-        "durability", "events", "latency", "majority_ahead", "me", "median_ahead", "now", "outbox",
-        "peers", "questions", "rng", "routes", "settings", "skewed", "standing", "started", "steady",
-        "store", "turns", "waiting_since",
+        "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters",
+        "deaf", "disk_id", "durability", "events", "generation", "latency", "majority_ahead", "me",
+        "median_ahead", "now", "outbox", "peers", "questions", "rng", "routes", "settings",
+        "skewed", "standing", "started", "steady", "store", "turns", "waiting_since",
     )  # fmt: skip
 
     def __init__(
@@ -51,11 +51,15 @@ class Local:
         settings: Settings,
         durability: str,
         disk_id: int = 0,
+        *,
+        generation: int = 0,
     ) -> None:
         self.me = me
         self.durability = durability
         self.boot = boot
         self.disk_id = disk_id
+        self.generation = generation
+        """How many members had this name before this disk, by its first ring."""
         self.store = store
         """For the tree, hints and facts. Records are read through the outbox, which also knows
         those that are not durable yet."""

@@ -18,5 +18,6 @@ gate.py        keeps messages of one epoch from acting in another, if their part
 leftovers.py   hands over and drops copies of partitions that this node does not own any more
 lostring.py    keeps a new disk from going by owners that have missed a flip
 outsiders.py   nodes that stand outside and may join
+addresses.py   a member that comes back under a new address, and a clone that may not
 speakers.py    whom a frame is from, and whether it is meant for this node
 """

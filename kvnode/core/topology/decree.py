@@ -101,10 +101,14 @@ class Decree:
 
     # ---- the proposer ----------------------------------------------------------------------
 
-    def propose(self, ring: Ring, timeout_ms: Millis, then: Then) -> None:
-        """Have this ring chosen. then: is told how it ended."""
+    def propose(
+        self, ring: Ring, timeout_ms: Millis, then: Then, voters: tuple[NodeId, ...] = ()
+    ) -> None:
+        """Have this ring chosen. then: is told how it ended. voters: who decides, if not all members;
+        each majority of them must overlap with each majority of all.
+        """
         local = self._local
-        members = local.routes.members
+        members = voters or local.routes.members
         if self._proposal is not None:
             return then(Error.CONFLICT, "another change is being decided by way of this node")
         if ring.epoch != local.routes.epoch + 1:

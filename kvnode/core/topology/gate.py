@@ -57,7 +57,7 @@ OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskBatch
 Gated = OfKey | OfPartition | m.ScanReplica
 GATED = frozenset(Gated.__args__)
 """Types of messages that act across a change of owners."""
-OF_STRANGERS = frozenset({m.Knock, m.AskRing, m.RingTold, m.Reported})
+OF_STRANGERS = frozenset({m.Knock, m.AskRing, m.RingTold, m.Reported, m.ClaimAddress})
 """What a node that is no member may say."""
 _OF_PARTITION = frozenset(OfPartition.__args__)
 

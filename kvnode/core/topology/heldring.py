@@ -48,6 +48,15 @@ def held_ring(store: Store, founding: Ring) -> Ring:
     return noted if noted.epoch >= founding.epoch else founding
 
 
+def removal(ring: Ring, node: NodeId) -> str:
+    """What a removed member says as it stops, or does not start."""
+    return (
+        f"{node} is no member of cluster {ring.cluster} any more, since epoch {ring.epoch} at the "
+        "latest. The disk of a removed member never returns: to use this machine again, start it "
+        "on an empty directory"
+    )
+
+
 class HeldRing:
     """The ring that one node holds."""
 
@@ -219,13 +228,8 @@ class HeldRing:
     def _judge(self) -> None:
         """Find out whether this node was removed."""
         ring, me = self._local.routes.ring, self._local.me
-        if ring.member(me) is None and any(former.id == me for former in ring.removed):
-            self.removed = (
-                f"{me} is no member of cluster {ring.cluster} any more, since epoch {ring.epoch} "
-                f"at the latest. A "
-                "removed name never returns: to use this machine again, start it empty, under "
-                "another name"
-            )
+        if ring.generation(me) > self._local.generation:
+            self.removed = removal(ring, me)
             self._local.event("removed", self.removed)
 
     def check_invariants(self) -> None:

@@ -84,7 +84,7 @@ class Outsiders:
             return local.ignore("knock_for_another")
         if knock.epoch < ring.epoch:
             local.outbox.send(sender, RingTold(ring))
-        if ring.member(sender) is not None or any(former.id == sender for former in ring.removed):
+        if ring.member(sender) is not None:
             return None
         if sender not in self._seen:
             if len(self._seen) >= config.OUTSIDERS_MAX:

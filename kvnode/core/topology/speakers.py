@@ -6,7 +6,7 @@ simulated one both ask here.
 
     for another cluster, name or generation    misdirected: the sender is told who answers here
     from a removed member, a clone, or a       from an *alias* such as `n3@1f0c22aa`, which is no
-    member at a new address                    member: it may ask for the ring, and for nothing else
+    member at a new address                    member: it may ask for the ring, or claim its address
     otherwise                                  from the member, or the outsider, of that name
 
 A name has a new *generation* each time it is removed from the ring (`Ring.generation`).
@@ -14,11 +14,16 @@ A name has a new *generation* each time it is removed from the ring (`Ring.gener
 
 from __future__ import annotations
 
+from collections import Counter
 from zlib import crc32
 
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, PROTOCOL_VERSION, Greeting, encode_greeting
 from kvnode.protocol.ring import Ring
+from kvnode.protocol.topology import AskRing, ClaimRefused, Founder, RingTold
 from kvnode.protocol.types import NodeId
+
+TO_CALLERS = frozenset({AskRing, RingTold, ClaimRefused, Founder})
+"""What may be said to a node on the connection that it has dialled. That is the only way to an alias."""
 
 
 def name_of(sender: str) -> NodeId:
@@ -39,15 +44,19 @@ class Speakers:
         self.ring = ring
         self._me, self._boot, self._generation = me, boot, generation
         self._place = place_of(address)
+        self.addresses = {member.id: member.address for member in ring.members}
         self._places = {member.id: place_of(member.address) for member in ring.members}
-        self._generations = {former.id: ring.generation(former.id) for former in ring.removed}
+        self._generations = Counter(former.id for former in ring.removed)
+        self._to: dict[NodeId, bytes] = {}
         self.to_clients = self._greeting(PROTOCOL_VERSION, "")
         self.to_callers = self._greeting(MEMBER_PROTOCOL, "")
         """For answers to a node on the connection that it has dialled."""
 
     def to(self, peer: NodeId) -> bytes:
         """The beginning of each frame that this node sends to the address of a peer."""
-        return self._greeting(MEMBER_PROTOCOL, peer)
+        if peer not in self._to:
+            self._to[peer] = self._greeting(MEMBER_PROTOCOL, peer)
+        return self._to[peer]
 
     def _greeting(self, version: int, to: str) -> bytes:
         return encode_greeting(

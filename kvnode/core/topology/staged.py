@@ -137,15 +137,17 @@ def meaningful(ring: Ring, change: Change) -> bool:
     """Whether a change can still be made to this ring."""
     member = ring.member(change.node) is not None
     leaving = change.node in ring.leaving
-    former = {m.id for m in ring.removed}
+    gone = change.member is not None and ring.was_removed(change.member)
+    if gone or change.generation != ring.generation(change.node):
+        return False
     match change.kind:
         case ChangeKind.JOIN:
-            return not member and change.node not in former
+            return not member
         case ChangeKind.LEAVE:
             return member and not leaving
         case ChangeKind.REPLACE:
             new = change.member.id if change.member is not None else change.node
-            return member and not leaving and ring.member(new) is None and new not in former
+            return member and not leaving and ring.member(new) is None
         case ChangeKind.FORCE_REMOVE:
             return member
         case _:

@@ -101,9 +101,8 @@ class Steward:
         """An operator stages a change."""
         ring = self._local.routes.ring
         named = self._outsiders.named(ask.new if ask.kind == ChangeKind.REPLACE else ask.node)
-        change = Change(
-            ask.kind, ask.node, named if ask.kind in (ChangeKind.JOIN, ChangeKind.REPLACE) else None
-        )
+        new = named if ask.kind in (ChangeKind.JOIN, ChangeKind.REPLACE) else None
+        change = Change(ask.kind, ask.node, new, ring.generation(ask.node))
         problem = self._problem_with(ring, ask, named)
         if problem:
             return self._refuse(client, ask.rid, Error.INVALID, problem, "kvctl node ls")
@@ -115,8 +114,7 @@ class Steward:
             return f"{self._local.me} is no member of this cluster: ask one that is"
         if ask.kind == ChangeKind.JOIN or ask.kind == ChangeKind.REPLACE:
             new = ask.new if ask.kind == ChangeKind.REPLACE else ask.node
-            known = ring.member(NodeId(new)) or next((m for m in ring.removed if m.id == new), None)
-            newcomer = known or named
+            newcomer = ring.member(NodeId(new)) or named
             if newcomer is None:
                 return f"{new} is not known here: start it with --join, and see that it is up"
             problem = newcomer_problem(ring, newcomer.id, newcomer.address)

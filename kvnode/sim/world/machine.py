@@ -8,7 +8,7 @@ is a new boot. Never: changes what the node says, or the order in which it is ca
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from kvnode import config
@@ -18,7 +18,7 @@ from kvnode.core.node import Node
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
-from kvnode.core.topology.speakers import Speakers
+from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
@@ -51,6 +51,8 @@ class Surroundings(NamedTuple):
     settings: Settings
     founded: bool
     """Whether the first disks are as old as the cluster, so that nothing can have been lost."""
+    hosts: dict[str, NodeId]
+    """Address -> the label of the machine that was started there last; empty if it has moved on."""
     on_ring: Callable[[Ring], None] = lambda _: None
     """Told when a node holds another ring."""
 
@@ -58,16 +60,24 @@ class Surroundings(NamedTuple):
 class SimNode:
     """A machine that can crash, restart and stand still."""
 
-    def __init__(self, name: NodeId, around: Surroundings, ring: Ring | None = None) -> None:
-        """`ring`: of one that is outside, what it was told when it first asked."""
+    def __init__(
+        self, name: NodeId, around: Surroundings, ring: Ring | None = None, *, label: str = ""
+    ) -> None:
+        """`ring`: of one that is outside, what it was told when it first asked. `label`: of a second
+        machine of this name.
+        """
         self.name = name
+        self.label = NodeId(label or name)
+        """How the network and the world know this machine: by its name, unless another has that."""
+        self.address = f"{self.label}:7000"
         self.boot = 0
         self.up = False
         self.paused = False
         self.why_down = ""
         self.clock = SkewedClock()
+        again = "'" * (ring or around.ring).generation(name)
         self.disk = SimDisk(
-            name, around.timeline, around.trace, derive(around.seed, f"disk {name}")
+            name, around.timeline, around.trace, derive(around.seed, f"disk {name}{again}")
         )
         self.disk.on_commit = self._wake
         self.door = SimDoor(
@@ -82,7 +92,15 @@ class SimNode:
         self._turn_at: Tenths = 0
         """When the next turn is; 0 while there is none to come."""
         self._start()
-        around.network.attach(name, self)
+        around.network.attach(self.label, self)
+
+    def clone(self, label: NodeId) -> SimNode:
+        """Another machine, which is down, with a copy of this one's disk as it is now."""
+        copy = SimNode(self.name, self._around, self._first_ring, label=label)
+        copy.crash()
+        copy.boot = self.boot
+        copy.disk.restore(self.disk.snapshot())
+        return copy
 
     # ---- life and death --------------------------------------------------------------------
 
@@ -93,17 +111,30 @@ class SimNode:
         self.disk.open()
         copy = f" copy {self.disk.restored}" if self.disk.restored else ""
         rng = derive(around.seed, f"{self.name} disk {self.disk.disk_id} boot {self.boot}{copy}")
+        if self.address != f"{self.name}:7000":
+            rng = derive(rng.getrandbits(62), self.address)
         ring = held_ring(self.disk, self._first_ring)
         self.local = Local(
-            self.name, self.boot, ring, self.disk, rng, around.settings, "fsync", self.disk.disk_id
+            self.name,
+            self.boot,
+            ring,
+            self.disk,
+            rng,
+            around.settings,
+            "fsync",
+            self.disk.disk_id,
+            generation=self._first_ring.generation(self.name),
         )
         self.node = Node(
             self.local,
             self._vitals,
-            as_member=Member(self.name, f"{self.name}:7000", self.name, disk_id=self.disk.disk_id),
+            as_member=Member(self.name, self.address, self.name, disk_id=self.disk.disk_id),
             founded=self._founded and self.boot == 1 and not self.disk.wiped,
         )
-        self._speakers = Speakers(ring, self.name, self.boot, f"{self.name}:7000", 0)
+        around.hosts[self.address] = self.label
+        self._speakers = Speakers(ring, self.name, self.boot, self.address, self.local.generation)
+        self._callers: dict[NodeId, Address] = {}
+        """Alias -> the machine that spoke under it."""
         self._epoch = self.node.ring.epoch
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
@@ -185,7 +216,7 @@ class SimNode:
         if disk.failed:
             # The real loop raises StoreFailed and the process ends: a new boot, by an operator.
             return self.crash("its disk failed")
-        arrived = self._received() if self._inbox or self.door.due else ()
+        arrived = self._arrived() if self._inbox or self.door.due else ()
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
         if node.halt:
             return self.crash(node.halt)
@@ -206,6 +237,19 @@ class SimNode:
 
     # ---- the transport's part --------------------------------------------------------------
 
+    @property
+    def speakers(self) -> Speakers:
+        """How this node greets and reads greetings, by the ring that it holds."""
+        ring = self.local.routes.ring
+        if ring is not self._speakers.ring:
+            generation = self.local.generation
+            self._speakers = Speakers(ring, self.name, self.boot, self.address, generation)
+        return self._speakers
+
+    def _arrived(self) -> Iterator[tuple[Address, list[Message]]]:
+        """What has arrived, read once the turn has begun, as the real loop does."""
+        yield from self._received()
+
     def _received(self) -> list[tuple[Address, list[Message]]]:
         """What has arrived, up to a bound, control messages first."""
         control: list[tuple[Address, list[Message]]] = []
@@ -220,6 +264,12 @@ class SimNode:
             assert not dropped, f"{sender!r} says what nobody can read"
             if greeting.role == NODE:
                 assert greeting.cluster_id == self._around.ring.cluster_id
+                speakers = self.speakers
+                if speakers.misdirected(greeting):
+                    continue
+                caller, sender = sender, speakers.sender(greeting)
+                if sender != greeting.name:
+                    self._callers[sender] = caller
             if self._around.trace.reads_along:
                 self._around.trace.line(f"{sender!r} > {self.name}: {messages}")
             if type(sender) is bytes:
@@ -253,14 +303,25 @@ class SimNode:
             if to in self.door.guests:
                 self.door.hear(to, messages, self._cluster_wall)
                 continue
-            speakers = self._speakers
-            greeting = speakers.to(NodeId(to)) if isinstance(to, str) else speakers.to_clients
-            frames = encode_batches(greeting, messages)
+            machine, greeting = self._way_to(to)
+            if to in self._callers:
+                assert TO_CALLERS.issuperset(map(type, messages)), f"{to} is told {messages}"
             once = not REQUESTS.isdisjoint(map(type, messages))
-            handed = network.send(self.name, to, frames, once=once)
+            frames = encode_batches(greeting, messages)
+            handed = bool(machine) and network.send(self.label, machine, frames, once=once)
             if not handed and isinstance(to, str):
                 lost.append(NodeId(to))
         return lost
+
+    def _way_to(self, to: Address) -> tuple[Address, bytes]:
+        """The machine or client that frames for `to` reach, if any, and how they begin."""
+        speakers = self.speakers
+        if not isinstance(to, str):
+            return to, speakers.to_clients
+        if to in self._callers:
+            return self._callers[to], speakers.to_callers
+        address = speakers.addresses.get(to)
+        return self._around.hosts.get(address or "", to), speakers.to(to)
 
     def _vitals(self) -> NodeReport:
         """What a shell would know of its process."""

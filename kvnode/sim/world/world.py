@@ -89,6 +89,7 @@ class World(Ground):
             ring=self.ring,
             settings=settings,
             founded=founded,
+            hosts={},
             on_ring=self._on_ring,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None
@@ -137,6 +138,33 @@ class World(Ground):
         node = self.nodes[NodeId(name)] = SimNode(NodeId(name), self._around, self.ring)
         self.names = tuple(self.nodes)
         return node
+
+    def relabel(self, label: str, new: str) -> None:
+        """Know a machine by another label, so that a second machine can have its name."""
+        node = self.nodes.pop(NodeId(label))
+        node.label = NodeId(new)
+        self.nodes[node.label] = node
+        self.names = tuple(self.nodes)
+        self.network.attach(node.label, node)
+        if self._around.hosts.get(node.address) == label:
+            self._around.hosts[node.address] = node.label
+
+    def move(self, name: str, address: str) -> None:
+        """Give a machine that is down another address."""
+        node = self.node(name)
+        assert not node.up
+        self.trace.note("move", name, address)
+        if self._around.hosts.get(node.address) == node.label:
+            self._around.hosts[node.address] = NodeId("")
+        node.address = address
+
+    def clone(self, name: str, label: str) -> SimNode:
+        """A second machine, at an address of its own, with a copy of a node's disk. It is down."""
+        original = self.node(name)
+        self.trace.note("clone", name, label)
+        copy = self.nodes[NodeId(label)] = original.clone(NodeId(label))
+        self.names = tuple(self.nodes)
+        return copy
 
     def ask(self, via: str, ask: ClientRequest) -> Message:
         """Ask a node something, and wait for the answer."""

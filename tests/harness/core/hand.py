@@ -119,7 +119,7 @@ class Hand:
         self.node = Node(
             self.local,
             vitals,
-            as_member=Member(me, f"{me}:7000", me),
+            as_member=self.ring.member(me) or Member(me, f"{me}:7000", me),
             founded=founded,
             breakable=breakable,
             on_bug=on_bug,

@@ -254,11 +254,11 @@ def problem(found: KvError | None) -> tuple[type[KvError], str]:
 
 
 def test_a_name_that_cannot_join_is_refused_with_the_way_out() -> None:
-    """A member, a removed one, and one nobody has heard of; n6 may."""
+    """A member, a removed one that has not been started anew, and one nobody has heard of; n6 may."""
     removed = msgspec.structs.replace(FIVE, removed=(Member(NodeId("n9"), "127.0.0.1:9", "n9"),))
     assert newcomer_problem(five(), "n6") is None
     assert problem(newcomer_problem(five(), "n5"))[0] is Invalid
-    assert "never returns" in problem(newcomer_problem(five(removed), "n9"))[1]
+    assert "waits outside" in problem(newcomer_problem(five(removed), "n9"))[1]
     assert problem(newcomer_problem(five(), "n7"))[0] is NoSuchObject
     assert problem(newcomer_problem(five(), "../x"))[0] is Invalid
     assert "waits outside" in problem(member_problem(five(), "n6"))[1]

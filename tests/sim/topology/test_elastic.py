@@ -110,7 +110,7 @@ def test_a_removed_node_on_a_new_disk_that_reaches_nobody_decides_nothing_and_is
 
 
 def test_who_is_not_up_and_empty_does_not_join() -> None:
-    """A plan adds only nodes that are there; a removed name never returns."""
+    """A plan adds only nodes that are there."""
     world = filled()
     told = world.ask("n1", StageChange(world.clients.next_number(), JOIN, NodeId("n9")))
     assert isinstance(told, Failed) and "not known here" in told.message
