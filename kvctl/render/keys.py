@@ -105,17 +105,15 @@ def sibling_json(sibling: Sibling) -> Object:
 
 def item_json(item: Item) -> Object:
     """The object of `get -o json`. `value` is null unless the key has exactly one value."""
+    more = {"found": item.found, "context": item.context, "story": story_json(item.story)}
+    return _values_json(item) | more
+
+
+def _values_json(item: Item) -> Object:
     siblings = item.siblings
     value, encoding = text_or_base64(siblings[0].value) if len(siblings) == 1 else (None, "utf-8")
-    return {
-        **key_fields(item.key),
-        "found": item.found,
-        "value": value,
-        "encoding": encoding,
-        "siblings": [sibling_json(s) for s in siblings],
-        "context": item.context,
-        "story": story_json(item.story),
-    }
+    listed = [sibling_json(s) for s in siblings]
+    return {**key_fields(item.key), "value": value, "encoding": encoding, "siblings": listed}
 
 
 def get_view(item: Item) -> View:
@@ -184,9 +182,7 @@ def receipt(written: Written) -> str:
 
 def scan_json(item: Item) -> Object:
     """The object for one key of a scan."""
-    whole = item_json(item)
-    told = {name: whole[name] for name in ("key", "key_encoding", "value", "encoding", "siblings")}
-    return {**told, "register": item.register}
+    return _values_json(item) | {"register": item.register}
 
 
 def scan_row(item: Item) -> tuple[str, ...]:

@@ -94,6 +94,8 @@ def _cause(text: str, message: str) -> str:
     for characters, what in _LOOKALIKES.items():
         if any(character in line for character in characters):
             return f"; the line has {what}"
+    if line.startswith(("```", "{", "---")):
+        return "; the line looks like Markdown, JSON or YAML"
     if message.startswith("Invalid value") and re.search(r"=\s*(True|False|TRUE|FALSE)\b", line):
         return "; true and false are written in lower case"
     if re.search(r"""=\s*[^\s"'\[{]""", line) and not message.startswith("Cannot"):
@@ -112,6 +114,8 @@ def convert(table: object, kind: type[T], where: str = "") -> T:
     except msgspec.ValidationError as error:
         what, _, path = str(error).partition(" - at `$")
         what = what.replace("Object missing required", "no").replace(" | null", "")
+        if re.fullmatch("Expected `(int|float|bool)`, got `str`", what):
+            what += ": write it without quotes"
         raise TomlError(_at(what.replace("`object`", "`table`"), where, path.strip(".`"))) from None
 
 

@@ -52,7 +52,11 @@ def test_a_refusal_names_its_cause(tmp_path: Path, data: bytes, cause: str) -> N
     [
         ("dedline_ms = 1", Settings, "unknown key `dedline_ms`: did you mean `deadline_ms`?"),
         ("DEADLINE_MS = 1", Settings, "unknown key `DEADLINE_MS`: did you mean `deadline_ms`?"),
-        ('deadline_ms = "1"', Settings, "deadline_ms: Expected `int`, got `str`"),
+        (
+            'deadline_ms = "1"',
+            Settings,
+            "deadline_ms: Expected `int`, got `str`: write it without quotes",
+        ),
         ("zzz = 1", ConfigFile, "unknown key `zzz`: known: context, contexts"),
         (
             '[contexts.prod]\nconect = "a:1"',

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvctl import output
 from kvctl.cli.line.settings import Setting, read_setting
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from kvctl.client.blocking import Client
     from kvctl.output import Stream, View
     from kvnode.protocol.requests import ClusterReport, Story
+
+T = TypeVar("T")
 
 
 class Kept:
@@ -92,8 +95,7 @@ class Ctl:
     @property
     def form_given(self) -> str | None:
         """The format that a flag, the environment or the context asks for. None if none does."""
-        given = read_setting("output", self.shared.output).value
-        return form(given) if given else None
+        return self._read("output", form)
 
     @property
     def form(self) -> str:
@@ -131,7 +133,20 @@ class Ctl:
     @property
     def timeout_s(self) -> float:
         """How long a request may take."""
-        return seconds(self.setting("timeout").value or "2s")
+        found = self._read("timeout", seconds)
+        return 2.0 if found is None else found
+
+    def _read(self, name: str, read: Callable[[str], T]) -> T | None:
+        """The value of a setting. An error names its source, unless that is the command line."""
+        setting = self.setting(name)
+        try:
+            return read(setting.value) if setting.value else None
+        except Usage as error:
+            if setting.origin == "env":
+                error.message = f"KVCTL_{name.upper()}: {error.message}"
+            elif setting.origin != "flag":
+                error.message = f"config.toml, {setting.origin}, {name}: {error.message}"
+            raise
 
     def client(self, connect: str | None = None) -> Client:
         """The client.

@@ -199,7 +199,8 @@ class Recording:
         try:
             head = msgspec.json.decode(lines[0] if lines else b"", type=Head)
         except msgspec.MsgspecError:
-            raise Invalid(f"{self.path} is not a recording of kvctl dashboard --record") from None
+            text = f"{self.path} is not a recording of kvctl dashboard --record"
+            raise Invalid(text, "a recording is a gzip file: if it was unpacked, gzip it") from None
         if head.recording != VERSION:
             raise Invalid(
                 f"{self.path} is a recording of version {head.recording}; this kvctl reads "
