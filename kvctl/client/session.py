@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import chain
 from random import Random
 
 import msgspec
@@ -367,6 +368,10 @@ class Session:
             self._release()
         if self._earlier:
             self._earlier = {r: call for r, call in self._earlier.items() if call.outcome is None}
+        for ask in chain.from_iterable(self._out.values()):
+            # It leaves now. If the client was idle, it was started by the time of the last turn.
+            if ask.rid in self._pending:
+                self._pending[ask.rid].sent_at = now
         for rid, call in list(self._pending.items()):
             if call.deadline + call.grace <= now:
                 del self._pending[rid]

@@ -614,3 +614,13 @@ def test_conditional_writes_in_mode_strong_have_an_author_of_their_own() -> None
     )
     assert blind.author != judged[0].author == judged[1].author
     assert blind.number < judged[0].number < judged[1].number
+
+
+def test_the_first_request_after_an_idle_time_is_sent_once() -> None:
+    """The session's clock is that of its last turn, and the node has not been silent since then."""
+    s = session()
+    call = Call(put(s), s.now + 62.0)
+    s.start(call)
+    s.tick(s.now + 60.0)
+    address, ask = sent(s)
+    assert (address, ask.retry) == (owners(b"k")[0], False)
