@@ -45,6 +45,11 @@ bench-peers: setup
 bench-doors bench-costs bench-steady: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
+# A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
+.PHONY: bench-keys
+bench-keys: setup
+	$(BIN)/python -m bench.keys $(FOR)
+
 # The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).
 .PHONY: bench-engines
 bench-engines: setup
@@ -114,6 +119,7 @@ web-apps: setup
 
 fuzz: setup
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
+	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.tools.fuzz
 
 # The asynchronous client's operations, from those of the synchronous one.

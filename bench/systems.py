@@ -107,7 +107,7 @@ def awaited(what: str, true: Callable[[], bool]) -> None:
 # ---- ours --------------------------------------------------------------------------------------
 
 
-def kvnode(home: Path, stack: ExitStack) -> Running:
+def kvnode(home: Path, stack: ExitStack, *flags: str) -> Running:
     """Three nodes as `kvctl up` starts them, with three copies of each key."""
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
@@ -119,7 +119,7 @@ def kvnode(home: Path, stack: ExitStack) -> Running:
         return told
 
     stack.callback(run, "down", "--wipe", "--yes")
-    run("up", "--nodes", "3", "--base-port", str(port))
+    run("up", "--nodes", "3", "--base-port", str(port), *flags)
     nodes = run("node", "ls")["nodes"]
     assert isinstance(nodes, list)
     return Running(

@@ -14,11 +14,14 @@ if sys.platform == "win32":  # before the imports, of which some would fail
 import argparse
 import logging
 import resource
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
 from kvnode import __version__
+from kvnode.auth.identities import AuthProblem
+from kvnode.auth.keyfile import CurveKey
 from kvnode.config import OPEN_FILES, OPEN_FILES_MIN, WEIGHT_MAX, Settings
 from kvnode.config.tomlfile import TomlError, convert, read_toml
 from kvnode.core.placement.founding import (
@@ -35,6 +38,7 @@ from kvnode.shell.ending import FAILED, BugReports, end_soon, tell_end
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.joining import ask_for_ring, may_stand_outside
 from kvnode.shell.log import node_log
+from kvnode.shell.security import KeyFiles, Security
 from kvnode.shell.serve import CannotServe, Labels, serve
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
 
@@ -87,6 +91,10 @@ def command_line() -> argparse.ArgumentParser:
         default=False,
         help="Listen beyond loopback, without protection.",
     )
+    add("--key", type=Path, help="This node's key file, of `kvctl auth new --role node`.")
+    add("--identities", type=Path, help="The list of those who are let in; read again at SIGHUP.")
+    add("--tls-cert", type=Path, help="With --key: the TLS certificate of the front doors (PEM).")
+    add("--tls-key", type=Path, help="The key of that certificate.")
     add("--config", type=Path, help="A TOML file of settings.")
     add("--log-file", type=Path, help="Log here instead of stderr.")
     return line
@@ -100,16 +108,8 @@ def run(flags: argparse.Namespace) -> None:
         host, port = parse_address(flags.listen)
         doors_at = {"redis": flags.redis, "memcached": flags.memcached}
         doors_at = {protocol: at for protocol, at in doors_at.items() if at}
-        hosts = [host, *(parse_address(at)[0] for at in doors_at.values())]
-        check_flags(
-            name,
-            cluster or DEFAULT_CLUSTER,
-            next((host for host in hosts if not is_loopback(host)), host),
-            flags.engine,
-            flags.durability,
-            data,
-            insecure_listen=flags.insecure_listen,
-        )
+        check_flags(name, cluster or DEFAULT_CLUSTER, flags.engine, flags.durability, data)
+        security = security_of(flags, host, doors_at)
         settings = read_settings(flags.config)
         labels = labels_of(flags, host)
         founding = first_ring(
@@ -121,6 +121,7 @@ def run(flags: argparse.Namespace) -> None:
             labels,
             n=flags.n,
             q=flags.q,
+            key=security.key if security else None,
         )
     except (BadBootstrap, NotAnAddress) as problem:
         print(f"kvnode: {problem}", file=sys.stderr)
@@ -147,6 +148,7 @@ def run(flags: argparse.Namespace) -> None:
             labels=labels,
             reports=reports,
             doors_at=doors_at,
+            security=security,
         )
     except CannotServe as problem:
         give_up(log, str(problem))
@@ -179,16 +181,7 @@ def give_up(log: logging.Logger, why: str) -> NoReturn:
     raise SystemExit(FAILED)
 
 
-def check_flags(
-    name: str,
-    cluster: str,
-    host: str,
-    engine: str,
-    durability: str,
-    data: Path | None,
-    *,
-    insecure_listen: bool,
-) -> None:
+def check_flags(name: str, cluster: str, engine: str, durability: str, data: Path | None) -> None:
     """Refuse flags that cannot work. Raises `Stop`."""
     for what, text in (("node", name), ("cluster", cluster)):
         if not valid_name(text):
@@ -199,12 +192,24 @@ def check_flags(
         raise Stop(f"durability must be one of {', '.join(DURABILITIES)}, not {durability!r}", 2)
     if data is None and engine != "memory":
         raise Stop("--data DIR is needed", 2)
-    if not is_loopback(host) and not insecure_listen:
-        raise Stop(
-            f"{host} can be reached from outside this machine, and nodes have no keys yet: "
-            "add --insecure-listen if the network is trusted",
-            REFUSED,
-        )
+
+
+def security_of(flags: argparse.Namespace, host: str, doors_at: dict[str, str]) -> Security | None:
+    """The keys of a node that listens on this host, if it has any. Raises `Stop`."""
+    files = KeyFiles(flags.key, flags.identities, flags.tls_cert, flags.tls_key)
+    if problem := files.usage_problem():
+        raise Stop(problem, 2)
+    door_hosts = {protocol: parse_address(at)[0] for protocol, at in doors_at.items()}
+    if problem := files.exposure(host, door_hosts, insecure_listen=flags.insecure_listen):
+        raise Stop(problem, REFUSED)
+    if files.key is None:
+        return None
+    try:
+        security = Security(files)
+    except AuthProblem as refusal:
+        raise Stop(str(refusal), REFUSED) from None
+    signal.signal(signal.SIGHUP, lambda *_: security.reload_soon())
+    return security
 
 
 def labels_of(flags: argparse.Namespace, host: str) -> Labels:
@@ -224,6 +229,7 @@ def first_ring(
     *,
     n: int,
     q: int,
+    key: CurveKey | None = None,
 ) -> Callable[[], Ring]:
     """A function that gives an empty directory its ring, by founding a cluster or by asking one.
     Raises `Stop`.
@@ -243,7 +249,7 @@ def first_ring(
         raise Stop(f"--join names this node itself, {address}: name one that is a member", 2)
 
     def ask() -> Ring:
-        told = ask_for_ring(seeds)
+        told = ask_for_ring(seeds, key=key)
         may_stand_outside(told, name, address, cluster)
         return told
 

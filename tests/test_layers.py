@@ -54,7 +54,12 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
         case ["kvctl", "render", "explain.py" | "why.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
-        case ["kvctl", "client" | "local", *_] | ["kvctl", "cli", "nodes", "auth.py"]:
+        case ["kvctl", "client" | "local" | "credentials.py", *_] | [
+            "kvctl",
+            "cli",
+            "nodes",
+            "auth.py",
+        ]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.auth", "kvnode.net")
         case _:
             return ("kvctl", "kvnode.config", "kvnode.protocol")

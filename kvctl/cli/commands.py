@@ -25,6 +25,7 @@ GROUPS = {
     "Change shape": {"cluster": "nodes.cluster", "autoscale": "nodes.autoscale"},
     "Run": {
         "up": "nodes.up", "down": "nodes.up", "wait": "nodes.status", "config": "line.config",
+        "auth": "nodes.auth",
         "completion": "line.completion", "help": "line.about", "version": "line.about",
     },
     "Prove": {

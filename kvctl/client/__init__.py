@@ -17,7 +17,8 @@ call.py        one request on its way
 links.py       the sockets
 throttle.py    sends less to a node that has too much to do
 typist.py      the commands that one person types follow each other
-endpoints.py   where the cluster is: flag, environment, context, last `kvctl up`; and whether it is stopped
+endpoints.py   where the cluster is: flag, environment, context, last `kvctl up`; and whether it is stopped.
+               `kvctl/credentials.py` finds the key for it
 items.py       what a get or a put returns, and `NotFound`
 typed          values of one type: `kv.typed(Cart)`
 merge.py       ready-made ways to merge siblings

@@ -27,6 +27,7 @@ from kvctl.client.operations_async import AsyncOperations
 from kvctl.client.pool_async import AsyncPool
 from kvctl.client.requests import Key
 from kvctl.client.session import Session
+from kvctl.credentials import KeyPath, find_key
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -51,14 +52,19 @@ class AsyncClient(AsyncOperations):
     """
 
     def __init__(
-        self, endpoints: str | None = None, timeout: float = 2.0, *, session: bool = True
+        self,
+        endpoints: str | None = None,
+        timeout: float = 2.0,
+        *,
+        session: bool = True,
+        key: KeyPath = None,
     ) -> None:
         """Name the nodes to connect to. The arguments are those of `Client`."""
         self._timeout = timeout
         self._times = requests.times_of(timeout)
         found = where.resolve(endpoints)
         where.raise_if_stopped(found)
-        self._pool = AsyncPool(found.addresses, ordered=session)
+        self._pool = AsyncPool(found.addresses, ordered=session, key=find_key(key, found.addresses))
 
     async def __aenter__(self) -> Self:
         await self._pool.open()

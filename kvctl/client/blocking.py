@@ -30,6 +30,7 @@ from kvctl.client.pump import CONNECT_S, POLL_MS
 from kvctl.client.requests import Key
 from kvctl.client.session import Session
 from kvctl.compat import DeprecatedMembers
+from kvctl.credentials import KeyPath, find_key
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
@@ -60,19 +61,27 @@ class Client(Operations, DeprecatedMembers):
     """
 
     def __init__(
-        self, endpoints: str | None = None, timeout: float = 2.0, *, session: bool = True
+        self,
+        endpoints: str | None = None,
+        timeout: float = 2.0,
+        *,
+        session: bool = True,
+        key: KeyPath = None,
     ) -> None:
         """Connect to any of the nodes `HOST:PORT,...`. Raises `NoEndpoint` after two seconds.
 
         Without `endpoints` the client connects where the command line would. `timeout` is for each
         call, in seconds. With `session=False` each write stands alone, as if it came from a client
-        of its own.
+        of its own. `key` is the key file for a cluster with keys; without it the client takes the
+        one that the command line would. Raises `Refused` if the nodes do not accept it.
         """
         self._timeout = timeout
         self._times = requests.times_of(timeout)
         found = where.resolve(endpoints)
         where.raise_if_stopped(found)
-        self._pool = Pool(where.dialled(found.addresses), ordered=session)
+        self._pool = Pool(
+            where.dialled(found.addresses), ordered=session, key=find_key(key, found.addresses)
+        )
         with self._pool.take(CONNECT_S):
             pass
 

@@ -111,6 +111,7 @@ class ContextSettings(msgspec.Struct, omit_defaults=True):
     connect: str | None = None
     output: str | None = None
     timeout: str | int | float | None = None
+    key: str | None = None
 
 
 class ConfigFile(msgspec.Struct):
@@ -175,10 +176,15 @@ class Recorded(msgspec.Struct):
 def raise_if_stopped(found: Endpoints) -> None:
     """Raise `NoEndpoint` if these are the addresses of a local cluster that has no process."""
     kind, _, name = found.origin.partition(" ")
-    if kind != "cluster" or any(map(_runs, (home() / "clusters" / name).glob("*/pid.json"))):
+    if kind != "cluster" or has_process(home() / "clusters" / name):
         return
     again = "kvctl up" if name == "local" else f"kvctl up --name {name}"
     raise NoEndpoint(f"cluster {name} is stopped", f"{again} starts it with its data")
+
+
+def has_process(directory: Path) -> bool:
+    """Whether any node of the local cluster in this directory runs."""
+    return any(map(_runs, directory.glob("*/pid.json")))
 
 
 def _runs(record: Path) -> bool:

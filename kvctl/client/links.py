@@ -11,13 +11,14 @@ import struct
 import sys
 from collections.abc import Callable, Iterable
 from random import SystemRandom
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import zmq
 import zmq.backend
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.auth import handshake
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
 from kvnode.protocol.codec import (
@@ -31,12 +32,16 @@ from kvnode.protocol.codec import (
 from kvnode.protocol.requests import ClientReply, ClientRequest, Failed, Got, Welcome, Written
 from kvnode.protocol.ring import Ring
 
+if TYPE_CHECKING:
+    from kvnode.auth.keyfile import CurveKey
+
 DIAL_S = 1.0
 """How long a new connection may take before it counts as broken."""
 MONITOR_EVENT = struct.Struct("=hi")
 """The format of a monitor's message: event and value, as in zmq_socket_monitor(3). pyzmq has a
 reader for it, but that one imports asyncio."""
 WATCHED = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | zmq.EVENT_CONNECT_RETRIED
+WATCHED |= handshake.FAILED
 
 
 # pyzmq's backend with plain numbers, for the reason given in `kvnode.shell.transport`.
@@ -103,8 +108,11 @@ class Link:
 class Links:
     """All connections of one client."""
 
-    def __init__(self, cluster_id: int = 0) -> None:
+    def __init__(self, cluster_id: int = 0, key: CurveKey | None = None) -> None:
         """`cluster_id` names the only cluster whose nodes may answer; 0 if that is not known yet."""
+        self._key = key
+        self.refusals = handshake.Refusals(keyed=key is not None)
+        """Address -> why the node there does not accept this client's key, or its lack of one."""
         self._context = zmq.Context()
         self._links: dict[str, Link] = {}
         self._by_socket: dict[zmq.Socket[bytes], Link] = {}
@@ -153,7 +161,7 @@ class Links:
         return broken
 
     def _dial(self, address: str, now: float) -> Link:
-        socket = new_dealer(self._context)
+        socket = new_dealer(self._context, self._key)
         socket.setsockopt(zmq.RCVHWM, config.SEND_HWM)
         link = Link(address, socket, now)
         link.address_to(self._greeting, self.ring)
@@ -252,12 +260,16 @@ class Links:
         broke = False
         while True:
             try:
-                event, _ = MONITOR_EVENT.unpack(link.monitor.recv_multipart(zmq.NOBLOCK)[0])
+                event, value = MONITOR_EVENT.unpack(link.monitor.recv_multipart(zmq.NOBLOCK)[0])
             except zmq.Again:
                 return broke
             if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
                 link.connected = True
                 broke = False
+                self.refusals.succeeded(link.address)
+            elif event & handshake.FAILED:
+                self.refusals.failed(link.address, event, value)
+                broke = broke or bool(link.backlog)
             elif event == zmq.EVENT_CONNECT_RETRIED:
                 broke = broke or bool(link.backlog)
             elif link.connected:

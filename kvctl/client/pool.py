@@ -16,6 +16,7 @@ import os
 import threading
 from random import SystemRandom
 from types import TracebackType
+from typing import TYPE_CHECKING
 from weakref import WeakSet
 
 import zmq
@@ -23,6 +24,9 @@ import zmq
 from kvctl.client.errors import KvError, Misused, Unavailable
 from kvctl.client.pump import CONNECT_S, Pump
 from kvnode.protocol.authors import Author
+
+if TYPE_CHECKING:
+    from kvnode.auth.keyfile import CurveKey
 
 POOLS: WeakSet[Pool] = WeakSet()
 """Every pool of this process, for the moment when it forks."""
@@ -37,7 +41,7 @@ class Lent(Pump):
     """A pump that goes back to its pool at the end of a `with`."""
 
     def __init__(self, pool: Pool, addresses: tuple[str, ...], author: Author) -> None:
-        super().__init__(addresses, author, pool.cluster_id)
+        super().__init__(addresses, author, pool.cluster_id, pool.key)
         self._idle = pool.idle
         self._pool = pool
 
@@ -66,9 +70,12 @@ class Pool:
     of the same key, whichever thread made them.
     """
 
-    def __init__(self, addresses: tuple[str, ...], *, ordered: bool = True) -> None:
+    def __init__(
+        self, addresses: tuple[str, ...], *, ordered: bool = True, key: CurveKey | None = None
+    ) -> None:
         """`ordered=False` makes each write stand alone; see `Author`."""
         self.addresses = addresses
+        self.key = key
         self.closed = False
         self.cluster_id = 0
         """The cluster that the first pump reached. Later ones accept no other."""

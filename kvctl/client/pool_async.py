@@ -14,6 +14,7 @@ from asyncio import get_running_loop
 from collections.abc import Iterable
 from contextlib import nullcontext
 from random import SystemRandom
+from typing import TYPE_CHECKING
 
 import zmq
 
@@ -25,6 +26,9 @@ from kvctl.client.session import Session
 from kvnode.protocol.authors import Author
 from kvnode.protocol.ring import Ring
 
+if TYPE_CHECKING:
+    from kvnode.auth.keyfile import CurveKey
+
 TURN_S = 0.005
 """How often the pump turns for whoever waits for something else than a reply."""
 
@@ -32,10 +36,13 @@ TURN_S = 0.005
 class AsyncPool:
     """A pump for the event loop on which it was opened."""
 
-    def __init__(self, addresses: tuple[str, ...], *, ordered: bool = True) -> None:
+    def __init__(
+        self, addresses: tuple[str, ...], *, ordered: bool = True, key: CurveKey | None = None
+    ) -> None:
         """`ordered=False` makes each write stand alone; see `Author`."""
         self._addresses = addresses
         self._ordered = ordered
+        self._key = key
         self._loop: asyncio.AbstractEventLoop | None = None
         """The loop that this pool belongs to; None while it is not open."""
         self._pump: Pump
@@ -52,7 +59,7 @@ class AsyncPool:
         author = Author(SystemRandom(), ordered=self._ordered)
         # The resolver may take its time, and the loop has other things to do.
         addresses = await asyncio.to_thread(where.dialled, self._addresses)
-        self._pump = Pump(addresses, author)
+        self._pump = Pump(addresses, author, key=self._key)
         self.session = self._pump.session
         self._loop = get_running_loop()
         self._tick()

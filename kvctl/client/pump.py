@@ -8,14 +8,18 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from random import SystemRandom
+from typing import TYPE_CHECKING
 
-from kvctl.client.errors import Invalid, NoEndpoint
+from kvctl.client.errors import Invalid, NoEndpoint, Refused
 from kvctl.client.links import Heard, Links
 from kvctl.client.routes import FirstAnswers
 from kvctl.client.session import Call, Session
 from kvnode.protocol.authors import Author
 from kvnode.protocol.requests import Failed, Welcome
 from kvnode.protocol.ring import Ring
+
+if TYPE_CHECKING:
+    from kvnode.auth.keyfile import CurveKey
 
 CONNECT_S = 2.0
 """How long a client waits for the first answer of any node."""
@@ -32,10 +36,16 @@ TRIES = 8
 class Pump:
     """A session and its links."""
 
-    def __init__(self, addresses: tuple[str, ...], author: Author, cluster_id: int = 0) -> None:
+    def __init__(
+        self,
+        addresses: tuple[str, ...],
+        author: Author,
+        cluster_id: int = 0,
+        key: CurveKey | None = None,
+    ) -> None:
         """`cluster_id` is that of the cluster which this client has reached before, if any."""
         self.session = Session(addresses, SystemRandom().getrandbits(31) << 32, author)
-        self.links = Links(cluster_id)
+        self.links = Links(cluster_id, key)
         self._first = FirstAnswers(addresses)
         self._refusal = ""
         """What an endpoint said in the place of a ring."""
@@ -71,8 +81,10 @@ class Pump:
                     session.lost(address)
             session.now = now
             first.answers.clear()
-        elif session.ring is None and now >= deadline:
-            raise self.no_answer()
+        elif session.ring is None:
+            refusing = [address for address in self._addresses if address in self.links.refusals]
+            if now >= deadline or len(refusing) == len(self._addresses):
+                raise self._refused(refusing[0]) if refusing else self.no_answer()
         return session.ring is not None
 
     @property
@@ -90,6 +102,13 @@ class Pump:
         return NoEndpoint(
             f"no answer from {', '.join(self._addresses)}{why}",
             "kvctl up, or --connect HOST:PORT of a running node",
+        )
+
+    def _refused(self, address: str) -> Refused:
+        """The error for a node that does not accept this client's key, or its lack of one."""
+        return Refused(
+            f"the node at {address} {self.links.refusals[address]}",
+            "kvctl config view --origin shows the key in use; kvctl config set key FILE sets it",
         )
 
     def turn(self, wait_s: float) -> None:
@@ -112,6 +131,8 @@ class Pump:
             self._look(now)
         for address, untouched in broken.items():
             self._first.failed.add(address)
+            if address in links.refusals:
+                session.note_refusal(address, self._refused(address))
             session.lost(address, out[address] if untouched else ())
 
     def _receive(self, heard: Heard) -> None:
@@ -146,6 +167,8 @@ class Pump:
         self._receive(last_words)
         self._first.failed.update(gone)
         for address, used in gone.items():
+            if address in self.links.refusals:
+                self.session.note_refusal(address, self._refused(address))
             self.session.lost(address, used=used)
         self.session.tick(now)
 

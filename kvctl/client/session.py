@@ -23,7 +23,7 @@ import msgspec
 from kvctl.client import retries
 from kvctl.client.call import Call, Outcome
 from kvctl.client.clocks import RENEW_S, Clocks
-from kvctl.client.errors import Indeterminate, Overloaded, Unavailable, error_of
+from kvctl.client.errors import Indeterminate, KvError, Overloaded, Unavailable, error_of
 from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
@@ -332,6 +332,12 @@ class Session:
         self._send_elsewhere(address)
 
     # ---- no answer -------------------------------------------------------------------------
+
+    def note_refusal(self, address: str, refusal: KvError) -> None:
+        """A node has refused the handshake. Its requests end with that if no other takes them."""
+        for call in self._pending.values():
+            if call.address == address:
+                call.refused = refusal
 
     def lost(
         self, address: str, unsent: Iterable[ClientRequest] = (), *, used: bool = True

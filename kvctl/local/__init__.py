@@ -4,6 +4,7 @@ cluster.py      a local cluster: how its nodes are started and stopped. Read thi
 processes.py    processes, recognised by pid and start time, so that no other process is touched
 warden.py       ends the nodes of a temporary cluster if their parent dies
 addnode.py      nodes that are added later
+keydir.py       a directory of keys, of a local cluster or of any other
 reserve.py      free ports
 procfaults.py   faults of processes: kill, stop, pause, wipe
 faultlog.py     the records of these faults, with the time at which each one ends

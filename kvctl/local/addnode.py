@@ -133,7 +133,7 @@ def _wait_known(cluster: Cluster, node: NodeSpec, process: Process) -> None:
         if not processes.alive(process):
             words = cluster.last_words(node.name)
             raise LaunchFailed(f"{node.name} ended while starting. Its last words:\n{words}")
-        with suppress(KvError), Client(",".join(cluster.addresses)) as client:
+        with suppress(KvError), cluster.client() as client:
             if not unaware(client, node.name):
                 return
         if time.monotonic() > deadline:

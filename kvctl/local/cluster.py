@@ -6,6 +6,7 @@ error shows the last lines of its log. Never: signals a process other than the r
     KVCTL_HOME/clusters/NAME/
         cluster.json     what to start: names, addresses, n, q, engine, durability
         faults.json      process faults, and the timers that end them
+        keys/            with `--secure`: see `keydir.py`
         lock             held while anything here is changed
         n1/data/  n1/log  n1/stderr  n1/pid.json
 """
@@ -22,17 +23,25 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec import Struct
 
 from kvctl.client.endpoints import NoHome, home
 from kvctl.client.errors import Invalid, KvError, LaunchFailed, NoSuchObject
+from kvctl.credentials import ADMIN_IDENTITY, KEYS_FOLDER
 from kvctl.local import processes
 from kvctl.local.faultlog import FaultLog, read_faults, write_whole
 from kvctl.local.processes import Process
 from kvctl.output import suggest
 
+if TYPE_CHECKING:
+    from kvctl.client.blocking import Client
+    from kvctl.local.keydir import KeyDirectory
+
+NODES_IDENTITY = "nodes"
+"""The name of the key that all nodes of a local cluster with keys have."""
 STOP_S = 10.0
 """How long a node may take to end after SIGTERM. It allows itself 5 s. Then SIGKILL follows."""
 START_S = 60.0
@@ -90,6 +99,11 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     """The path of a settings file for every node. Empty for none."""
     founding: str = ""
     """The founding text, if one of the founders has left. Empty while all of them are here."""
+    secure: bool = False
+    """Whether the nodes have keys."""
+    tls_cert: str = ""
+    """With keys: the path of the certificate of the front doors. Empty for none."""
+    tls_key: str = ""
 
     @property
     def base_port(self) -> int:
@@ -97,10 +111,16 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
         return int(self.bootstrap.partition(",")[0].rpartition(":")[2])
 
     @property
-    def above(self) -> dict[str, int]:
-        """Protocol -> how far its port is above that of each node, for the doors that are open."""
+    def door_offsets(self) -> dict[str, int]:
+        """Protocol -> how far its port is above that of each node, for the doors that are wanted."""
         both = {"redis": self.redis_above, "memcached": self.memcached_above}
         return {name: above for name, above in both.items() if above and self.fronts}
+
+    @property
+    def above(self) -> dict[str, int]:
+        """The same for the doors that are open. With keys, that of memcached needs TLS."""
+        shut = "memcached" if self.secure and not self.tls_cert else ""
+        return {name: above for name, above in self.door_offsets.items() if name != shut}
 
     def doors(self, node: NodeSpec) -> dict[str, str]:
         """Protocol -> the address at which a node lets its clients in."""
@@ -138,6 +158,22 @@ class Cluster:
     def addresses(self) -> list[str]:
         """The addresses on which the nodes listen."""
         return [node.address for node in self.spec.nodes]
+
+    @property
+    def keys(self) -> KeyDirectory:
+        """The keys of a cluster that has some."""
+        from kvctl.local.keydir import KeyDirectory
+
+        return KeyDirectory(self.path / KEYS_FOLDER)
+
+    def client(self, addresses: list[str] | None = None) -> Client:
+        """A client of these nodes, or of all. It has the nodes' own key, whichever one the user has
+        chosen. Raises `NoEndpoint`.
+        """
+        from kvctl.client.blocking import Client
+
+        key = self.keys.key_file(NODES_IDENTITY) if self.spec.secure else ""
+        return Client(",".join(addresses or self.addresses), key=key)
 
     def node(self, name: str) -> NodeSpec:
         """The node of this name. Raises `NoSuchObject`."""
@@ -253,6 +289,11 @@ class Cluster:
         flags |= {flag: label for flag, label in labels.items() if label not in ("", "1")}
         if spec.config:
             flags["--config"] = spec.config
+        if spec.secure:
+            flags["--key"] = str(self.keys.key_file(NODES_IDENTITY))
+            flags["--identities"] = str(self.keys.list_file)
+        if spec.tls_cert:
+            flags |= {"--tls-cert": spec.tls_cert, "--tls-key": spec.tls_key}
         command = [
             sys.executable,
             "-m",
@@ -300,6 +341,40 @@ class Cluster:
         assert not self.running()
         shutil.rmtree(self.path)
 
+    # ---- keys ------------------------------------------------------------------------------
+
+    def make_keys(self) -> None:
+        """Make the keys of the nodes and of the operator, unless the cluster has them."""
+        from kvnode.auth.roles import Role
+
+        if not self.keys.list_file.exists():
+            self.keys.add(NODES_IDENTITY, Role.NODE)
+            self.keys.add(ADMIN_IDENTITY, Role.ADMIN, password=True)
+
+    def reload_keys(self) -> list[str]:
+        """Have the running nodes read the list of identities again. Returns those that did not
+        confirm it within `SURE_S`.
+        """
+        before = {name: self._reloads(name) for name in self.running()}
+        for name in before:
+            if (process := self.process(name)) is not None:
+                processes.send(process, signal.SIGHUP)
+        late, deadline = list(before), time.monotonic() + SURE_S
+        while late and time.monotonic() < deadline:
+            time.sleep(LOOK_S)
+            late = [name for name in late if self._reloads(name) <= before[name]]
+        return late
+
+    def _reloads(self, name: str) -> int:
+        """How often a node has taken the list again; 0 if it does not answer."""
+        from kvctl.facts.shape import known
+
+        with suppress(KvError), self.client([self.node(name).address]) as client:
+            for _, report in known(client.admin.status(0.5)):
+                if report is not None and report.id == name:
+                    return report.counters.get("key_reloads", 0)
+        return 0
+
     # ---- starting all ----------------------------------------------------------------------
 
     def start_all(self, *, wait: bool) -> None:
@@ -318,6 +393,8 @@ class Cluster:
                     "operator",
                     "all nodes were started again" if log.acts else "all nodes were started",
                 )
+                if self.spec.secure:
+                    self.make_keys()
                 self.save()
                 started = {node.name: self.start(node.name) for node in self.spec.nodes}
             if wait:
@@ -340,11 +417,9 @@ class Cluster:
         A new disk counts once the other nodes have vouched for it. A node that lost its disk takes
         longer.
         """
-        from kvctl.client.blocking import Client
-
         deadline = time.monotonic() + SURE_S
         while time.monotonic() < deadline:
-            with suppress(KvError), Client(",".join(self.addresses)) as client:
+            with suppress(KvError), self.client() as client:
                 if not any(r.recovering for r in client.admin.status(0.5).reports if r is not None):
                     return
             time.sleep(LOOK_S)
@@ -376,9 +451,7 @@ class Cluster:
 
         Raises `NoEndpoint` if no node answers.
         """
-        from kvctl.client.blocking import Client
-
-        with Client(",".join(addresses or self.addresses)) as client:
+        with self.client(addresses) as client:
             return set(client.admin.ring().former)
 
     def forget(self, name: str) -> None:
@@ -413,7 +486,6 @@ class Cluster:
         Nodes that ended because they have left the cluster are forgotten, and taken out of
         `started`.
         """
-        from kvctl.client.blocking import Client
         from kvctl.facts.shape import known
 
         while True:
@@ -423,7 +495,7 @@ class Cluster:
                     del started[each]
             if name not in started:
                 return
-            with suppress(KvError), Client(self.node(name).address) as client:
+            with suppress(KvError), self.client([self.node(name).address]) as client:
                 told = client.admin.status(0.5)
                 reports = {str(r.id): r.epoch for _, r in known(told) if r is not None}
                 gone = told.ring.former - {name}

@@ -15,7 +15,6 @@ from contextlib import closing
 
 import msgspec
 
-from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, Refused
 from kvctl.facts.conditions import SETTLE_S
 from kvctl.local.cluster import Cluster
@@ -127,7 +126,7 @@ def run_live(
             "the scenario changes the members: such a scenario runs in the simulator only",
             "--on sim",
         )
-    with closing(Client(",".join(cluster.addresses))) as client:
+    with closing(cluster.client()) as client:
         client.admin.dated([node.name for node in cluster.spec.nodes])
         ground = LiveGround(client, case, prefix)
         clients, striker = Clients(ground, case), Striker(ground, machines, case.faults)

@@ -1,4 +1,4 @@
-"""Keys and roles: who may connect to a node, and what each may do there.
+"""Keys and roles: who may connect to a node, and what each may do there. See docs/security.md.
 
 roles.py        the least role for each message and each command of a front door. Read this first
 identities.py   the list of identities: names, roles, public keys, password hashes, certificates

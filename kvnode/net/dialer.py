@@ -8,11 +8,15 @@ Never: blocks, or hands a name to ZeroMQ.
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import zmq
 
 from kvnode import config
 from kvnode.net.resolver import Resolver
+
+if TYPE_CHECKING:
+    from kvnode.auth.keyfile import CurveKey
 
 
 def tune(socket: zmq.Socket[bytes]) -> None:
@@ -32,7 +36,9 @@ def tune(socket: zmq.Socket[bytes]) -> None:
     socket.setsockopt(zmq.TCP_MAXRT, config.KEEPALIVES * config.KEEPALIVE_S * 1000)
 
 
-def new_dealer(context: zmq.Context[zmq.Socket[bytes]]) -> zmq.Socket[bytes]:
+def new_dealer(
+    context: zmq.Context[zmq.Socket[bytes]], key: CurveKey | None = None
+) -> zmq.Socket[bytes]:
     """A socket for a `Dialer`. While it is not connected it refuses messages at once."""
     socket = context.socket(zmq.DEALER)
     tune(socket)
@@ -40,6 +46,8 @@ def new_dealer(context: zmq.Context[zmq.Socket[bytes]]) -> zmq.Socket[bytes]:
     socket.setsockopt(zmq.RECONNECT_IVL, config.REDIAL_MS)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, config.REDIAL_MS_MAX)
     socket.setsockopt(zmq.CONNECT_TIMEOUT, config.CONNECT_MS)
+    if key is not None:
+        key.present_on(socket)
     return socket
 
 

@@ -11,6 +11,9 @@ import time
 import zmq
 
 from kvnode import config
+from kvnode.auth import handshake
+from kvnode.auth.keyfile import CurveKey
+from kvnode.auth.zap import MONITOR_EVENT
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
 from kvnode.protocol.codec import (
@@ -29,22 +32,30 @@ class CannotJoin(Exception):
     """Why this node cannot join that cluster."""
 
 
-def ask_for_ring(seeds: tuple[str, ...], wait_s: float = config.JOIN_S_MAX) -> Ring:
+def ask_for_ring(
+    seeds: tuple[str, ...], wait_s: float = config.JOIN_S_MAX, key: CurveKey | None = None
+) -> Ring:
     """The ring that the first of these nodes to answer tells. Raises `CannotJoin`."""
     context = zmq.Context()
     prefix = encode_greeting(
         Greeting(version=PROTOCOL_VERSION, cluster_id=0, role=CLIENT, name="", boot=0)
     )
-    poller, dialers = zmq.Poller(), []
+    poller, dialers, monitors = zmq.Poller(), [], {}
+    refusals = handshake.Refusals(keyed=key is not None)
     try:
         for seed in seeds:
-            dialers.append(Dialer(new_dealer(context), Resolver(seed), time.monotonic()))
+            socket = new_dealer(context, key)
+            monitors[seed] = socket.get_monitor_socket(handshake.FAILED)
+            dialers.append(Dialer(socket, Resolver(seed), time.monotonic()))
             poller.register(dialers[-1].socket, zmq.POLLIN)
         deadline = time.monotonic() + wait_s
         reader: Decoder[Welcome] = Decoder(Welcome)
         other = False
         hello, ask_at = next(encode_batches(prefix, [Hello(1)])), [0.0] * len(dialers)
-        while (now := time.monotonic()) < deadline:
+        while (now := time.monotonic()) < deadline and len(refusals) < len(monitors):
+            for seed, monitor in monitors.items():
+                while monitor.poll(0):
+                    refusals.failed(seed, *MONITOR_EVENT.unpack(monitor.recv_multipart()[0]))
             for i, dialer in enumerate(dialers):
                 if now >= ask_at[i]:
                     try:
@@ -58,6 +69,8 @@ def ask_for_ring(seeds: tuple[str, ...], wait_s: float = config.JOIN_S_MAX) -> R
                 for message in read.messages if read is not None else ():
                     if isinstance(message, Welcome):
                         return message.ring
+        for seed, why in refusals.items():
+            raise CannotJoin(f"cannot join: the node at {seed} {why}. See --key and --identities")
         text = (
             "speaks another version of the protocol"
             if other

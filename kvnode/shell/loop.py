@@ -161,6 +161,8 @@ class Loop:
         """Before anything leaves: see who reads, and dial new neighbours."""
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
+        if self._sockets.security is not None:
+            self._sockets.security.on_turn(self._local.now, self._doors, self._local.event)
         if self._doors is not None:
             self._doors.on_turn(self._local.now, self._local.cluster_wall)
             while self._doors.bugs:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import socket
 import ssl
+import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -91,7 +92,7 @@ class Security:
         self._zap: ZapHandler | None = None
         self._arrivals: deque[tuple[Millis, int, Login]] = deque()
         """Connections to the doors, oldest first: when each must have an identity, and its number."""
-        self._now: Millis = 0
+        self._reload_due = False
 
     def _read_identities(self) -> Identities:
         path = self._files.identities
@@ -122,7 +123,8 @@ class Security:
         """
         assert isinstance(speaker, Guarded)
         speaker.login = Login(self.guard, protocol, connection.getpeername()[0])
-        self._arrivals.append((self._now + config.LOGIN_MS_MAX, speaker.number, speaker.login))
+        deadline = time.monotonic() * 1e3 + config.LOGIN_MS_MAX
+        self._arrivals.append((deadline, speaker.number, speaker.login))
         if protocol not in self._tls:
             return connection
         return accept_tls(self._tls[protocol], connection, speaker.login)
@@ -132,7 +134,9 @@ class Security:
 
         Refusals go to the log alone: a stranger must not push the node's events out of its memory.
         """
-        self._now = now
+        if self._reload_due:
+            self._reload_due = False
+            self.reload(doors)
         while doors is not None and self._arrivals and self._arrivals[0][0] <= now:
             _, number, login = self._arrivals.popleft()
             if not login.ever:
@@ -145,6 +149,10 @@ class Security:
             else:
                 event(kind, text)
 
+    def reload_soon(self) -> None:
+        """Reload in the next turn. Safe to call from a signal handler."""
+        self._reload_due = True
+
     def reload(self, doors: Doors | None) -> None:
         """Read the list of identities and the TLS certificate again."""
         try:
@@ -153,6 +161,7 @@ class Security:
             self._keep("list of identities", problem)
         else:
             text = f"{len(identities.by_name)} identities are in force, list {identities.digest}"
+            self.guard.counters["key_reloads"] += 1
             LOG.info("%s", text, extra={"kind": "keys"})
         for guest in doors.guests.values() if doors is not None else ():
             speaker = guest.desk.connection
@@ -163,7 +172,6 @@ class Security:
             self._tls = self._read_tls(self.guard.identities)
         except AuthProblem as problem:
             self._keep("set of TLS certificates", problem)
-        self.guard.counters["key_reloads"] += 1
 
     def _keep(self, what: str, problem: AuthProblem) -> None:
         self.guard.counters["key_reloads_failed"] += 1

@@ -29,6 +29,7 @@ from kvnode.core.topology.heldring import held_ring
 from kvnode.fronts.about import About
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
+from kvnode.fronts.guarded import GuardedMemcached, GuardedRedis
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
@@ -40,6 +41,7 @@ from kvnode.shell.ending import BugReports, end_soon, tell_end
 from kvnode.shell.faulty import Injector
 from kvnode.shell.joining import CannotJoin
 from kvnode.shell.loop import Loop
+from kvnode.shell.security import Security
 from kvnode.shell.store import Engine, StoreFailed
 from kvnode.shell.transport import Transport
 from kvnode.shell.vitals import ProcessVitals
@@ -71,6 +73,7 @@ def serve(
     labels: Labels,
     reports: Path | None = None,
     doors_at: Mapping[str, str] = NO_DOORS,
+    security: Security | None = None,
 ) -> bool:
     """Serve until SIGTERM or SIGINT. Returns False if the node stopped by itself; it has said why
     then, and its process ends soon.
@@ -82,7 +85,7 @@ def serve(
     """
     ring = settle_ring(me, address, founding, engine, log)
     boot = engine.identity.boot
-    transport = listen(me, boot, address)
+    transport = listen(me, boot, address, security)
     try:
         transport.join_ring(ring)
         rng = random.Random(secrets.randbits(128))
@@ -112,10 +115,7 @@ def serve(
         loop = Loop(node, faults, log_event(log), BugReports(reports), doors)
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: loop.stop())
-        sys.setswitchinterval(config.THREAD_SWITCH_S)
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(config.GARBAGE_OBJECTS)
+        tune_interpreter()
         text = f"{me} serves {address} at epoch {ring.epoch}, boot {boot}"
         log.info("%s", text, extra={"kind": "start"})
         loop.run()
@@ -131,10 +131,18 @@ def serve(
     return not loop.failure
 
 
-def listen(me: NodeId, boot: int, address: str) -> Transport:
+def tune_interpreter() -> None:
+    """Set thread switches and the garbage collector for serving."""
+    sys.setswitchinterval(config.THREAD_SWITCH_S)
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(config.GARBAGE_OBJECTS)
+
+
+def listen(me: NodeId, boot: int, address: str, security: Security | None) -> Transport:
     """The sockets of a node. Raises `CannotServe`."""
     try:
-        return Transport(me, boot, address)
+        return Transport(me, boot, address, security=security)
     except (zmq.ZMQError, OSError) as error:
         raise CannotServe(f"cannot listen on {address}: {error.strerror}") from error
 
@@ -156,10 +164,12 @@ def open_doors(
     """Let other clients in: protocol -> address. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
     mode = MODES[node.local.settings.redis_mode]
-    tally = Tally()
+    tally, security = Tally(), transport.security
+    redis = GuardedRedis if security else RedisConnection
+    memcached = GuardedMemcached if security else MemcachedConnection
     spoken: dict[str, Callable[[int], Connection]] = {
-        "redis": lambda number: RedisConnection(number, guide.better, mode),
-        "memcached": lambda number: MemcachedConnection(number, tally),
+        "redis": lambda number: redis(number, guide.better, mode),
+        "memcached": lambda number: memcached(number, tally),
     }
     about = About(
         report=node.report,
@@ -172,7 +182,8 @@ def open_doors(
         sleep=time.sleep if allow_faults else None,
     )
     rng = random.Random(secrets.randbits(64))
-    doors = Doors(rng, lambda connection, ask: about.tell(ask, connection.number))
+    admit = security.admit if security else None
+    doors = Doors(rng, lambda connection, ask: about.tell(ask, connection.number), admit)
     for protocol, address in addresses.items():
         try:
             doors.open(protocol, *parse_address(address), spoken[protocol])

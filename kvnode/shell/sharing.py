@@ -27,7 +27,8 @@ from kvnode.protocol.types import Address, Millis
 from kvnode.shell.unread import Unread
 
 Received = tuple[Address, list[Message]]
-Decode = Callable[[bytes, bytes], Received | None]
+Decode = Callable[[bytes, bytes, str], Received | None]
+"""Takes a connection, a frame, and the public key with which that frame came."""
 
 
 class Queue:
@@ -40,8 +41,8 @@ class Queue:
         """What is left of the frame that is being served."""
         self.came = now
         """When that frame came."""
-        self.frames: deque[tuple[Millis, bytes]] = deque()
-        """The frames after that one, each with the time when it came."""
+        self.frames: deque[tuple[Millis, bytes, str]] = deque()
+        """The frames after that one, each with the time when it came and its sender's key."""
         self.size = 0
         """Bytes of those frames."""
         self.helping = 0
@@ -85,16 +86,16 @@ class Sharing:
         refused, self._refused = self._refused, []
         return refused
 
-    def keep(self, client: bytes, frame: bytes, now: Millis) -> None:
+    def keep(self, client: bytes, frame: bytes, now: Millis, user: str = "") -> None:
         """Add a frame to the queue of a client that already waits."""
         queue = self.queues[client]
         if self._size + len(frame) > config.WAITING_BYTES_MAX and queue.size >= self._size // len(
             self.queues
         ):
-            received = self._decode(client, frame)
+            received = self._decode(client, frame, user)
             self._refused += [received] if received is not None else []
             return
-        queue.frames.append((now, frame))
+        queue.frames.append((now, frame, user))
         queue.size += len(frame)
         self._size += len(frame)
 
@@ -158,10 +159,10 @@ class Sharing:
     def _begin(self, client: bytes, queue: Queue) -> None:
         """Decode a client's next frame, if the one before is used up."""
         while queue.frames and not queue.messages:
-            queue.came, frame = queue.frames.popleft()
+            queue.came, frame, user = queue.frames.popleft()
             queue.size -= len(frame)
             self._size -= len(frame)
-            received = self._decode(client, frame)
+            received = self._decode(client, frame, user)
             queue.messages.extend(received[1] if received is not None else ())
 
     def _reads(self, client: bytes, now: Millis) -> bool:

@@ -43,7 +43,8 @@ from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
-from kvnode.shell.doors import Doors
+from kvnode.shell.doors import MARK, Doors
+from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
 from kvnode.shell.strangers import Strangers
 from kvnode.shell.unread import PeerLine, Unread
@@ -65,7 +66,14 @@ TO_CALLERS = frozenset({AskRing, RingTold})
 class Transport:
     """This node's sockets."""
 
-    def __init__(self, me: NodeId, boot: int, listen: str, advertise: str = "") -> None:
+    def __init__(
+        self,
+        me: NodeId,
+        boot: int,
+        listen: str,
+        advertise: str = "",
+        security: Security | None = None,
+    ) -> None:
         """`advertise` is where others reach this node, if not at `listen`. Raises `OSError` for a
         name that is not known, and `zmq.ZMQError`.
         """
@@ -105,6 +113,9 @@ class Transport:
         self.counters: Counter[str] = Counter()
         self.doors: Doors | None = None
         """Where clients come in that do not speak our protocol, if they may."""
+        self.security = security
+        self._key = security.key if security else None
+        self._guard = security.protect(self._router, self.counters) if security else None
         try:
             self._router.setsockopt(zmq.IPV6, bound.startswith("["))
             self._router.bind(f"tcp://{bound}")
@@ -139,7 +150,7 @@ class Transport:
         if not dialable(address):
             self.counters["undialled"] += 1
             return False
-        data, control = new_dealer(self._context), new_dealer(self._context)
+        data, control = new_dealer(self._context, self._key), new_dealer(self._context, self._key)
         told, resolver, now = PeerLine(data), Resolver(address), time.monotonic()
         self._dialers[peer] = Dialer(data, resolver, now), Dialer(control, resolver, now)
         self._data[peer], self._control[peer], self._told[peer] = data, control, told
@@ -197,6 +208,7 @@ class Transport:
         router, unread, waiting = self._router, self.unread, self.sharing.queues
         now = time.monotonic_ns() / 1e6
         size = asked = 0
+        user = ""
         self.drained = False
         for turn in range(config.TURN_FRAMES_MAX):
             if size > config.TURN_BYTES_MAX:
@@ -209,9 +221,10 @@ class Transport:
             except zmq.Again:  # it was called without need
                 self.drained = True
                 break
-            frame = (
-                _recv(router, NOBLOCK) if connection in unread.lines else self._first(connection)
-            )
+            if connection in unread.lines and self._guard is None:
+                frame = _recv(router, NOBLOCK)
+            else:
+                frame, user = self._with_metadata(connection)
             size += len(frame)
             if connection in unread.deaf:
                 # Not even decoded. The client is disconnected soon, and so learns that nobody will
@@ -219,10 +232,10 @@ class Transport:
                 unread.lines[connection].ignored = True
                 received = self._drop("unread")
             elif connection in waiting:
-                self.sharing.keep(connection, frame, now)
+                self.sharing.keep(connection, frame, now, user)
                 received = None
             else:
-                received = self._accept(connection, frame)
+                received = self._accept(connection, frame, user)
             while _get(router, RCVMORE):
                 # A message of ours has one frame. Who sends more is not one of us.
                 _recv(router, NOBLOCK)
@@ -240,13 +253,18 @@ class Transport:
             data = self.sharing.share(data, now)
         return control + data if control else data
 
-    def _first(self, connection: bytes) -> bytes:
-        """The first frame of a new connection. It tells the connection's descriptor."""
-        frame = self._router.recv(zmq.NOBLOCK, copy=False)
-        self.unread.begin(connection, int(frame["__fd"]))
-        return frame.bytes
+    def _with_metadata(self, connection: bytes) -> tuple[bytes, str]:
+        """The next frame, and on a keyed node the public key of its sender. The first frame of a
+        connection tells its descriptor, too.
 
-    def _accept(self, connection: bytes, frame: bytes) -> Received | None:
+        The key is read for each frame, because a peer can choose the name of a closed connection.
+        """
+        frame: Any = _recv(self._router, NOBLOCK, False)
+        if connection not in self.unread.lines:
+            self.unread.begin(connection, int(frame.get("__fd")))
+        return frame.bytes, "" if self._guard is None else frame.get("User-Id")
+
+    def _accept(self, connection: bytes, frame: bytes, user: str) -> Received | None:
         """The sender and messages of a frame; None if the frame is dropped."""
         read = self._decoder.read(frame)
         if read is None:
@@ -255,6 +273,15 @@ class Transport:
         if dropped:
             self.counters["dropped_messages"] += dropped
         of_node = greeting.role == NODE
+        if self._guard is not None:  # before anything is learnt from the frame, or told for it
+            if connection.startswith(MARK):  # its replies would go to a client of a front door
+                return self._drop("foreign")
+            if not of_node:
+                messages, refusals = self._guard.screen(user, messages)
+                if refusals:
+                    self._send_client(connection, refusals)
+            if not (self._guard.is_member(user) if of_node else messages):
+                return None
         if greeting.version != (MEMBER_PROTOCOL if of_node else PROTOCOL_VERSION):
             if of_node:
                 self._warn_of_protocol(greeting)

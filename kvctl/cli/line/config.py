@@ -7,6 +7,7 @@ that no command reads.
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -16,6 +17,7 @@ from kvctl.cli.line.command import Ctl, command, group
 from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, NoSuchObject
+from kvctl.credentials import load_key
 from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 
@@ -34,6 +36,7 @@ READ: dict[str, Callable[[str], object]] = {
     "connect": endpoints.parse,
     "output": form,
     "timeout": seconds,
+    "key": load_key,
 }
 """What reads the value of each setting, and refuses it if it makes no sense."""
 DEFAULT = "default"
@@ -93,6 +96,7 @@ def set_(
         raise Usage(f"there is no setting {name!r}: {', '.join(settings.KEYS)}")
     if value:
         READ[name](value)
+        value = str(Path(value).expanduser().absolute()) if name == "key" else value
     current = settings.current_context()
     where = context or current or DEFAULT
     if name_problem(where):

@@ -281,6 +281,19 @@ EXAMPLES = {
         kvctl events --since 5m
         kvctl events --follow
     """,
+    "auth new": """
+        kvctl auth new dashboard --role read        # for the cluster of kvctl up --secure
+        kvctl auth new shop --role write --password --dir keys
+        kvctl auth new n1 --role node --dir keys
+    """,
+    "auth ls": """
+        kvctl auth ls
+        kvctl auth ls --dir keys -o json
+    """,
+    "auth rm": """
+        kvctl auth rm dashboard
+        kvctl auth rm shop --dir keys --yes
+    """,
     "config view": """
         kvctl config view
         kvctl config view --origin                  # where each setting comes from
@@ -288,6 +301,7 @@ EXAMPLES = {
     "config set": """
         kvctl config set connect 10.0.0.1:7001,10.0.0.2:7001 --context prod
         kvctl config set output json
+        kvctl config set key keys/ann.key           # for a cluster with keys
     """,
     "config use": """
         kvctl config use prod

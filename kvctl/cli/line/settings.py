@@ -19,7 +19,7 @@ from msgspec import Struct, to_builtins
 from kvctl.client.endpoints import home, read_config
 from kvctl.client.errors import Invalid
 
-KEYS = {"connect": None, "output": None, "timeout": "2s"}
+KEYS = {"connect": None, "output": None, "timeout": "2s", "key": None}
 """What can be set, with the defaults. Without `connect` the last `kvctl up` is used. Without
 `output` a terminal gets a table, and everything else TSV."""
 

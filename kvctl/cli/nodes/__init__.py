@@ -4,6 +4,7 @@ What they show is found in `kvctl/facts` and drawn in `kvctl/render`. What they 
 `kvctl/local`.
 
     up.py            up and down: a cluster on this machine
+    auth.py          `kvctl auth`: keys and roles
     status.py        status, check and wait
     cluster.py       `kvctl cluster`: who the members are. `printedplan.py` remembers which plan the
                      user has seen

@@ -19,6 +19,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed
+from kvctl.credentials import ADMIN_IDENTITY
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -88,6 +89,16 @@ def up(
     no_memcached: Annotated[
         bool, typer.Option("--no-memcached", help="Keep memcached clients out.")
     ] = False,
+    secure: Annotated[
+        bool, typer.Option("--secure", help="Let only those in who have a key: see `kvctl auth`.")
+    ] = False,
+    tls_cert: Annotated[
+        str | None,
+        typer.Option(metavar="FILE", help="With --secure: the doors' TLS certificate (PEM)."),
+    ] = None,
+    tls_key: Annotated[
+        str | None, typer.Option(metavar="FILE", help="The key of that certificate.")
+    ] = None,
     wait: Annotated[
         bool, typer.Option("--wait/--no-wait", help="Wait until all nodes agree.")
     ] = True,
@@ -116,12 +127,13 @@ def up(
         "allow_faults": allow_faults,
         "fronts": fronts,
         **doors,
+        **key_flags(tls_cert, tls_key, secure=secure),
     }
     if (local.cluster_path(name) / "cluster.json").exists():
         cluster = local.load(name)
         if not cluster.running():
             # These are no properties of the data, so each start may choose other values.
-            cluster.spec = with_doors(cluster.spec, doors, fronts=fronts)
+            cluster.spec = with_doors(with_keys(cluster.spec, asked), doors, fronts=fronts)
             if allow_faults is not None:
                 cluster.spec = msgspec.structs.replace(cluster.spec, allow_faults=allow_faults)
         differs = contradictions(cluster, asked)
@@ -133,7 +145,8 @@ def up(
                 f"{again} starts it as it is; kvctl up --name OTHER makes another one",
             )
     else:
-        cluster = local.Cluster(with_doors(new_spec(name, asked), doors, fronts=fronts))
+        spec = with_keys(new_spec(name, asked), asked)
+        cluster = local.Cluster(with_doors(spec, doors, fronts=fronts))
     running = cluster.running()
     if running:
         ctl.note(f"cluster {name} runs already")
@@ -152,6 +165,26 @@ def door_port(protocol: str, port: int | None, *, shut: bool) -> int | None:
     return 0 if shut else port
 
 
+def key_flags(cert: str | None, key: str | None, *, secure: bool) -> dict[str, int | str | None]:
+    """What the flags say about keys; None where they are silent. Raises `Usage`."""
+    if (cert is None) != (key is None) or (cert is not None and not secure):
+        raise Usage("--tls-cert and --tls-key go together, and with --secure")
+    files = {"tls_cert": cert, "tls_key": key}
+    for file in files.values():
+        if file is not None and not Path(file).is_file():
+            raise Usage(f"there is no file {file}")
+    paths = {name: file and str(Path(file).absolute()) for name, file in files.items()}
+    return {"secure": secure or None, **paths}
+
+
+def with_keys(spec: ClusterSpec, asked: dict[str, int | str | None]) -> ClusterSpec:
+    """The cluster with the keys that the flags ask for. One that has keys keeps them."""
+    import msgspec
+
+    given = {name: asked[name] for name in ("secure", "tls_cert", "tls_key") if asked[name]}
+    return msgspec.structs.replace(spec, **given)
+
+
 def with_doors(
     spec: ClusterSpec, ports: dict[str, int | None], *, fronts: bool | None
 ) -> ClusterSpec:
@@ -161,7 +194,9 @@ def with_doors(
     from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 
     usual = {"redis": REDIS_PORTS, "memcached": MEMCACHED_PORTS}
-    above = (usual if fronts else {}) | spec.above
+    if ports["memcached"] and spec.secure and not spec.tls_cert:
+        raise Usage("with keys, memcached clients are known by TLS: add --tls-cert and --tls-key")
+    above = (usual if fronts else {}) | spec.door_offsets
     above |= {
         name: port and port - spec.base_port for name, port in ports.items() if port is not None
     }
@@ -243,6 +278,9 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "config": spec.config,
         "allow_faults": spec.allow_faults,
         "fronts": spec.fronts,
+        "secure": spec.secure,
+        "tls_cert": spec.tls_cert,
+        "tls_key": spec.tls_key,
         "redis": 0,
         "memcached": 0,
         **{protocol: spec.base_port + above for protocol, above in spec.above.items()},
@@ -289,7 +327,8 @@ def up_view(cluster: Cluster, took_ms: int) -> View:
         f"Cluster {cluster.name}: {len(cluster.running())} of {len(nodes)} nodes run "
         f"({took_ms / 1000:.1f} s)",
     )
-    below = (f"Data {path}/NODE/data, logs {path}/NODE/log",)
+    below: tuple[str, ...] = (f"Data {path}/NODE/data, logs {path}/NODE/log",)
+    below += (f"Keys {cluster.keys.path}",) if cluster.spec.secure else ()
     data: Object = {
         "cluster": cluster.name,
         "n": cluster.spec.n,
@@ -298,6 +337,7 @@ def up_view(cluster: Cluster, took_ms: int) -> View:
         "took_ms": took_ms,
         "connect": ",".join(cluster.addresses),
         "path": str(path),
+        "keys": str(cluster.keys.path) if cluster.spec.secure else None,
     }
     return View(
         "up",
@@ -325,14 +365,23 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
         )
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
-        port = door.rpartition(":")[2]
-        ctl.note(suggest("Redis clients can come in, too: redis-cli -p {}", port))
+        ctl.note("Redis clients can come in, too: " + redis_cli(cluster, door.rpartition(":")[2]))
     with suppress(KvError):
         _warn_of_another(ctl, cluster)
     ctl.note(
         "next: kvctl status | kvctl put KEY VALUE | kvctl get KEY | kvctl fault kill n3 | kvctl "
         "down"
     )
+
+
+def redis_cli(cluster: Cluster, port: str) -> str:
+    """The command with which the operator reaches a Redis door."""
+    plain = suggest("redis-cli -p {}", port)
+    if not cluster.spec.secure:
+        return plain
+    password = suggest("REDISCLI_AUTH=$(cat {})", cluster.keys.password_file(ADMIN_IDENTITY))
+    tls = suggest(" --tls --cacert {}", cluster.spec.tls_cert) if cluster.spec.tls_cert else ""
+    return f"{password} {plain} --user {ADMIN_IDENTITY}{tls}"
 
 
 def _warn_of_another(ctl: Ctl, cluster: Cluster) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from random import Random
+from random import Random, SystemRandom
 
 from kvnode.auth.guard import Guard, Login
 from kvnode.auth.identities import (
@@ -77,3 +77,9 @@ def fuzz_identities(rng: Random, rounds: int) -> None:
         assert parse_identities(again.encode()).by_name == taken.by_name, text
         for role, user in USERS.items():
             assert user not in taken.by_key or taken.by_key[user].role == role, text
+
+
+if __name__ == "__main__":  # a part of `make fuzz`
+    seed = SystemRandom().getrandbits(32)
+    print(f"lists of identities, seed {seed}", flush=True)
+    fuzz_identities(Random(seed), 300_000)

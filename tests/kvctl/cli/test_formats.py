@@ -78,6 +78,9 @@ RUNS = {
         f"fault {kind}": "n3 --dry-run"
         for kind in ("kill", "stop", "pause", "wipe", "restart", "full-disk", "fail-fsync")
     },
+    "auth new": "ann --dir {home}/keys",
+    "auth ls": "--dir {home}/keys",
+    "auth rm": "ann --yes --dir {home}/keys",
     "config view": "",
     "config set": "timeout 20s",
     "config use": "default",

@@ -1,0 +1,168 @@
+"""`kvctl auth`: the keys of a cluster, and the list of identities that its nodes read.
+
+Promises: for a cluster of `kvctl up --secure` a change is in force when the command returns. For any
+other one the command says what is left to do. Never: prints a secret.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
+from kvctl.cli.line.consent import agreed
+from kvctl.cli.line.words import Usage
+from kvctl.cli.nodes.localcluster import local_cluster
+from kvctl.client.errors import NoEndpoint, Refused
+
+if TYPE_CHECKING:
+    from kvctl.local.cluster import Cluster
+    from kvctl.local.keydir import KeyDirectory
+    from kvctl.output import Object
+    from kvnode.auth.identities import Principal
+
+app = group("Keys and roles: who may use a cluster, and for what.")
+
+IdentityName = Annotated[str, typer.Argument(metavar="NAME", show_default=False)]
+Directory = Annotated[
+    str | None,
+    typer.Option(
+        "--dir", metavar="DIR", help="Where the keys are; default: those of `kvctl up --secure`."
+    ),
+]
+
+
+def register(parent: typer.Typer) -> None:
+    """Add this group."""
+    parent.add_typer(app, name="auth")
+
+
+@command(app)
+def new(
+    ctl: Ctl,
+    name: IdentityName,
+    role: Annotated[
+        str, typer.Option("--role", metavar="ROLE", help="read, write, admin or node.")
+    ] = "read",
+    password: Annotated[
+        bool, typer.Option("--password", help="Draw a password for Redis clients, too.")
+    ] = False,
+    cert: Annotated[
+        str | None,
+        typer.Option("--cert", metavar="FILE", help="List a memcached client's certificate (PEM)."),
+    ] = None,
+    directory: Directory = None,
+) -> None:
+    """Make the key of a new identity, and add it to the list."""
+    from kvctl.output import Table, View, show
+    from kvnode.auth.roles import ROLES
+    from kvnode.protocol.names import name_problem
+
+    if name_problem(name):
+        raise Usage(name_problem(name))
+    if role not in ROLES:
+        raise Usage(f"--role must be one of {', '.join(ROLES)}, not {role!r}")
+    if role == "node" and (password or cert):
+        raise Usage("an identity of role node has a key only: no --password, no --cert")
+    keys, cluster = keys_of(ctl, directory)
+    identity = keys.add(name, ROLES[role], password=password, cert=Path(cert) if cert else None)
+    key_file = str(keys.key_file(name))
+    password_file = str(keys.password_file(name)) if password else None
+    data = described(identity) | {"key_file": key_file, "password_file": password_file}
+    row = (show(name), role, show(key_file), show(password_file or "-"))
+    ctl.show(View("auth.new", data, Table(("NAME", "ROLE", "KEY_FILE", "PASSWORD_FILE"), (row,))))
+    put_in_force(ctl, keys, cluster)
+
+
+@command(app)
+def ls(ctl: Ctl, directory: Directory = None) -> None:
+    """Show the identities of the list, with their roles and credentials."""
+    from kvctl.output import Table, View, show
+
+    keys, _ = keys_of(ctl, directory)
+    listed = keys.identities()
+    entries = [described(identity) for identity in listed.by_name.values()]
+    rows = tuple(
+        (
+            show(entry["name"]),
+            show(entry["role"]),
+            show(entry["key"] or "-"),
+            "yes" if entry["password"] else "-",
+            show(entry["fingerprint"] or "-"),
+        )
+        for entry in entries
+    )
+    table = Table(
+        ("NAME", "ROLE", "KEY", "PASSWORD", "CERTIFICATE"),
+        rows,
+        below=(f"List {listed.digest} in {show(str(keys.list_file))}",),
+    )
+    data: Object = {"file": str(keys.list_file), "digest": listed.digest, "identities": entries}
+    ctl.show(View("auth.ls", data, table, entries))
+
+
+@command(app)
+def rm(
+    ctl: Ctl,
+    name: IdentityName,
+    directory: Directory = None,
+    yes: Yes = False,
+    dry_run: DryRun = False,
+) -> None:
+    """Revoke an identity: take it off the list, and delete its key."""
+    from kvctl.local.cluster import NODES_IDENTITY
+    from kvctl.output import Table, View, show
+
+    keys, cluster = keys_of(ctl, directory)
+    identity = keys.named(name)
+    if cluster is not None and name == NODES_IDENTITY:
+        raise Refused(f"the nodes of cluster {cluster.name} run with the key {name}")
+    risks = ["whoever uses its key is locked out, and the key cannot be brought back"]
+    if not agreed(ctl, "auth.rm", f"revoke {name}", risks, yes=yes, dry_run=dry_run):
+        return
+    keys.remove(name)
+    table = Table(("REVOKED", "ROLE"), ((show(name), str(identity.role)),))
+    ctl.show(View("auth.rm", described(identity), table))
+    put_in_force(ctl, keys, cluster)
+
+
+def keys_of(ctl: Ctl, directory: str | None) -> tuple[KeyDirectory, Cluster | None]:
+    """The directory of keys, and the local cluster whose it is. Raises `Usage`."""
+    from kvctl.local.keydir import KeyDirectory
+
+    try:
+        cluster = local_cluster(ctl)
+    except NoEndpoint:
+        cluster = None
+    if cluster is not None and cluster.spec.secure:
+        if not directory or Path(directory).resolve() == cluster.keys.path.resolve():
+            return cluster.keys, cluster
+    elif not directory:
+        raise Usage(
+            "this needs the directory of the keys, since no cluster of `kvctl up --secure` is in use",
+            "add --dir DIR",
+        )
+    return KeyDirectory(Path(directory)), None
+
+
+def described(identity: Principal) -> Object:
+    """An identity for output."""
+    from kvnode.auth.identities import fingerprint, key_text
+
+    return {
+        "name": identity.name,
+        "role": str(identity.role),
+        "key": key_text(identity.key) or None,
+        "password": bool(identity.password),
+        "fingerprint": fingerprint(identity.cert) if identity.cert else None,
+    }
+
+
+def put_in_force(ctl: Ctl, keys: KeyDirectory, cluster: Cluster | None) -> None:
+    """Have the nodes of a local cluster read the list, or say that others must."""
+    if cluster is None:
+        ctl.note(f"next: copy {keys.list_file} to each node, and send SIGHUP to those that run")
+    elif late := cluster.reload_keys():
+        ctl.note(f"{', '.join(late)} did not confirm the new list: kvctl node logs NODE")
