@@ -2,6 +2,7 @@
 
     peers.py     `make bench-peers`: beside Redis, etcd and memcached, in turn. Read this first
     doors.py     `make bench-doors`: the Redis front door under `redis-benchmark`
+    pipelines.py `make bench-pipelines`: long pipelines in order, and one hot counter
     costs.py     `make bench-costs`: where the time of a request goes
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side

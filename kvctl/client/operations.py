@@ -6,8 +6,8 @@ they belong. Change this file only; a test compares the two.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Concatenate, Never, ParamSpec, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Concatenate, Never, ParamSpec, TypeVar
 
 from kvctl.client import requests
 from kvctl.client.call import Budget
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 D = TypeVar("D")
+K = TypeVar("K", bound=Key)
 Reply = TypeVar("Reply")
 
 PASSING = (Indeterminate, NoEndpoint, Overloaded, Unavailable)
@@ -362,6 +363,38 @@ class Operations:
         return add.total
 
     # ---- many keys -------------------------------------------------------------------------
+
+    def transaction(
+        self,
+        keys: Iterable[K],
+        change: Callable[[dict[K, bytes | None]], Mapping[K, bytes | None] | None],
+        *,
+        tries: int = requests.UNTIL_TIMEOUT,
+        ttl: float | None = None,
+        timeout: float | None = None,
+        **misspelt: Never,
+    ) -> dict[K, bytes | None]:
+        """Read keys of mode "strong" and write what `change` makes of them, all at one moment.
+
+            kv.transaction(["a", "b"], lambda old: {"a": old["b"], "b": old["a"]})
+
+        `change` is given each key's value or None, and returns those to write: None deletes a key.
+        If one of the keys has changed meanwhile it is called again, up to `tries` times or until the
+        timeout; then `Conflict` is raised. The result is what all keys hold afterwards. If the call
+        fails and `error.applied` is "maybe", all was written or nothing. `ttl` is as in `update`.
+        """
+        if misspelt:
+            raise no_such_option(Operations.transaction, misspelt)
+        left = Budget(self._timeout if timeout is None else requests.seconds_of(timeout))
+        work = requests.Transacting(keys, ttl)
+        while True:
+            tries -= 1
+            old: Any = work.values(self._do(None, left(), work.read))
+            new: Any = requests.pairs_of(change(dict(old)) or {})  # type: ignore[arg-type]
+            if not new or work.replies(self._do(None, left(), work.write, new)) is not None:
+                return {**old, **new}
+            if tries <= 0 or left.over:
+                raise Conflict("others kept changing the keys of this transaction")
 
     def get_many(
         self,

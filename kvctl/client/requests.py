@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple, TypeAlias, TypedDict
 
+import msgspec
+
 from kvctl.client.call import GRACE_S
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound, Sibling, Written
@@ -19,6 +21,7 @@ from kvnode.protocol.authors import judged
 from kvnode.protocol.limits import meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
+from kvnode.protocol.transactions import Step, Transact, transaction_problem
 from kvnode.protocol.types import ALL, DEFAULT, MAJORITY, MODES, NodeId, Past
 from kvnode.protocol.wire import Condition
 
@@ -392,6 +395,63 @@ class Adding:
             problem = f"the value {old!r:.60} is not a whole number"
             raise Invalid(problem).about(key_bytes(self._key)) from None
         return b"%d" % self.total
+
+
+class Transacting:
+    """A transaction: reads its keys at one moment, and writes them if they are still as they were."""
+
+    def __init__(self, keys: Iterable[Key], ttl: float | None) -> None:
+        self._keys = {key: key_bytes(key) for key in several(keys)}
+        raw = list(self._keys.values())
+        if len(set(raw)) < len(raw):
+            raise Invalid("a key is named twice, as text and as bytes")
+        if problem := transaction_problem(raw, 2 * len(raw)):
+            raise Invalid(problem)
+        self._ttl_ms = 0 if ttl is None else _ttl_ms(ttl)
+        self._versions: dict[bytes, bytes] = {}
+        self._kept: dict[Key, list[Any]] = {}
+        """Key -> value, expiry, flags and kind."""
+
+    def read(self, session: Session, timeout_ms: int) -> Transact:
+        """The request for the version and the value of each key."""
+        steps = [Step(k, f) for k in self._keys.values() for f in (b"kv:version", b"kv:read")]
+        return Transact(session.next_rid(), tuple(steps), timeout_ms)
+
+    def values(self, call: Call) -> dict[Key, bytes | None]:
+        """What that request has found. Raises the error it failed with."""
+        replies = self.replies(call) or []
+        self._versions = dict(zip(self._keys.values(), replies[::2], strict=True))
+        found = zip(self._keys, replies[1::2], strict=True)
+        self._kept = {key: kept or [None, 0, 0, 0] for key, kept in found}
+        return {key: kept[0] for key, kept in self._kept.items()}
+
+    def write(self, session: Session, timeout_ms: int, new: Mapping[Any, bytes | None]) -> Transact:
+        """The request that writes these values, and deletes for None. Raises `Invalid`."""
+        steps = []
+        for key, value in new.items():
+            if key not in self._keys:
+                raise Invalid(f"{key!r} is not among the keys of this transaction")
+            if value is None:
+                steps.append(Step(self._keys[key], b"DEL"))
+                continue
+            _, expires_at, flags, kind = self._kept[key]
+            expires_at = session.wall_ms() + self._ttl_ms if self._ttl_ms else expires_at
+            numbers = (b"%d" % number for number in (expires_at, flags, kind))
+            steps.append(Step(self._keys[key], b"kv:write", (a_value(value), *numbers)))
+            if problem := meta_problem(value, kind):
+                raise Invalid(problem).about(self._keys[key])
+        return Transact(session.next_rid(), tuple(steps), timeout_ms, self._versions)
+
+    @staticmethod
+    def replies(call: Call) -> list[Any] | None:
+        """The reply to each step; None if a key had changed. Raises the error it failed with."""
+        if isinstance(call.outcome, KvError):
+            raise call.outcome
+        assert isinstance(call.outcome, m.Written)
+        replies = msgspec.msgpack.decode(call.outcome.reply)
+        if isinstance(replies, dict):
+            raise Invalid(replies["text"].removeprefix("ERR "))
+        return replies  # type: ignore[no-any-return]
 
 
 class Pages:

@@ -13,6 +13,7 @@ from random import Random
 from kvctl.client.call import BACKOFF_S_MAX, Call
 from kvctl.client.errors import Indeterminate, KvError, NoEndpoint, Unavailable
 from kvnode.protocol.requests import CancelMoves, ClientRequest, CommitPlan, Get, Put, safe_to_retry
+from kvnode.protocol.transactions import Transact
 
 
 class Paused(list[tuple[float, Call]]):
@@ -34,6 +35,8 @@ class Paused(list[tuple[float, Call]]):
 
 def may_repeat(ask: ClientRequest, *, maybe_applied: bool) -> bool:
     """Whether another attempt at a request does no harm, though this one may have been applied."""
+    if isinstance(ask, Transact):
+        return not (maybe_applied and ask.watched)  # without versions it only reads
     return not maybe_applied or not isinstance(ask, Get | Put) or safe_to_retry(ask)
 
 
@@ -49,7 +52,7 @@ def unanswered(ask: ClientRequest, why: str, *, connected: bool) -> KvError:
     if isinstance(ask, Put):
         hint = "kvctl get KEY, before you write it again"
         return Indeterminate(why, hint, maybe_applied=True)
-    changes = isinstance(ask, CommitPlan | CancelMoves)
+    changes = isinstance(ask, CommitPlan | CancelMoves) or not may_repeat(ask, maybe_applied=True)
     return Indeterminate(why, "kvctl status", maybe_applied=changes)
 
 

@@ -13,7 +13,7 @@ from kvctl.client.errors import Invalid, KvError, NoSuchObject, Refused
 from kvctl.facts.health import silent
 from kvctl.facts.quorums import of_cluster
 from kvctl.output import suggest
-from kvnode.protocol import newcomers
+from kvnode.protocol import limits
 from kvnode.protocol.names import name_problem
 from kvnode.protocol.requests import Change, ChangeKind, ClusterReport
 from kvnode.protocol.ring import majority
@@ -22,7 +22,7 @@ from kvnode.protocol.ring import majority
 def newcomer_problem(cluster: ClusterReport, node: str) -> KvError | None:
     """Why a node cannot become a member. None if it can, as far as the cluster knows."""
     waits = next((o.member for o in cluster.outside if o.member.id == node), None)
-    problem = name_problem(node) or newcomers.newcomer_problem(
+    problem = name_problem(node) or limits.newcomer_problem(
         cluster.ring, node, waits.address if waits is not None else ""
     )
     if problem:

@@ -23,8 +23,8 @@ from kvctl.facts.health import UP, states
 from kvctl.local.cluster import LOOK_S, START_S, Cluster, NodeSpec, check_ports
 from kvctl.local.processes import Process
 from kvctl.output import suggest
+from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.names import name_problem
-from kvnode.protocol.newcomers import newcomer_problem
 from kvnode.protocol.requests import ClusterReport, Status
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId

@@ -38,7 +38,7 @@ REDIS, MEMCACHED = "redis", "memcached"
 
 _MESSAGES: dict[Role, tuple[type, ...]] = {
     Role.READ: (m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
-    Role.WRITE: (m.Put,),
+    Role.WRITE: (m.Put, m.Transact),
     Role.ADMIN: (
         *(m.DeliverHints, m.DropHints, m.ThrottleHints, m.RunRepair, m.PauseRepair, m.WaiveVotes),
         *(m.SetFault, m.HealFault),
@@ -60,7 +60,7 @@ _COMMANDS: dict[tuple[str, Role], str] = {
         command command|count command|docs command|info command|list command|getkeys command|help
         cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
         cluster|myid cluster|countkeysinslot cluster|help
-        kv.mode kv.explain kv.story kv.siblings
+        kv.mode kv.order kv.explain kv.story kv.siblings
     """,
     (REDIS, Role.WRITE): """
         set setnx setex psetex getset getdel getex mset msetnx append setrange setbit

@@ -72,9 +72,8 @@ ASKED_MAX = 256
 """Requests of one connection that the node works on at a time. Further ones wait at the desk, so that
 one long pipeline or MGET is not refused as overload."""
 
-TOGETHER_MAX = 128
-"""Most pipelined commands on one key that are carried out in one round of consensus, and most GET
-of one packet that are answered together."""
+TOGETHER_MAX = 256
+"""Most pipelined commands that are carried out as one function, transaction or reading."""
 
 PATTERNS_KEPT = 64
 """Glob patterns that stay parsed, so that a scan parses its own once."""
@@ -90,6 +89,3 @@ MEMCACHED_KEY_MAX = 250
 
 PREFIXES_MAX = 1_000
 """Prefixes of keys for which `stats detail` of memcached counts. Further ones are not counted."""
-
-TRANSACTION_TRIES = 16
-"""How often a transaction over several keys begins, if others keep using them. Then: TRYAGAIN."""

@@ -53,16 +53,44 @@ REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
 Then it takes a ballot of its own, which outbids a write under way."""
 
-LINK_REREADS_MAX = 8
-"""Up to how often it asks again if it found a link. The number is drawn, so that of two transactions
-which wait for each other one goes first."""
+REREADS_MAX = 6
+"""The same while this node writes the key itself, which mostly brings the answer."""
+
+YIELD_MS, YIELDS_MAX = 250, 40
+"""How long a proposer lets another node's round of the key finish before it outbids it, and for how
+many ticks one request does so in all."""
+
+# ---- transactions ------------------------------------------------------------------------------
+
+INTENT_WAIT_MS, INTENT_WAIT_MS_PER_KEY = 500, 0.5
+"""How long others wait for a transaction that has locked a key, and how much longer for each of its
+keys. Then they abort it, or finish it if it is committed."""
+
+INTENT_WAIT_MS_MIN, INTENT_WAIT_MS_MAX = 40, 1_200
+"""The bounds of that wait, whatever clocks say. An older transaction that holds keys itself waits for
+the shorter time only."""
+
+TRANSACTION_KEYS_MAX, TRANSACTION_KEY_BYTES_MAX = 16_384, 1024 * 1024
+"""Keys of one transaction, and their bytes together: its commit record lists them. More are refused."""
+
+TRANSACTION_STEPS_MAX = 32_768
+"""Commands on single keys in one transaction. More are refused."""
+
+TRANSACTION_TRIES = 16
+"""How often a transaction begins, if others keep aborting it. Then it is refused."""
+
+SNAPSHOT_READS = 3
+"""How often a transaction that only reads looks for two equal readings. Then it locks its keys."""
+
+TRANSACTIONS_MAX, TRANSACTION_ASKED_MAX = 4_096, 256
+"""Transactions that a node coordinates at once; more are refused as `Overloaded`. And the requests of
+one that are under way at a time."""
 
 # ---- attempts at one write ---------------------------------------------------------------------
 
-REGISTER_AUTHORS_MAX = 256
-"""Authors in the past of a register, 18 bytes each: five seconds of 50 new clients a second. One
-number stands for all that were dropped. An attempt at a write that may be among theirs is answered
-as indeterminate, and never made."""
+WRITE_IDS_MIN, WRITE_IDS_MAX, WRITE_IDS_MS = 4, 256, 10_000
+"""Write ids that a register keeps, 16 bytes each: at least, at most, and for how long in between. An
+attempt at a write whose id may have been dropped is answered as indeterminate, and never made."""
 
 YOUNG_MS = 500
 """A first attempt that was sent no longer ago is made even if its name is older than what was

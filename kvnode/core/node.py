@@ -107,6 +107,7 @@ class Node:
         self._at_tick = local.peers, self._admission, self._glances, *quick
         """Whose timers clients wait for."""
         self._at_slow_tick = (
+            self._reception.transactions,
             *(self.membership, self._tenures, self._recovery, self._registering, *slow),
             *(self._roots, self._scrubber, self._reaper, self._registering.reaper),
         )
@@ -120,7 +121,10 @@ class Node:
 
     def _wire_requests(self) -> None:
         self._requesting = requesting = Requesting(
-            self._local, self.hints, settled=lambda partition: self._reaper.settled(partition)
+            self._local,
+            self.hints,
+            settled=lambda partition: self._reaper.settled(partition),
+            settle_rows=lambda *page: self._reception.transactions.send_settled(*page),
         )
         self._reader, self._writer = requesting.reader, requesting.writer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
@@ -165,9 +169,10 @@ class Node:
             unsettled=self.membership.unsettled,
             hints_since=self.membership.hints_since,
             left_over=self.membership.left_over,
+            settle=lambda key, intent: self._reception.transactions.settle(key, intent),
         )
         self._proposer = self._registering.proposer
-        self._reception = Reception(self._local, self._requesting, self._registering)
+        self._reception: Reception = Reception(self._local, self._requesting, self._registering)
         self._admission, self._glances = self._reception.admission, self._reception.glances
 
     def _wire_healing(self) -> None:
@@ -237,6 +242,7 @@ class Node:
         return table(
             from_client(m.Get, self._reception.on_get),
             from_client(m.Put, self._reception.on_put),
+            from_client(m.Transact, self._reception.transactions.on_transact),
             from_client(m.Hello, self._observer.on_hello),
             from_client(m.Scan, self._scanner.on_scan),
             from_client(m.Explain, self._observer.on_explain),
@@ -268,9 +274,9 @@ class Node:
             from_node(m.WriteReplica, self._replica.on_write_replica),
             from_node(m.ReplicaWritten, questions.tell_written),
             from_node(m.ReplicaRefused, questions.route(m.ReplicaRefused)),
-            from_node(m.Got, self._forwarder.on_reply),
-            from_node(m.Written, self._forwarder.on_reply),
-            from_node(m.Failed, self._forwarder.on_reply),
+            from_node(m.Got, self._reception.on_answer),
+            from_node(m.Written, self._reception.on_answer),
+            from_node(m.Failed, self._reception.on_answer),
             from_node(m.ScanReplica, self._replica.on_scan_replica),
             from_node(m.ReplicaScanned, self._scanner.on_replica_scanned),
             from_node(m.Report, self._observer.on_report),

@@ -12,15 +12,18 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
+from functools import partial
+
 from kvnode import config
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Get, Put, Stale
+from kvnode.core.transactions.coordinator import Transactions
+from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Written
 from kvnode.protocol.ring import hash_slot
-from kvnode.protocol.types import EVENTUAL, STRONG, Address
+from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
 
 class Reception:
@@ -33,6 +36,9 @@ class Reception:
         self._forwarder = requesting.forwarder
         self._intake, self._worlds = registering.intake, registering.worlds
         self.glances = Glances(local, self._after_glance)
+        self.transactions = Transactions(
+            local, self.on_own, settled=partial(registering.proposer.wake, settled=True)
+        )
         ledgers = self._writer.ledger, self._reader.ledger
         awaited = *ledgers, self._forwarder, registering.proposer, self.glances
         self.admission = Admission(local, self._writer.ledger, awaited)
@@ -77,7 +83,20 @@ class Reception:
         elif not (self._outbox.any_registers and self._worlds.takes_put(sender, ask)):
             self._writer.on_put(sender, ask, peers)
 
+    def on_own(self, ask: Get | Put) -> None:
+        """A get or put that this node needs for a transaction."""
+        if isinstance(ask, Get):
+            return self.on_get(self._local.me, ask)
+        return self.on_put(self._local.me, ask)
+
+    def on_answer(self, sender: NodeId, answer: Got | Written | Failed) -> None:
+        """The answer to a request of this node's own, or to one that it has forwarded."""
+        if sender == self._local.me:
+            return self.transactions.tasks.on_answer(answer)
+        return self._forwarder.on_reply(sender, answer)
+
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.glances.check_invariants()
+        self.transactions.check_invariants()
         self.admission.check_invariants()

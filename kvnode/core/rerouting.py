@@ -115,7 +115,7 @@ class Rerouting:
                 ask.rid, self._local.routes.epoch, m.Error.INDETERMINATE, text, maybe_applied=maybe
             )
             return self._local.outbox.send(client, failed)
-        if isinstance(client, str) and isinstance(ask, m.Get | m.Put):
+        if isinstance(ask, m.Get | m.Put) and ask.forwarded:
             partition = self._local.routes.partition(ask.key)
             if self._local.routes.peers[partition] is None:
                 return self._local.outbox.send(

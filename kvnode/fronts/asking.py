@@ -2,13 +2,14 @@
 
 Promises: every command becomes one of these plain values. Never: says how a request is carried out.
 
-The core and the shell see only the four that need them: `Run`, `Gets`, `Walk` and `Ask`. The others
-say how the replies become one, and `pipeline.py` takes care of them.
+The core and the shell see only the four that need them: `Run`, `Together`, `Walk` and `Ask`. The
+others say how the replies become one, and `pipeline.py` takes care of them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
 from msgspec import Struct
@@ -28,16 +29,19 @@ class Run(Struct, frozen=True, gc=False):
     function: bytes
     args: tuple[bytes, ...] = ()
     mode: int = STRONG
+    more: tuple[bytes, ...] = ()
+    """The further keys of RENAME and the like, which only a `Together` can carry out."""
 
 
-class Gets(Struct, frozen=True, gc=False):
-    """GET of several valid keys that differ, side by side. The answer is a tuple of their replies.
-
-    It takes one number for each key, and is answered under the first.
+class Together(Struct, frozen=True, gc=False):
+    """Runs in mode `strong` as one transaction. The answer is a tuple of their replies, a problem, or
+    null if a watched key has changed.
     """
 
-    keys: tuple[bytes, ...]
-    mode: int = STRONG
+    runs: tuple[Run, ...]
+    watched: dict[bytes, bytes] = {}
+    pipelined: bool = False
+    """Whether the runs need only take effect in their order."""
 
 
 class Walk(NamedTuple):
@@ -63,7 +67,7 @@ class Ask(NamedTuple):
     args: tuple[bytes, ...] = ()
 
 
-Question: TypeAlias = Run | Gets | Walk | Ask
+Question: TypeAlias = Run | Together | Walk | Ask
 
 
 class Known(NamedTuple):
@@ -72,11 +76,20 @@ class Known(NamedTuple):
     reply: Reply
 
 
+class Order(Enum):
+    """When the runs of one command take effect."""
+
+    ANY = auto()
+    IN_TURN = auto()
+    AT_ONCE = auto()
+
+
 class Fan(NamedTuple):
-    """Several runs side by side, and what their replies are together."""
+    """Several runs, and what their replies are together."""
 
     runs: tuple[Run, ...]
     join: Callable[[Sequence[Reply]], Reply]
+    order: Order = Order.ANY
 
 
 class Then(NamedTuple):
@@ -84,31 +97,26 @@ class Then(NamedTuple):
 
     first: Request
     then: Callable[[Reply], Request]
-    keys: frozenset[bytes] = frozenset()
-    """Keys that later requests use."""
 
 
 Request: TypeAlias = "Question | Known | Fan | Then"
 
 
-def keys_of(request: Request) -> frozenset[bytes] | None:
-    """The keys that a request uses; None if it may depend on any."""
-    match request:
-        case Run(key):
-            return frozenset((key,))
-        case Gets(keys):
-            return frozenset(keys)
-        case Fan(runs):
-            return frozenset([run.key for run in runs])
-        case Then(first, _, keys):
-            used = keys_of(first)
-            return None if used is None else used | keys
-        case Known():
-            return frozenset()
-        case Walk() | Ask():
-            return None
-
-
 def first_problem(replies: Sequence[Reply]) -> Problem | None:
     """What went wrong first, if anything did."""
     return next((reply for reply in replies if isinstance(reply, Problem)), None)
+
+
+def in_part(problem: Problem) -> Problem:
+    """The error of a command that has done some of its work, and may not say that nothing was done."""
+    kind, _, why = problem.text.partition(" ")
+    if kind == NOT_SURE:
+        return problem
+    return Problem(f"{NOT_SURE} the command may have been carried out for some of its keys: {why}")
+
+
+def problem_among(replies: Sequence[Reply]) -> Problem | None:
+    """The error of writes side by side, of which some may have been made."""
+    problem = first_problem(replies)
+    done = any(r.text.startswith(NOT_SURE) if isinstance(r, Problem) else r for r in replies)
+    return in_part(problem) if problem is not None and done else problem

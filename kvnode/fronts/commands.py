@@ -52,8 +52,8 @@ getset        3 write,fast     1  1 1 string      Sets a value and returns the o
 getdel        2 write,fast     1  1 1 string      Deletes a value and returns it
 getex        -2 write,fast     1  1 1 string      Returns a value and changes its time to live
 mget         -2 readonly,fast  1 -1 1 string      The values of several keys
-mset         -3 write          1 -1 2 string      Sets several keys, one by one
-msetnx       -3 write          1 -1 2 string      Sets one key where there is no value
+mset         -3 write          1 -1 2 string      Sets several keys at once
+msetnx       -3 write          1 -1 2 string      Sets several keys if none has a value
 append        3 write,fast     1  1 1 string      Adds to the end of a value
 strlen        2 readonly,fast  1  1 1 string      The length of a value
 getrange      4 readonly       1  1 1 string      A part of a value
@@ -69,8 +69,8 @@ setbit        4 write          1  1 1 bitmap      Sets a bit and returns the old
 getbit        3 readonly,fast  1  1 1 bitmap      One bit of a value
 bitcount     -2 readonly       1  1 1 bitmap      Counts the bits that are set
 bitpos       -3 readonly       1  1 1 bitmap      Finds the first bit that is 0 or 1
-del          -2 write          1 -1 1 generic     Deletes keys, one by one
-unlink       -2 write,fast     1 -1 1 generic     Deletes keys, one by one
+del          -2 write          1 -1 1 generic     Deletes keys
+unlink       -2 write,fast     1 -1 1 generic     Deletes keys
 exists       -2 readonly,fast  1 -1 1 generic     Counts the keys that have a value
 touch        -2 readonly,fast  1 -1 1 generic     Counts the keys that have a value
 type          2 readonly,fast  1  1 1 generic     The type of a value
@@ -166,6 +166,7 @@ readonly      1 fast           0  0 0 cluster     Answers reads here, whichever 
 readwrite     1 fast           0  0 0 cluster     Takes READONLY back
 asking        1 fast           0  0 0 cluster     Accepted, and changes nothing
 kv.mode      -1 fast           0  0 0 kv          The mode of this connection, or another one
+kv.order     -1 fast           0  0 0 kv          Whether commands on different keys keep their order
 kv.explain    2 readonly       1  1 1 kv          Where a key lives, and what each owner holds of it
 kv.story      1 -              0  0 0 kv          How the last command of this connection went
 kv.siblings   2 readonly       1  1 1 kv          All values that concurrent writes left under a key

@@ -68,6 +68,6 @@ class Connection(ABC):
     def take(self) -> Due:
         """What is to be done now. To be called after `receive` and `answer`."""
         pipeline, entries = self._pipeline, self._pipeline.entries
-        questions = pipeline.questions() if pipeline.ready else []
+        questions = pipeline.questions() if entries else []
         output = pipeline.output() if entries and entries[0].shown is not None else b""
         return Due(questions, output, self._closing and not entries)

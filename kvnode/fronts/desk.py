@@ -1,12 +1,12 @@
 """The desk of a front door: asks the node what a client's commands need, in the node's own messages.
 
-Promises: each question is one message to the node for each key, and whatever comes back becomes one
+Promises: each question is one message to the node, and whatever comes back becomes one
 reply. What may have been carried out is never told as if it had not been. Never: has a socket or a
 clock.
 
     Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
     Run INCR     ─► Put, with the function ─► Written ─► what the function answered
-    Gets         ─► a Get for each key    ─► Got, Got ─► their replies, once all are there
+    Together     ─► Transact              ─► Written  ─► the replies of all its runs
     Walk         ─► Scan                  ─► Scanned  ─► a cursor and some keys
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
@@ -26,13 +26,14 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.functions import Content, Problem, Reply, apply, matches, only_reads
+from kvnode.core.functions import READS, Content, Problem, Reply, apply, matches
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts import stories
-from kvnode.fronts.asking import NOT_SURE, Ask, Gets, Question, Run, Walk
+from kvnode.fronts.asking import NOT_SURE, Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
+from kvnode.protocol.transactions import Step
 from kvnode.protocol.types import (
     DEFAULT,
     EVENTUAL,
@@ -54,7 +55,7 @@ ABOUT_KEYS = frozenset(b"EXISTS TOUCH TYPE OBJECT TTL PTTL EXPIRETIME PEXPIRETIM
 
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
-ToNode: TypeAlias = m.Get | m.Put | m.Scan | m.Explain
+ToNode: TypeAlias = m.Get | m.Put | m.Transact | m.Scan | m.Explain
 
 
 class Cursors:
@@ -102,15 +103,6 @@ class SecondLook(NamedTuple):
     run: Run
 
 
-class Replies(Struct, gc=False):
-    """The replies to `Gets`, while some are missing."""
-
-    first: int
-    """The request id of its first key. Those of the others follow."""
-    each: list[Reply]
-    missing: int
-
-
 class Desk:
     """The questions of one connection to the node."""
 
@@ -118,9 +110,9 @@ class Desk:
         self.connection = connection
         self._cursors = cursors
         self._tell = tell
-        self._asked: dict[int, tuple[Question | SecondLook, Reply, Replies | None]] = {}
-        """Request id -> the question, its reply if that is known already, and what it is a part of."""
-        self._looks: list[tuple[int, SecondLook, Replies | None]] = []
+        self._asked: dict[int, tuple[Question | SecondLook, Reply]] = {}
+        """Request id -> the question, and its reply if that is known already."""
+        self._looks: list[tuple[int, SecondLook]] = []
         """Reads that are to be followed by another look, each with its request id."""
         self._held: deque[m.Message] = deque()
         """Messages of `_asked` that have not gone to the node yet."""
@@ -136,7 +128,7 @@ class Desk:
             asked = self._asked.pop(rid, None)
             if asked is None:
                 continue
-            question, reply, part_of = asked
+            question, reply = asked
             if (
                 self._remembers
                 and isinstance(message, m.Got | m.Written | m.Failed)
@@ -153,15 +145,9 @@ class Desk:
             elif message.record:
                 reply = as_given(question, message.record, wall)
             else:
-                self._looks.append((rid, SecondLook(question), part_of))
+                self._looks.append((rid, SecondLook(question)))
                 continue
-            if part_of is None:
-                self.connection.answer(rid - 1, reply)
-                continue
-            part_of.each[rid - part_of.first] = reply
-            part_of.missing -= 1
-            if not part_of.missing:
-                self.connection.answer(part_of.first - 1, tuple(part_of.each))
+            self.connection.answer(rid - 1, reply)
 
     def take(self, wall: WallMillis) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
@@ -177,9 +163,8 @@ class Desk:
             for number, question in due.questions:
                 if isinstance(question, Run):
                     message = self._run(number + 1, question, wall)
-                elif isinstance(question, Gets):
-                    messages += self._gets(number + 1, question)
-                    continue
+                elif isinstance(question, Together):
+                    message = self._transact(number + 1, question)
                 else:
                     message = self._message(number + 1, question, wall)
                 if isinstance(message, ToNode):
@@ -223,7 +208,7 @@ class Desk:
                 return stories.told(self._story)
             case Ask():
                 return self._tell(self.connection, question)
-        self._asked[rid] = (question, None, None)
+        self._asked[rid] = (question, None)
         return message
 
     def _run(self, rid: int, run: Run, wall: WallMillis) -> ToNode | Reply:
@@ -231,7 +216,7 @@ class Desk:
         if not 0 < len(run.key) <= config.KEY_BYTES_MAX:
             return no_key(run.key)
         known: Reply = None
-        if only_reads(run.function, run.args):
+        if run.function in READS:
             message: ToNode = m.Get(
                 rid=rid,
                 key=run.key,
@@ -249,18 +234,22 @@ class Desk:
                 return reply
             known = reply if content is not None else 1
             message = self._put(rid, run, content or EMPTY, wall)
-        self._asked[rid] = (run, known, None)
+        self._asked[rid] = (run, known)
         return message
 
-    def _gets(self, first: int, gets: Gets) -> list[m.Get]:
-        """The messages for several reads, under the request ids from `first` on."""
-        keys, mode, story = gets.keys, gets.mode, self._remembers
-        replies = Replies(first, [None] * len(keys), len(keys))
-        messages = []
-        for rid, key in enumerate(keys, first):
-            self._asked[rid] = (Run(key, b"GET", (), mode), None, replies)
-            messages.append(m.Get(rid, key, DEFAULT, mode, config.FRONT_TIMEOUT_MS, story))
-        return messages
+    def _transact(self, rid: int, together: Together) -> ToNode | Reply:
+        """The same for several functions at one moment."""
+        ask = m.Transact(
+            rid=rid,
+            steps=tuple([Step(run.key, run.function, run.args, run.more) for run in together.runs]),
+            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) // 2,
+            watched=together.watched,
+            pipelined=together.pipelined,
+        )
+        if problem := next(filter(None, map(no_key, ask.keys)), None):
+            return problem
+        self._asked[rid] = (together, None)
+        return ask
 
     def _with_room(self, messages: list[m.Message]) -> list[m.Message]:
         """These messages join the line. Returns those from its head that may go to the node now."""
@@ -269,8 +258,8 @@ class Desk:
         room = config.ASKED_MAX - (len(self._asked) - len(held))
         return [held.popleft() for _ in range(min(room, len(held)))]
 
-    def _look_again(self, rid: int, look: SecondLook, part_of: Replies | None) -> m.Get:
-        self._asked[rid] = (look, None, part_of)
+    def _look_again(self, rid: int, look: SecondLook) -> m.Get:
+        self._asked[rid] = (look, None)
         return m.Get(
             rid=rid, key=look.run.key, r=DEFAULT, mode=EVENTUAL, timeout_ms=config.FRONT_TIMEOUT_MS
         )
@@ -312,8 +301,10 @@ class Desk:
         self, message: m.Message, question: Question | SecondLook, wall: WallMillis
     ) -> Reply:
         match message, question:
-            case m.Failed(), Run(_, function, args):
-                return problem_of(message, reads=only_reads(function, args))
+            case m.Failed(), Run(_, function):
+                return problem_of(message, reads=function in READS)
+            case m.Failed(), Together():
+                return problem_of(message, reads=False)
             case m.Failed(), _:
                 return problem_of(message, reads=True)
             case m.Explained(), Ask():

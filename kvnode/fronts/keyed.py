@@ -1,8 +1,7 @@
 """Redis commands on keys, as requests to the node.
 
-Promises: a command of one key is one run of one function. Those of several keys are several runs, and
-each of them is exact. Never: does approximately what Redis does at one moment for several keys: such
-commands are refused, or their difference stands in docs/redis.md.
+Promises: a command of one key is one run of one function. Those of several keys take effect at one
+moment. Never: promises that in a weaker mode, or for FLUSHALL: there each key goes by itself.
 """
 
 from __future__ import annotations
@@ -15,16 +14,17 @@ from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.lcs import lcs
 from kvnode.core.functions.numbers import cursor_in, integer
 from kvnode.fronts.asking import (
-    NOT_SURE,
     Ask,
     Fan,
     Known,
+    Order,
     Request,
     Run,
     Then,
     Walk,
     first_problem,
-    keys_of,
+    in_part,
+    problem_among,
 )
 from kvnode.fronts.commands import Spec
 from kvnode.protocol.ring import SLOTS, hash_slot
@@ -34,13 +34,7 @@ Args = Sequence[bytes]
 
 SAME_OBJECT = Problem("ERR source and destination objects are the same")
 NOT_STRINGS = Problem("ERR The specified keys must contain string values")
-NO_KEY = Problem("ERR no such key")
-CHANGED = Problem("TRYAGAIN The key changed while it was renamed, and both keys exist now")
 NO_DATABASE = Problem("ERR DB index is out of range")
-SEVERAL = Problem(
-    "ERR MSETNX works with one key here, because this server decides each key by itself. "
-    "Use SET with NX for each key, or one hash."
-)
 
 
 def request_of(spec: Spec, args: Args) -> Request:
@@ -59,17 +53,6 @@ def request_of(spec: Spec, args: Args) -> Request:
 # ---- several keys ------------------------------------------------------------------------------
 
 
-def _in_part(replies: Sequence[Reply]) -> Problem | None:
-    """The error of writes of which one says that nothing was done, while another one may have been."""
-    problem = first_problem(replies)
-    if problem is None or not problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN")):
-        return None
-    if not any(r.text.startswith(NOT_SURE) if isinstance(r, Problem) else r for r in replies):
-        return None
-    why = problem.text.partition(" ")[2]
-    return Problem(f"{NOT_SURE} the command may have been carried out for some of its keys: {why}")
-
-
 def _total(replies: Sequence[Reply]) -> Reply:
     """How many keys it was true for."""
     numbers = [reply for reply in replies if isinstance(reply, int)]
@@ -77,12 +60,12 @@ def _total(replies: Sequence[Reply]) -> Reply:
 
 
 def _deleted(replies: Sequence[Reply]) -> Reply:
-    return _in_part(replies) or _total(replies)
+    return problem_among(replies) or _total(replies)
 
 
 def _counting(function: bytes) -> Callable[[Args], Request]:
     join = _total if function in READS else _deleted
-    return lambda args: Fan(tuple(Run(key, function) for key in args), join)
+    return lambda args: Fan(tuple(Run(key, function) for key in args), join, Order.AT_ONCE)
 
 
 def _values(replies: Sequence[Reply]) -> Reply:
@@ -93,7 +76,7 @@ def _values(replies: Sequence[Reply]) -> Reply:
 
 def mget(args: Args) -> Request:
     """MGET."""
-    return Fan(tuple(Run(key, b"GET") for key in args), _values)
+    return Fan(tuple(Run(key, b"GET") for key in args), _values, Order.AT_ONCE)
 
 
 def mset(args: Args) -> Request:
@@ -102,16 +85,16 @@ def mset(args: Args) -> Request:
         raise Refused(Problem("ERR wrong number of arguments for 'mset' command"))
     pairs = dict(zip(args[::2], args[1::2], strict=True))
     runs = tuple(Run(key, b"SET", (value,)) for key, value in pairs.items())
-    return Fan(runs, lambda replies: _in_part(replies) or first_problem(replies) or OK)
+    return Fan(runs, lambda replies: problem_among(replies) or OK, Order.AT_ONCE)
 
 
 def msetnx(args: Args) -> Request:
-    """MSETNX, of one key."""
+    """MSETNX."""
     if len(args) % 2:
         raise Refused(Problem("ERR wrong number of arguments for 'msetnx' command"))
-    if len(set(args[::2])) > 1:
-        raise Refused(SEVERAL)
-    return Run(args[0], b"SETNX", (args[-1],))
+    if len(set(args[::2])) == 1:
+        return Run(args[0], b"SETNX", (args[-1],))
+    return _across(b"MSETNX", args[::2], args[1::2])
 
 
 def compare(args: Args) -> Request:
@@ -126,31 +109,20 @@ def compare(args: Args) -> Request:
         except Refused as refused:
             return refused.problem
 
-    return Fan((Run(args[0], b"GET"), Run(args[1], b"GET")), join)
+    return Fan((Run(args[0], b"GET"), Run(args[1], b"GET")), join, Order.AT_ONCE)
 
 
 # ---- from one key to another -------------------------------------------------------------------
 
 
-def _carry(
-    source: bytes, target: bytes, *, replace: bool, then: Callable[[bytes], Request]
-) -> Then:
-    """Writes what one key holds under another one. The reply is 0 if nothing was written; otherwise
-    `then` goes on from the version that was read.
-    """
-
-    def write(found: Reply) -> Request:
-        if not isinstance(found, tuple):
-            return Known(found)
-        version, *content = [part for part in found if isinstance(part, bytes)]
-        run = Run(target, b"kv:write", (*content, b"%d" % replace))
-        return Then(run, lambda written: then(version) if written == 1 else Known(written))
-
-    return Then(Run(source, b"kv:read"), write, frozenset((source, target)))
+def _across(function: bytes, keys: Args, args: Args = ()) -> Request:
+    """A function of `core/functions/several.py`."""
+    run = Run(keys[0], function, tuple(args), more=tuple(keys[1:]))
+    return Fan((run,), lambda replies: replies[0], Order.AT_ONCE)
 
 
 def copy(args: Args) -> Request:
-    """COPY: reads, then writes. A change of the source in between is not copied."""
+    """COPY."""
     replace = False
     rest = iter(args[2:])
     for word in rest:
@@ -164,35 +136,7 @@ def copy(args: Args) -> Request:
                 raise Refused(SYNTAX)
     if args[0] == args[1]:
         raise Refused(SAME_OBJECT)
-    carried = _carry(args[0], args[1], replace=replace, then=lambda _: Known(1))
-    return Then(carried, lambda reply: Known(0 if reply is None else reply))
-
-
-def _either(reply: Reply, yes: Reply, no: Reply) -> Reply:
-    """What 1 and 0 mean to the client. Anything else went wrong, and is told as it is."""
-    return yes if reply == 1 else no if reply == 0 else reply
-
-
-def _rename(done: Reply, *, replace: bool) -> Callable[[Args], Request]:
-    """RENAME and RENAMENX: copies, then deletes the source unless it has changed since."""
-
-    def rename(args: Args) -> Request:
-        source, target = args
-        if source == target:
-            same = done if replace else 0
-            there = Run(source, b"EXISTS")
-            return Then(there, lambda found: Known(_either(found, same, NO_KEY)))
-
-        def delete(version: bytes) -> Request:
-            run = Run(source, b"kv:delete", (version,))
-            return Then(
-                run, lambda gone: Known(_in_part((OK, gone)) or _either(gone, done, CHANGED))
-            )
-
-        carried = _carry(source, target, replace=replace, then=delete)
-        return Then(carried, lambda reply: Known(NO_KEY if reply is None else reply))
-
-    return rename
+    return _across(b"COPY", args[:2], [b"REPLACE"] * replace)
 
 
 # ---- all keys ----------------------------------------------------------------------------------
@@ -301,6 +245,8 @@ def _flush_from(cursor: int) -> Request:
                 keys = [key for key in found if isinstance(key, bytes)]
                 rest = _flush_from(following) if following else Known(OK)
                 return _delete_all(keys, STRONG, rest) if keys else rest
+            case Problem() if cursor:
+                return Known(in_part(page))
             case _:
                 return Known(page)
 
@@ -318,7 +264,7 @@ def _delete_all(keys: Sequence[bytes], mode: int, rest: Request) -> Request:
         if left and mode == STRONG:
             return _delete_all(left, EVENTUAL, rest)
         problem = first_problem(replies)
-        return rest if problem is None else Known(problem)
+        return rest if problem is None else Known(in_part(problem))
 
     return Then(Fan(tuple(Run(key, b"DEL", (), mode) for key in keys), tuple), check)
 
@@ -356,8 +302,8 @@ SPECIAL: dict[bytes, Callable[[Args], Request]] = {
     b"MSETNX": msetnx,
     b"LCS": compare,
     b"COPY": copy,
-    b"RENAME": _rename(OK, replace=True),
-    b"RENAMENX": _rename(1, replace=False),
+    b"RENAME": lambda args: _across(b"RENAME", args),
+    b"RENAMENX": lambda args: _across(b"RENAMENX", args),
     b"SCAN": scan,
     b"KEYS": keys,
     b"DBSIZE": dbsize,
@@ -390,9 +336,9 @@ def in_mode(request: Request, mode: int, *, reads: bool) -> Request:
             return Known(_needs_strong(function))
         case Fan(runs):
             moved = [in_mode(run, mode, reads=reads) for run in runs]
-            return request._replace(runs=tuple(run for run in moved if isinstance(run, Run)))
-        case Then() if mode != STRONG and keys_of(request):
-            return Known(_needs_strong(b"this command"))
+            if not isinstance(moved[0], Run):
+                return moved[0]
+            return Fan(tuple(run for run in moved if isinstance(run, Run)), request.join)
         case _:
             return request
 

@@ -12,10 +12,20 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from kvnode import config
-from kvnode.core.functions import Pairs, Problem, Reply, Simple
+from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import Refused
 from kvnode.core.functions.memcached import BAD_EXPIRY, BAD_LINE, signed, unsigned
-from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, first_problem
+from kvnode.fronts.asking import (
+    Ask,
+    Fan,
+    Known,
+    Order,
+    Request,
+    Run,
+    Then,
+    first_problem,
+    problem_among,
+)
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.keyed import flush
 from kvnode.fronts.memctext import CommandLine, Lines, error_line
@@ -156,23 +166,31 @@ def _get(keys: Words, *, cas: bool) -> tuple[Request, Packer]:
     if not keys:
         return Known(UNKNOWN), show
     runs = tuple(Run(_key(key), b"mc:get") for key in keys)
-    return Fan(runs, _every), partial(_values, keys, cas=cas)
+    return Fan(runs, _every, Order.IN_TURN), partial(_values, keys, cas=cas)
 
 
 def _get_and_touch(words: Words, *, cas: bool) -> tuple[Request, Packer]:
-    """A new expiry is a write, and gives the key another cas. So `gats` reads once more."""
+    """A new expiry is a write, and gives the key another cas, which `gats` tells."""
     if not words:
         return Known(UNKNOWN), show
     expiry, *keys = words
     signed(expiry, BAD_EXPIRY)
-    touched = Fan(tuple(Run(_key(key), b"mc:gat", (expiry,)) for key in keys), _every)
-    packer = partial(_values, keys, cas=cas)
-    if not keys:
-        return Known(()), packer
-    if not cas:
-        return touched, packer
-    read, _ = _get(keys, cas=cas)
-    return Then(touched, lambda reply: Known(reply) if isinstance(reply, Problem) else read), packer
+    runs = tuple(Run(_key(key), STORED, (b"mc:gat", expiry)) for key in keys)
+    return Fan(runs, _touched) if keys else Known(()), partial(_values, keys, cas=cas)
+
+
+def _touched(replies: Sequence[Reply]) -> Reply:
+    """The values that were there, each with the cas that it has now."""
+    shown: list[Reply] = []
+    for reply in replies:
+        match reply:
+            case ((value, flags, cas, left, lease), after):
+                shown.append(
+                    (value, flags, after[2] if isinstance(after, tuple) else cas, left, lease)
+                )
+            case (own, _) | own:
+                shown.append(own)
+    return problem_among(shown) or tuple(shown)
 
 
 # ---- the others --------------------------------------------------------------------------------

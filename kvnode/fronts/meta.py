@@ -14,7 +14,7 @@ from functools import partial
 from typing import TypeAlias
 
 from kvnode import config
-from kvnode.core.functions import Problem, Reply, Simple
+from kvnode.core.functions import STORED, Problem, Reply, Simple
 from kvnode.core.functions.content import Refused
 from kvnode.core.functions.memcached import (
     BAD_LINE,
@@ -135,7 +135,7 @@ def get(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     read = Run(flags.key, b"mc:get")
     write: Request = Run(flags.key, b"mc:lease", (born, early, expiry))
     if b"c" in flags or flags.follows(b"t", b"T"):
-        write = Then(write, partial(_read_again, flags))
+        write = _stored(Run(flags.key, b"mc:lease", (born, early, expiry)), partial(_leased, flags))
 
     def decide(reply: Reply) -> Request:
         match reply:
@@ -149,21 +149,19 @@ def get(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     return write if expiry else Then(read, decide), partial(_found, flags)
 
 
-def _read_again(flags: Flags, written: Reply) -> Request:
-    """Cas and expiry after a write of `mg`. If somebody has changed the value since, the cas is 0."""
-    if not isinstance(written, tuple):
-        return Known(written)
-    value, client_flags, _, left, lease = written
+def _stored(run: Run, told: Callable[[Reply, Reply], Reply]) -> Request:
+    """A write whose reply is made of its own, and of what `mc:get` shows of the value that it left."""
+    write = Run(run.key, STORED, (run.function, *run.args))
+    return Then(write, lambda reply: Known(told(*reply) if isinstance(reply, tuple) else reply))
 
-    def told(found: Reply) -> Request:
-        match found:
-            case (now, now_flags, cas, now_left, _) if (now, now_flags) == (value, client_flags):
-                shown = now_left if flags.follows(b"t", b"T") else left
-                return Known((value, client_flags, cas, shown, lease))
-            case _:
-                return Known((value, client_flags, 0, left, lease))
 
-    return Then(Run(flags.key, b"mc:get"), told)
+def _leased(flags: Flags, found: Reply, after: Reply) -> Reply:
+    """What `mg` has found, with cas and expiry after its write."""
+    if not isinstance(found, tuple):
+        return found
+    value, client_flags, _, left, lease = found
+    cas, left_now = after[2:4] if isinstance(after, tuple) else (0, left)
+    return value, client_flags, cas, left_now if flags.follows(b"t", b"T") else left, lease
 
 
 # ---- ms, md, ma --------------------------------------------------------------------------------
@@ -184,26 +182,11 @@ def _status(flags: Flags, reply: Reply, *, size: int = 0) -> bytes:
             return flags.line(b"HD", {b"s": size})
 
 
-def _looked_up(run: Run, value: Callable[[Reply], bytes | None]) -> Request:
-    """A write, and then the cas and the seconds left. The ballot of a write is known only after it.
-    If somebody has changed the value since, the cas is 0, which fits no value.
-    """
-
-    def look(reply: Reply) -> Request:
-        written = value(reply)
-        if written is None:
-            return Known(reply)
-
-        def told(found: Reply) -> Request:
-            match found:
-                case (bytes(now), _, int(cas), int(left), _):
-                    return Known((reply, cas if now == written else 0, left))
-                case _:
-                    return Known((reply, 0, 0))
-
-        return Then(Run(run.key, b"mc:get"), told)
-
-    return Then(run, look)
+def _with_cas(reply: Reply, after: Reply) -> Reply:
+    """The reply to a write that was made, with the cas and the seconds left of its value."""
+    if isinstance(reply, Problem) or reply in REFUSALS:
+        return reply
+    return (reply, *after[2:4]) if isinstance(after, tuple) else (reply, 0, 0)
 
 
 def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
@@ -220,7 +203,7 @@ def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     packer = partial(_status, flags, size=len(sent))
     if b"c" not in flags:
         return run, packer
-    return _looked_up(run, lambda reply: sent if reply == Simple("STORED") else None), packer
+    return _stored(run, _with_cas), packer
 
 
 def delete(words: Words, data: bytes | None) -> tuple[Request, Packer]:
@@ -242,8 +225,7 @@ def count(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     run = Run(flags.key, function, (flags.number(b"D", b"1"), *numbers))
     if b"c" not in flags and b"t" not in flags:
         return run, partial(_counted, flags)
-    looked_up = _looked_up(run, lambda reply: b"%d" % reply if isinstance(reply, int) else None)
-    return looked_up, partial(_counted, flags)
+    return _stored(run, _with_cas), partial(_counted, flags)
 
 
 def _counted(flags: Flags, reply: Reply) -> bytes:

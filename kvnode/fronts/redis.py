@@ -83,7 +83,8 @@ PLAIN = {
     if name != "object"
 }
 """Commands that are one function of one key, as clients spell them."""
-GET = (b"GET", b"get")
+ORDERS = {b"connection": True, b"keys": False}
+"""What KV.ORDER takes -> whether a command waits for earlier ones on other keys."""
 
 
 class RedisConnection(Connection):
@@ -105,6 +106,7 @@ class RedisConnection(Connection):
         self.version = 2
         """Of the protocol."""
         self.mode = self._first_mode
+        self._pipeline.ordered = True
         self._queue: list[tuple[Spec, Command]] | None = None
         """The commands since MULTI."""
         self._queued_bytes = 0
@@ -135,26 +137,10 @@ class RedisConnection(Connection):
 
     def _accept_all(self, commands: list[Command]) -> None:
         """The only way in for commands: `guarded.py` checks them here."""
-        if not (1 < len(commands) <= config.TOGETHER_MAX and self._accept_gets(commands)):
-            for command in commands:
-                self._accept(command)
-                if self._closing:
-                    return
-
-    def _accept_gets(self, commands: list[Command]) -> bool:
-        """The short way for a packet of nothing but GET. False if each has to go by itself."""
-        if self._queue is not None or self._follows or self._silent or self._skips:
-            return False
-        keys = [
-            command[1]
-            for command in commands
-            if len(command) == 2
-            and command[0] in GET
-            and 0 < len(command[1]) <= config.KEY_BYTES_MAX
-        ]
-        return len(keys) == len(commands) and self._pipeline.add_gets(
-            keys, self.mode, PACKERS[self.version]
-        )
+        for command in commands:
+            self._accept(command)
+            if self._closing:
+                return
 
     def _accept(self, command: Command) -> None:
         if self._follows and (moved := self._moved(command)) is not None:
@@ -201,7 +187,7 @@ class RedisConnection(Connection):
     def _moved(self, command: Command) -> Problem | None:
         """Where a cluster client should send this command instead, if its keys have one slot.
 
-        The commands of a transaction stay: it is decided by one round, wherever it is sent.
+        The commands of a transaction stay: any node coordinates one.
         """
         spec = TOP.get(command[0].decode("latin-1").lower())
         if spec is None or self._queue is not None or not spec.counts(command):
@@ -278,6 +264,7 @@ class RedisConnection(Connection):
             "readwrite": lambda args: self._read(anywhere=False),
             "asking": lambda args: Known(OK),
             "kv.mode": self._mode,
+            "kv.order": self._order,
         }
 
     # ---- the protocol and who speaks it --------------------------------------------------------
@@ -378,6 +365,15 @@ class RedisConnection(Connection):
             self.mode = MODES[word]
             return Known(OK)
         return Known(next(name.encode() for name, mode in MODES.items() if mode == self.mode))
+
+    def _order(self, args: Args) -> Request:
+        """KV.ORDER [connection|keys]."""
+        if not args:
+            return Known(next(word for word in ORDERS if ORDERS[word] == self._pipeline.ordered))
+        if len(args) > 1 or args[0].lower() not in ORDERS:
+            raise Refused(Problem("ERR an order is one of connection, keys"))
+        self._pipeline.ordered = ORDERS[args[0].lower()]
+        return Known(OK)
 
     # ---- transactions --------------------------------------------------------------------------
 

@@ -7,6 +7,7 @@ requests.py      between clients and nodes; `reports.py` is what a node tells ab
 replication.py   between a coordinator and the owners of a key
 repair.py        hints, exchanges of hash trees, reaping
 consensus.py     registers, in mode `strong`
+transactions.py  commands on several registers at one moment
 liveness.py      heartbeats and gossip
 topology.py      changes of the ring, and moves of partitions
 faults.py        faults that someone orders inside a node
@@ -15,8 +16,7 @@ codec.py         frames: messages to bytes and back
 context.py       the token that hands a client's knowledge back with its next write
 authors.py       names of writes, by which several attempts are one write
 histogram.py     latencies in a fixed number of buckets
-limits.py        sizes that clients and nodes judge in the same words
+limits.py        values and new members that clients and nodes refuse in the same words
 names.py         what a node or cluster may be called
-newcomers.py     why a node cannot become a member
 shares.py        how many partitions each member should own, by its weight
 """

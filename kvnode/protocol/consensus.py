@@ -19,7 +19,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from kvnode import config
-from kvnode.protocol.types import NO_BALLOT, Ballot, WireKey
+from kvnode.protocol.types import NO_BALLOT, Ballot, Time, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
 Partitions: TypeAlias = Annotated[tuple[Count, ...], Meta(max_length=config.SLOTS_MAX)]
@@ -42,6 +42,8 @@ class Promised(Wire, frozen=True, tag=67):
     rid: Rid
     accepted: Ballot
     record: Blob
+    earlier: Time = 0
+    """If nothing was accepted: the time of the ballot that was promised before, or 0."""
 
 
 class Accept(Wire, frozen=True, tag=68):

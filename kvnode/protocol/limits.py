@@ -1,7 +1,7 @@
-"""What is wrong with the value of a put, judged in the same words by clients and nodes.
+"""Refusals that clients and nodes word alike: of the value of a put, and of a node that would join.
 
-Promises: a value that is too large, or is not what its `meta` says, is refused with the same
-sentence on both sides. Never: sets a limit: the caller gives it.
+Promises: both sides refuse the same thing with the same sentence. Never: sets a limit, or looks at
+anything that the caller does not give it.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from kvnode.protocol.requests import Put
+from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import HASH, LEASE_BITS, STRING, unpack_meta
 
 
@@ -38,3 +39,14 @@ def hash_fields(value: bytes) -> dict[bytes, bytes]:
         return msgspec.msgpack.decode(value, type=dict[bytes, bytes])
     except msgspec.MsgspecError:
         return {}
+
+
+def newcomer_problem(ring: Ring, name: str, address: str = "") -> str:
+    """Why a node cannot become a member, as a sentence. Empty when it can.
+
+    Without an address only the name is judged.
+    """
+    if any(member.id == name for member in ring.members):
+        return f"{name} is a member already"
+    same = next((member.id for member in ring.members if member.address == address), None)
+    return f"{name} has the address of {same}, {address}" if same is not None else ""

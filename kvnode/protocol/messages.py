@@ -144,6 +144,7 @@ from kvnode.protocol.topology import (
     Stale,
     VotesKnown,
 )
+from kvnode.protocol.transactions import Transact
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
 Message: TypeAlias = (
@@ -343,6 +344,7 @@ __all__ = [
     "ThrottleHints",
     "ThrottleMoves",
     "Token",
+    "Transact",
     "TreeCompared",
     "VotesKnown",
     "WaiveVotes",

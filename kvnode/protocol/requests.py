@@ -16,6 +16,7 @@ from kvnode import config
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
@@ -505,6 +506,7 @@ ClientRequest: TypeAlias = (
     Hello
     | Get
     | Put
+    | Transact
     | Scan
     | Explain
     | Status

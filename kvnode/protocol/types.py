@@ -60,9 +60,6 @@ class Ballot(NamedTuple):
 NO_BALLOT = Ballot(0, 0)
 """Below every other ballot. It stands where nothing was promised or accepted."""
 
-LINK_BIT = 1 << 63
-"""Set in `by` of the ballot of a link (`core/registers/links.py`), and of no other."""
-
 AUTHOR_BIT = 1 << 63
 """Set in the id of every author, and of no actor."""
 
@@ -77,7 +74,7 @@ DEFAULT, MAJORITY, ALL = 0, -1, -2
 """Stand-ins for a number of replicas. The coordinator replaces them by one that fits the owners."""
 
 
-class Intent(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+class Intent(Struct, frozen=True, array_like=True, gc=False):
     """A transaction's lock on a register, with what it writes there if it commits."""
 
     id: Actor
@@ -96,7 +93,7 @@ class Intent(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False)
     """The other keys of a committed transaction."""
 
 
-class Version(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+class Version(Struct, frozen=True, array_like=True, gc=False):
     """One value of a key, or a tombstone (`value=None`). It never changes once it is minted."""
 
     actor: Actor

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.core.functions import Pairs, Problem
-from kvnode.fronts.asking import Ask, Run
+from kvnode.fronts.asking import Ask, Together
 from kvnode.fronts.cluster import NO_CLUSTER, Guide
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.ring import SLOTS, Ring, hash_slot
@@ -181,4 +181,4 @@ def test_a_key_is_counted_in_its_slot() -> None:
     assert node.serve(connection, b"CLUSTER KEYSLOT {a}9\r\n") == b":15495\r\n"
     assert node.serve(connection, b"CLUSTER COUNTKEYSINSLOT 15495\r\n") == b":2\r\n"
     assert node.serve(connection, b"CLUSTER COUNTKEYSINSLOT 16384\r\n") == b"-ERR Invalid slot\r\n"
-    assert isinstance(node.asked[0], Run)
+    assert isinstance(node.asked[0], Together)

@@ -22,12 +22,15 @@ def test_a_value_that_the_owners_show_has_not_expired_by_the_clock_of_the_door()
     given the value a moment later.
     """
     desk = Desk(RedisConnection(1), Cursors(Random(1)), lambda *_: Problem("ERR"))
-    desk.connection.receive(b"GET k\r\nSTRLEN j\r\n")
-    for ask in desk.take(WALL).messages:
+    output = b""
+    for line in (b"GET k\r\n", b"STRLEN j\r\n"):
+        desk.connection.receive(line)
+        (ask,) = desk.take(WALL).messages
         assert isinstance(ask, Get)
         desk.hear([Got(ask.rid, 1, blob(version(1, 0, expires_at=WALL + 1_000)))], WALL + 2_000)
+        output += desk.take(WALL).output
 
-    assert desk.take(WALL).output == b"$1\r\nv\r\n:1\r\n"
+    assert output == b"$1\r\nv\r\n:1\r\n"
 
 
 def test_a_memcached_value_may_be_kept_until_the_end_of_all_clocks() -> None:

@@ -15,7 +15,6 @@ from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Pairs, Problem
 from kvnode.core.functions.memcached import LEASED, STALE
 from kvnode.core.functions.stored import content_of, meta_of
-from kvnode.fronts.asking import Run
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
@@ -59,18 +58,6 @@ def test_a_cas_does_not_fit_behind_a_write_in_the_same_packet() -> None:
     cas = talk("gets a\r\n", node).splitlines()[0].split()[-1]
     both = f"set a 0 0 1\r\n2\r\ncas a 0 0 1 {cas}\r\n3\r\n"
     assert talk(both, node) == "STORED\r\nEXISTS\r\n"
-
-
-def test_a_cas_of_a_write_that_was_overwritten_fits_nothing() -> None:
-    """`ms` with c reads the cas after it has written. What it then finds may be somebody else's."""
-    connection = MemcachedConnection(1)
-    connection.receive(b"ms a 1 c\r\nx\r\n")
-    ((number, run),) = connection.take().questions
-    assert run == Run(b"a", b"mc:set", (b"x", b"0", b"0", b""))
-    connection.answer(number, OneDict().ask(run))
-    ((number, run),) = connection.take().questions
-    connection.answer(number, (b"y", 0, 77, -1, 0))
-    assert connection.take().output == b"HD c0\r\n"
 
 
 def test_errors_of_the_node_are_errors_of_the_server() -> None:

@@ -15,7 +15,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
-from kvnode.fronts.asking import Ask, Gets, Question, Run, Walk
+from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict
@@ -43,6 +43,7 @@ def test_a_command_becomes_a_question_and_its_answer_a_reply() -> None:
 def test_replies_keep_the_order_of_the_commands() -> None:
     """Also if the answers come the other way round."""
     connection = RedisConnection(1)
+    talk(connection, "KV.ORDER keys")
     connection.receive(b"GET a\r\nPING\r\nGET b\r\n")
     (first, _), (second, _) = connection.take().questions
 
@@ -59,24 +60,42 @@ def test_pipelined_commands_on_one_key_are_one_question() -> None:
     assert len(node.asked) == 1
 
 
-def test_a_command_waits_for_those_before_it_on_its_keys() -> None:
-    """And for no others."""
-    connection = RedisConnection(1)
-    connection.receive(b"MSET a 1 b 2\r\nMGET b c\r\nGET d\r\nGET a\r\n")
-    asked = connection.take().questions
-    assert [question for _, question in asked] == [
-        Run(b"a", b"SET", (b"1",)),
-        Run(b"b", b"SET", (b"2",)),
-        Run(b"d", b"GET"),
-    ]
+def groups(*lines: str) -> list[str]:
+    """The keys of each question, in the order in which the node is asked."""
+    node = OneDict()
+    talk(RedisConnection(1), *lines, node=node)
+    runs = [one.runs if isinstance(one, Together) else (one,) for one in node.asked]
+    return ["".join(run.key.decode() for run in each) for each in runs]
 
-    for number, _ in asked:
-        connection.answer(number, None)
-    assert [question for _, question in connection.take().questions] == [
-        Run(b"b", b"GET"),
-        Run(b"c", b"GET"),
-        Run(b"a", b"GET"),
-    ]
+
+@pytest.mark.parametrize(
+    ("lines", "asked"),
+    [
+        ("SET a 1, SET b 1", "a b"),
+        ("SET a 1, SET b 1, GET c, SET d 1, GET e, GET f", "abcd ef"),
+        ("GET a, get b, GET a, INCR c, INCR c", "aba cc"),
+        ("GET a, MGET b c, MGET d e", "a bc de"),
+        ("MSET a 1 b 1, RENAME c d, DEL e", "abce"),
+        ("SET a 1, " + "GET x, " * 12 + "SET b 1, SET c 1", "a xxxxxxxxxxxx b c"),
+    ],
+)
+def test_commands_that_wait_are_asked_in_groups(lines: str, asked: str) -> None:
+    """Few writes go one by one, and so do writes among many reads, which a transaction would lock."""
+    assert groups(*lines.split(", ")) == asked.split()
+
+
+@pytest.mark.parametrize(
+    ("setting", "at_once"), [("PING", 1), ("KV.ORDER keys", 2), ("KV.MODE eventual", 2)]
+)
+def test_a_command_waits_for_all_before_it_unless_the_client_does_without(
+    setting: str, at_once: int
+) -> None:
+    """Then it still waits for those on its key."""
+    connection = RedisConnection(1)
+    talk(connection, setting)
+    connection.receive(b"SET a 1\r\nSET b 1\r\nSET a 2\r\n")
+    assert len(connection.take().questions) == at_once
+    assert not connection.take().questions
 
 
 def test_together_too_large_is_asked_one_by_one() -> None:
@@ -100,17 +119,6 @@ def test_a_client_that_sends_without_reading_is_full(line: bytes) -> None:
         connection.answer(number, OneDict().ask(question))
     connection.take()
     assert not connection.full
-
-
-def test_a_packet_of_gets_is_one_question_that_names_each_key_once() -> None:
-    """Each command has its reply, and the next question comes after the numbers of all keys."""
-    connection = RedisConnection(1)
-    connection.receive(b"GET a\r\nget b\r\nGET a\r\n")
-    connection.receive(b"INCR c\r\n")
-    assert connection.take().questions == [(0, Gets((b"a", b"b"))), (2, Run(b"c", b"INCR"))]
-
-    connection.answer(0, (b"A", None))
-    assert connection.take().output == b"$1\r\nA\r\n$-1\r\n$1\r\nA\r\n"
 
 
 def test_the_replies_to_a_long_packet_of_gets_are_not_made_at_once() -> None:
@@ -139,24 +147,6 @@ def test_packets_are_answered_as_their_commands_would_be_one_by_one(
     assert OneDict().serve(RedisConnection(1), *map(b"".join, lines), draw=draw) == one_by_one
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "told"),
-    [
-        (b"DEL a\r\n", b"GET a\r\nGET b\r\n", [Run(b"a", b"DEL"), Run(b"b", b"GET")]),
-        (b"GET a\r\nGET b\r\n", b"INCR b\r\n", [Gets((b"a", b"b"))]),
-        (b"FLUSHALL\r\n", b"GET a\r\nGET b\r\n", [Ask(b"FLUSHALL")]),
-    ],
-)
-def test_a_packet_of_gets_keeps_its_place_among_writes(
-    first: bytes, second: bytes, told: list[Question]
-) -> None:
-    """Only this is asked before the first answer has come."""
-    connection = RedisConnection(1)
-    connection.receive(first)
-    connection.receive(second)
-    assert [question for _, question in connection.take().questions] == told
-
-
 # ---- transactions ------------------------------------------------------------------------------
 
 
@@ -168,7 +158,7 @@ def test_a_transaction_on_one_key_is_one_question() -> None:
     assert len(node.asked) == 1
 
 
-@pytest.mark.parametrize("command", ["SET b 1", "DEL a b", "DBSIZE", "RENAME a b"])
+@pytest.mark.parametrize("command", ["DBSIZE", "KEYS *"])
 def test_a_transaction_that_cannot_be_exact_is_refused(command: str) -> None:
     """As a whole: the key it could have changed is as before."""
     node = OneDict()
@@ -295,6 +285,16 @@ def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
     assert asked == list(answers)
 
 
+def test_a_flush_that_fails_after_its_first_page_does_not_say_that_nothing_was_done() -> None:
+    """Some keys are gone."""
+    connection = RedisConnection(1)
+    connection.receive(b"FLUSHALL\r\n")
+    for number, answer in enumerate([OK, (7, (b"a",)), 1, DOWN]):
+        connection.take()
+        connection.answer(number, answer)
+    assert connection.take().output.startswith(b"-UNSURE")
+
+
 def test_nothing_is_deleted_where_it_is_not_allowed() -> None:
     """The node says so, and how to do it."""
     connection = RedisConnection(1)
@@ -369,14 +369,15 @@ DOWN = Problem("CLUSTERDOWN no majority")
     [
         (b"MSET a 1 b 2", [DOWN, OK], b"-UNSURE"),
         (b"DEL a b", [DOWN, Problem("UNSURE maybe")], b"-UNSURE"),
-        (b"RENAME a b", [(b"1 1", b"v", b"0", b"0", b"0"), 1, DOWN], b"-UNSURE"),
         (b"DEL a b", [DOWN, 0], b"-CLUSTERDOWN"),
         (b"EXISTS a b", [DOWN, 1], b"-CLUSTERDOWN"),
     ],
 )
 def test_what_was_done_in_part_is_unsure(line: bytes, answers: list[Reply], word: bytes) -> None:
-    """CLUSTERDOWN says that nothing was done, and libraries send the command again by themselves."""
-    connection = RedisConnection(1)
+    """CLUSTERDOWN says that nothing was done, and libraries send the command again by themselves.
+    In a weaker mode each key goes by itself.
+    """
+    connection = RedisConnection(1, mode=EVENTUAL)
     connection.receive(line + b"\r\n")
     for number, answer in enumerate(answers):
         connection.take()

@@ -71,7 +71,7 @@ def test_what_cannot_be_stored_is_refused_and_the_connection_goes_on(doors: dict
     sets = [(b"SET", key, b"1"), (b"SET", key + b"x", b"2"), (b"SET", key, bytes(1_000_000))]
     assert told(doors["redis"], b"".join(map(pack_command, [*sets, (b"GET", key)]))) == (
         b"+OK\r\n-ERR a key has 1 to 1024 bytes here, this one has 1025\r\n"
-        b"-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n$1\r\n1\r\n"
+        b"-ERR string exceeds maximum allowed size (max_pair_bytes)\r\n$1\r\n1\r\n"
     )
 
 

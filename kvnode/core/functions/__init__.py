@@ -13,7 +13,7 @@ comes back decided by consensus. docs/redis.md and docs/memcached.md have the me
     keys.py       DEL, EXISTS, TYPE, OBJECT
     hashes.py     HSET, HGET and their relatives: a hash is one value
     memcached.py  the commands of memcached, with client flags and cas
-    copies.py     the steps of COPY and RENAME, which take a value from one key to another
+    several.py    RENAME, COPY and MSETNX, where one key depends on another
     together.py   several commands on one key as one: MULTI, EXEC and WATCH
     lcs.py        LCS, the one command that compares two values
     numbers.py    integers and floats as Redis reads and prints them
@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions import bits, copies, expiry, hashes, keys, memcached, strings, together
+from kvnode.core.functions import bits, expiry, hashes, keys, memcached, several, strings, together
 from kvnode.core.functions.content import (
     GONE,
     HASH,
@@ -49,6 +49,8 @@ __all__ = [
     "GONE",
     "HASH",
     "READS",
+    "STEPS",
+    "STORED",
     "STRING",
     "TOO_LARGE",
     "Content",
@@ -60,7 +62,6 @@ __all__ = [
     "Simple",
     "apply",
     "matches",
-    "only_reads",
     "pack_step",
     "size_problem",
 ]
@@ -71,14 +72,22 @@ _SINGLE: dict[bytes, Function] = {
     **expiry.FUNCTIONS,
     **keys.FUNCTIONS,
     **hashes.FUNCTIONS,
-    **copies.FUNCTIONS,
+    **several.SINGLE,
+    **{name: memcached.FUNCTIONS[name] for name in memcached.VERSIONLESS},
 }
 FUNCTIONS: dict[bytes, Function] = {
     **_SINGLE,
     **memcached.FUNCTIONS,
     **together.functions(_SINGLE),
 }
-"""Every function by its name."""
+"""Every function of one key by its name."""
+
+STEPS = frozenset(_SINGLE)
+"""Functions that tell no version of their key, so that several can share one."""
+
+STORED = b"kv:stored"
+"""Carries out the function that its first argument names. The reply is that function's, and then what
+`mc:get` shows of the value that it has left: with its cas, which no later read could tell for sure."""
 
 READS = frozenset(
     b"GET STRLEN GETRANGE SUBSTR GETBIT BITCOUNT BITPOS EXISTS TOUCH TYPE OBJECT TTL PTTL EXPIRETIME "
@@ -91,12 +100,16 @@ UNKNOWN = Outcome(Problem("ERR this node does not know that function"))
 """Another node may be newer, and ask for a function that came later."""
 
 
-def only_reads(name: bytes, args: Sequence[bytes]) -> bool:
-    """Whether a read is enough for this function. Of several together, each must only read."""
-    return name in READS or (name == b"kv:exec" and READS.issuperset(together.names(args)))
+def apply(name: bytes, args: Sequence[bytes], content: Content, now: int, cas: int = 0) -> Outcome:
+    """What a function makes of a register's content at a wall time in milliseconds.
 
-
-def apply(name: bytes, args: Sequence[bytes], content: Content, now: int) -> Outcome:
-    """What a function makes of a register's content at a wall time in milliseconds."""
+    cas: the version that a value gets if it is written.
+    """
     function = FUNCTIONS.get(name)
-    return UNKNOWN if function is None else function(content, args, now)
+    if function is not None:
+        return function(content, args, now)
+    if name != STORED or not args or args[0] not in memcached.FUNCTIONS:
+        return UNKNOWN
+    reply, after = FUNCTIONS[args[0]](content, args[1:], now)
+    left = content if after is None else after._replace(cas=cas)
+    return Outcome((reply, FUNCTIONS[b"mc:get"](left, (), now).reply), after)

@@ -23,6 +23,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
+from kvnode.protocol.types import version_token
 
 
 class Simple(Struct, frozen=True, tag="simple"):
@@ -83,7 +84,7 @@ GONE = Content(None)
 WRONG_TYPE = Problem("WRONGTYPE Operation against a key holding the wrong kind of value")
 SYNTAX = Problem("ERR syntax error")
 NOT_AN_INTEGER = Problem("ERR value is not an integer or out of range")
-TOO_LARGE = Problem("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+TOO_LARGE = Problem("ERR string exceeds maximum allowed size (max_pair_bytes)")
 
 
 class Refused(Exception):
@@ -134,7 +135,7 @@ def _written(outcome: Outcome, content: Content, now: int) -> Outcome:
 
 def version_of(content: Content) -> bytes:
     """Differs whenever the content does. A value that has expired unnoticed counts as a change."""
-    return b"%d %d" % (content.cas, content.value is not None)
+    return version_token(content.cas, exists=content.value is not None)
 
 
 def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:

@@ -258,3 +258,8 @@ FUNCTIONS: dict[bytes, Function] = table(
     (b"mc:incr", _count(lambda number, amount: (number + amount) % WORD), 1, 5),
     (b"mc:decr", _count(lambda number, amount: max(number - amount, 0)), 1, 5),
 )
+
+VERSIONLESS = [
+    name for name in FUNCTIONS if name not in b"mc:get mc:gat mc:lease mc:refill".split()
+]
+"""Those that neither tell a cas nor ask which of two is older."""

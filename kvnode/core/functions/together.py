@@ -1,8 +1,8 @@
 """Several commands on one key as one function: MULTI and EXEC, and WATCH before them.
 
 Promises: all commands see and change one content, with nothing in between. If the key has changed
-since it was watched, none of them is carried out. Never: spans two keys, or contains commands of
-memcached. Those compare and tell the ballot of a value, and one that is written here has none yet.
+since it was watched, none of them is carried out. Never: spans two keys, or contains a command that
+tells the version of a value: one that is written here has none yet.
 """
 
 from __future__ import annotations
@@ -23,9 +23,6 @@ from kvnode.core.functions.content import (
 )
 
 UNREADABLE = Problem("ERR this node cannot read that transaction")
-LINK, LINKED = b"kv:link", b"kv:linked"
-"""The first one answers with a link, and the versions of the key before and after it. The second one is
-`kv:exec` with that link as one more argument in front. Links are judged by `registers/links.py`."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[bytes, tuple[bytes, ...]])
@@ -36,11 +33,6 @@ def pack_step(name: bytes, args: Sequence[bytes]) -> bytes:
     return _encode((name, tuple(args)))
 
 
-def names(args: Sequence[bytes]) -> list[bytes]:
-    """The functions that these arguments of `kv:exec` ask for."""
-    return [_decoder.decode(step)[0] for step in args[1:]]
-
-
 def version(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:version`: what WATCH remembers."""
     return Outcome(version_of(content))
@@ -48,12 +40,7 @@ def version(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def functions(single: Mapping[bytes, Function]) -> dict[bytes, Function]:
     """The functions of this file, over all others."""
-    run = _together(single)
-    return table(
-        (b"kv:version", version, 0, 0),
-        (b"kv:exec", run, 1, None),
-        (LINKED, lambda content, args, now: run(content, args[1:], now), 2, None),
-    )
+    return table((b"kv:version", version, 0, 0), (b"kv:exec", _together(single), 1, None))
 
 
 def _together(single: Mapping[bytes, Function]) -> Function:
@@ -70,7 +57,7 @@ def _together(single: Mapping[bytes, Function]) -> Function:
             reply, after = single[name](content, rest, now)
             replies.append(reply)
             if after is not None:
-                written = content = after._replace(cas=content.cas)
+                written = content = after._replace(cas=-1)  # which no client can name
         return Outcome(tuple(replies), written)
 
     return run

@@ -169,6 +169,8 @@ class Hints:
             )
         try:
             held, mine = merge_held(None, order.record), self.record(order.key)
+            if not held.record():
+                raise msgspec.DecodeError("a record without a version")
             if order.since and mine is not None and merge_held(mine, order.record) is mine:
                 return outbox.send(
                     sender, ReplicaRefused(order.rid, "two copies here would be one")

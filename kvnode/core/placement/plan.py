@@ -22,7 +22,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.placement.reassignment import reassign
-from kvnode.protocol.newcomers import newcomer_problem
+from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import Member, Move, Ring
 from kvnode.protocol.shares import exact_shares

@@ -3,15 +3,17 @@ consensus among its owners (CASPaxos).
 
 intake.py       lets a request in, or refuses it before it leaves a trace
 proposer.py     coordinates an operation. Read its header first
-choice.py       whether a write was made already, and what to propose. Why each is made once
+proposal.py     what a round proposes for a write
+choice.py       whether a write was made already. Why each is made once
+writeids.py     the list of its latest writes that a register keeps for that
 effect.py       what a write makes of a register, by its value or by a function
 acceptor.py     the owner's side: promises and accepts
 round.py        one operation under way
 prepared.py     ballots that are promised in advance, so that a write takes one trip
 lanes.py        lets this node write one key only once at a time
-links.py        lets a write of one key depend on what other keys hold
+waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition
-poll.py         which owners a round asks, and how many must agree
+intents.py      the writes by which a transaction locks, commits and frees a register
 worlds.py       keeps a key in one world: it is a register, or it has versions
 stragglers.py   owners that had not accepted when the client was answered
 repair.py       brings owners to one value, by a round

@@ -10,7 +10,10 @@ any other: its vote, too, counts only after its commit (docs/cases.md 11).
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from kvnode import config
+from kvnode.core.registers.waiting import OpenPrepares
 from kvnode.core.state.floors import floor_of, for_ballots
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import (
@@ -42,7 +45,10 @@ from kvnode.protocol.types import NO_BALLOT, NodeId
 class Acceptor:
     """This node's registers, as proposers see them."""
 
-    def __init__(self, local: Local) -> None:
+    def __init__(self, local: Local, prepares: OpenPrepares, wake: Callable[[bytes], None]) -> None:
+        """`wake` is told of each key whose register has accepted a value."""
+        self._prepares = prepares
+        self._wake = wake
         self._local = local
         self._outbox = local.outbox
 
@@ -59,7 +65,11 @@ class Acceptor:
         assert promised.promised >= register.promised, f"a promise for {ask.key!r} is taken back"
         if promised != register:
             self._outbox.keep_register(ask.key, encode_register(promised))
-        return self._outbox.ack(sender, Promised(ask.rid, register.accepted, register.value))
+            if register.value and sender != self._local.me:  # without a value no Accept need follow
+                self._prepares.since[ask.key] = self._local.now
+        earlier = 0 if register.value or promised == register else register.promised.time
+        told = Promised(ask.rid, register.accepted, register.value, earlier)
+        return self._outbox.ack(sender, told)
 
     def on_accept(self, sender: NodeId, ask: Accept) -> None:
         """Accept this value, or say which higher ballot was promised."""
@@ -75,6 +85,8 @@ class Acceptor:
         assert accepted.accepted >= register.accepted, f"{ask.key!r} goes back to an older value"
         if accepted != register:
             self._outbox.keep_register(ask.key, encode_register(accepted))
+            self._prepares.since.pop(ask.key, None)
+            self._wake(ask.key)
         return self._outbox.ack(sender, Accepted(ask.rid))
 
     def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:

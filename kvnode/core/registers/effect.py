@@ -12,24 +12,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import Struct
-
-from kvnode.core.functions import GONE, Content, apply, size_problem
+from kvnode.core.functions import GONE, Content, Outcome, apply, size_problem
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, meta_of
 from kvnode.protocol.requests import Put
-from kvnode.protocol.types import Ballot, Past, Record, Version, WallMillis, unpack_meta
+from kvnode.protocol.types import Ballot, Record, Version, WallMillis
 
 Replies = tuple[bytes, ...]
 """What the functions of one round answered, packed: that of its write, then those of its riders."""
-
-
-class Effect(Struct, frozen=True, gc=False):
-    """What is to be written, and what the client is told."""
-
-    content: Content | None
-    """None if nothing changes."""
-    replies: Replies = ()
+Effect = tuple[Version | None, Replies]
+"""The next version, without its write ids, or None if nothing changes; and what clients are told."""
 
 
 def effect_of(
@@ -41,31 +33,36 @@ def effect_of(
     """
     first = asks[0]
     if not first.function:
-        kind, flags, lease = unpack_meta(first.meta)
-        return Effect(Content(first.value, first.expiry(wall), flags, kind, lease=lease))
+        return version_of(ballot, (first.value, first.expiry(wall), first.meta)), ()
     content = content_of(current[0]) if current else GONE
     written, replies = None, []
     for ask in asks:
         if written is not None:
             # Whoever names a version that they have read must find that the key has changed.
             content = written._replace(cas=ballot.time)
-        reply, after = apply(ask.function, ask.args, content, wall)
-        problem = None if after is None else size_problem(ask.key, after, limit)
-        if after is not None and problem is None:
+        reply, after = within(
+            limit, ask.key, apply(ask.function, ask.args, content, wall, ballot.time)
+        )
+        if after is not None:
             written = after
-        replies.append(pack_reply(problem or reply))
-    return Effect(written, tuple(replies))
+        replies.append(pack_reply(reply))
+    return None if written is None else version_of(ballot, stored(written)), tuple(replies)
 
 
-def version_of(ask: Put, content: Content, ballot: Ballot, past: Past) -> Version:
+def within(limit: int, key: bytes, outcome: Outcome) -> Outcome:
+    """The outcome of a function, or the error that its value is too large for this key."""
+    problem = None if outcome.content is None else size_problem(key, outcome.content, limit)
+    return outcome if problem is None else Outcome(problem)
+
+
+def stored(content: Content) -> tuple[bytes | None, int, int]:
+    """Value, expiry and `meta` of the version that holds this content."""
+    return content.value, content.expires_at, meta_of(content)
+
+
+def version_of(ballot: Ballot, write: tuple[bytes | None, int, int]) -> Version:
     """The version that a write makes under a ballot."""
+    value, expires_at, meta = write
     return Version(
-        actor=ballot.by,
-        time=ballot.time,
-        past=past,
-        value=content.value,
-        expires_at=content.expires_at,
-        author=ask.author,
-        number=ask.number,
-        meta=meta_of(content),
+        actor=ballot.by, time=ballot.time, past={}, value=value, expires_at=expires_at, meta=meta
     )

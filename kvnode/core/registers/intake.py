@@ -5,32 +5,24 @@ Promises: what is refused here left no trace, and its client is told so. Never: 
 
 from __future__ import annotations
 
-import msgspec
-
 from kvnode import config
-from kvnode.core.registers.poll import poll_for
+from kvnode.core.registers.proposal import Refusal
 from kvnode.core.registers.proposer import Proposer
-from kvnode.core.registers.round import Round, no_majority, refuse
+from kvnode.core.registers.round import Round, no_majority, poll_for, refuse
 from kvnode.core.registers.rules import name_problem, strong_problem
 from kvnode.core.state.local import Local
-from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.types import Address, NodeId
 
-Refusal = tuple[Error, str, str]
-"""What kind of error, what is wrong, and what to do next."""
-
 
 class Intake:
-    """Lets requests in, and gives writes a name that have none."""
+    """Lets requests in."""
 
     def __init__(self, local: Local, proposer: Proposer) -> None:
         self._local = local
         self._proposer = proposer
-        self._author = Author(local.rng)
-        """Names the writes of clients that did not name them."""
         self._named_ms_max = max(local.settings.write_deadline_ms, 2 * config.BALLOT_LIFE_MS)
-        """How old the name of a write may be. A register remembers names for longer than that."""
+        """How old the name of a write may be."""
 
     def on_request(self, client: Address, ask: Get | Put, peers: tuple[NodeId, ...]) -> None:
         """Read or write a register for a client. peers: the key's other owners."""
@@ -48,11 +40,10 @@ class Intake:
             text = no_majority(poll.need, poll.members, out)
             hint = "kvctl check" if local.me in out else "kvctl status"
             return refuse(local, client, ask, Error.UNAVAILABLE, text, hint)
-        named_here = isinstance(ask, Put) and not ask.author
-        if named_here:
-            name = self._author.name(ask.key, local.wall)
-            ask = msgspec.structs.replace(ask, author=name.author, number=name.number)
         timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
+        if isinstance(ask, Put) and ask.deadline:
+            # Its sender goes on after that time, and this round must not undo its next write.
+            timeout = min(timeout, ask.deadline - local.steady)
         one = Round(
             client=client,
             ask=ask,
@@ -61,7 +52,6 @@ class Intake:
             poll=poll,
             epoch=local.routes.epoch,
             answers=[] if ask.story else None,
-            named_here=named_here,
         )
         overload = self._overload(one)
         if overload:

@@ -8,8 +8,8 @@ unknown outcome. Between nodes only the habit of clients prevents that: they ask
 
 A round takes a trip and a commit, so a counter could count only some hundred times a second. Functions
 that wait behind each other therefore share one round: the first one takes the others along as its
-*riders*. To the register they are one write, under the first one's name. That is why only writes ride
-that this node has named itself: nobody else knows their names, or can send them again.
+*riders*. To the register they are one write, with one id. That is why only writes without a name ride:
+nobody can send them again.
 """
 
 from __future__ import annotations
@@ -17,23 +17,21 @@ from __future__ import annotations
 from collections import deque
 
 from kvnode import config
-from kvnode.core.functions import FUNCTIONS
+from kvnode.core.functions import STEPS
 from kvnode.core.registers.round import Round
 from kvnode.protocol.messages import Put
+from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import Millis
 
-RIDING = frozenset(name for name in FUNCTIONS if name.isupper()) | frozenset(
-    b"kv:exec mc:set mc:add mc:replace mc:append mc:prepend mc:cas mc:delete mc:touch mc:incr "
-    b"mc:decr".split()
-)
+RIDING = STEPS | {b"kv:exec"}
 """Functions that tell no version of the key. A value in the middle of a round has none of its own."""
 
 
 def rides(one: Round) -> bool:
     """Whether a write may share a round with others."""
     ask = one.ask
-    plain = isinstance(ask, Put) and ask.function in RIDING and not (ask.retry or ask.story)
-    return plain and one.named_here
+    plain = isinstance(ask, Put) and ask.function in RIDING and not (ask.retry or ask.author)
+    return plain and not ask.story
 
 
 class Lanes:
@@ -57,7 +55,8 @@ class Lanes:
         line = self._lines.get(one.ask.key)
         if line is None:
             return False
-        return len(line) >= (config.RIDERS_MAX if rides(one) else config.STRONG_LINE_MAX)
+        of_doors = rides(one) or one.writes[0].function in INTENT_WRITES
+        return len(line) >= (config.RIDERS_MAX if of_doors else config.STRONG_LINE_MAX)
 
     def enter(self, one: Round) -> bool:
         """Whether a write may begin now. If not, it waits in line."""

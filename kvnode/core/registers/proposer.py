@@ -23,13 +23,13 @@ proposed. A later round may carry the value on under a higher ballot, but does n
 version. So the context that a reader got stays good.
 
 A write must be made once, however often it is sent and by however many proposers. `choice.py` tells
-from what the owners promised whether it was made already.
+from what the owners promised whether it was made already. A register is reaped only after all ballots
+from before its deletion are dead, so that no round outlives the ids that it looks for.
 
-Warning. Every line here was once a lost or a doubled write. `tests/sim/registers/test_registers.py` tells
-their stories; run `kvctl simulate --mode strong` with a thousand seeds after any change.
+A round that meets a transaction's intent leaves its key's queue and waits (`waiting.py`).
 
-A register is reaped only after all ballots from before its deletion are dead, so that no past is
-forgotten too early.
+Warning. A change here can lose or double a write. `tests/sim/registers/test_registers.py` tells how;
+run `kvctl simulate --mode strong` with a thousand seeds after any change.
 """
 
 from __future__ import annotations
@@ -37,22 +37,22 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from itertools import filterfalse
 
+from msgspec.structs import replace
+
 from kvnode import config
-from kvnode.core.registers.choice import as_of, choose, deletion
-from kvnode.core.registers.effect import effect_of, version_of
+from kvnode.core.registers.choice import as_of
+from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
-from kvnode.core.registers.links import is_link, without_write
-from kvnode.core.registers.poll import poll_for
 from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
-from kvnode.core.registers.round import Round, no_majority, refuse, value_of, versions_here
-from kvnode.core.registers.rules import authors_of, young
+from kvnode.core.registers.proposal import proposal_for
+from kvnode.core.registers.round import Round, no_majority, poll_for, refuse, value_of
 from kvnode.core.registers.stragglers import Missed, Stragglers
+from kvnode.core.registers.waiting import OpenPrepares, Waiters
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
-from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, decode_register
+from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, Register, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.consensus import (
     Accept,
@@ -63,30 +63,26 @@ from kvnode.protocol.consensus import (
     ReadRegister,
     RegisterRead,
 )
-from kvnode.protocol.messages import (
-    Error,
-    Failed,
-    Get,
-    Got,
-    Put,
-    ReplicaRefused,
-    Written,
-)
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put, ReplicaRefused, Written
 from kvnode.protocol.types import (
-    LINK_BIT,
     MAJORITY,
     NO_BALLOT,
     STRONG,
     TIME_MAX,
     Address,
     Ballot,
+    Intent,
     Millis,
     NodeId,
     Record,
+    Version,
+    decode_record,
     encode_record,
     expired,
+    time_to_wall,
 )
 
+Settle = Callable[[bytes, Intent], None]
 Silent = Callable[[NodeId], bool]
 ITSELF: Address = NodeId("")
 """The client of a round that this node needs itself."""
@@ -95,8 +91,13 @@ ITSELF: Address = NodeId("")
 class Proposer:
     """The rounds that this node proposes."""
 
-    def __init__(self, local: Local, ballots: Ballots, silent: Silent, missed: Missed) -> None:
-        """`silent`: whether a member has missed heartbeats. `missed` is explained by `Stragglers`."""
+    def __init__(
+        self, local: Local, ballots: Ballots, *, silent: Silent, missed: Missed, settle: Settle
+    ) -> None:
+        """`silent`: whether a member has missed heartbeats. `missed` is explained by `Stragglers`.
+        `settle` ends the transaction that has locked a key, and then calls `wake`.
+        """
+        self._settle_intent = settle
         self._local = local
         self._silent = silent
         self._outbox = local.outbox
@@ -115,6 +116,8 @@ class Proposer:
         """Keys that are written all the time, so that reads of them never find owners that agree."""
         self._prepared = PreparedBallots()
         self._ballots = ballots
+        self.waiters = Waiters()
+        self.open_prepares = OpenPrepares(local)
         self.stragglers = Stragglers(missed)
         """Owners that may lack a value. Registers have no hints, so repair must find them."""
 
@@ -125,6 +128,12 @@ class Proposer:
         elif self._lanes.enter(one):
             self._write(one)
 
+    def wake(self, key: bytes, *, settled: bool = False) -> None:
+        """The intent on a key may be gone. settled: whatever this node's own register says."""
+        for one in self.waiters.take(key):
+            one.asks_owners = settled
+            self.begin(one)
+
     def full(self, one: Round) -> bool:
         """Whether too many writes of its key wait here already."""
         return self._lanes.full(one)
@@ -132,11 +141,11 @@ class Proposer:
     @property
     def load(self) -> int:
         """How many rounds are under way here, or wait for their turn."""
-        return len(self._rounds) + self._lanes.waiting + self._lanes.riding
+        return len(self._rounds) + self._lanes.waiting + self._lanes.riding + self.waiters.count
 
     def expire(self, key: bytes) -> None:
-        """Have the deletion of an expired value decided, because nobody reads its key."""
-        if self.load < config.STRONG_MAX // 2:
+        """Read a key that nobody reads: that deletes an expired value, and settles an intent."""
+        if self.load < config.STRONG_MAX:
             timeout = self._local.settings.deadline_ms
             ask = Get(rid=0, key=key, r=MAJORITY, mode=STRONG, timeout_ms=timeout)
             self._read(
@@ -178,28 +187,48 @@ class Proposer:
 
         If they seem to be away, a Prepare is better: when it is not answered, it has left no trace.
         """
+        own = None if one.asks_owners else self._own(one.ask.key)
+        intent = decode_record(own.value)[0].intent if own and own.value else None
+        if intent is not None and blocks(intent, one.writes[0]):
+            return self._wait(one, intent)
         prepared = self._prepared.take(one.ask.key, one.deadline)
-        if prepared is None or one.deadline <= self._local.now or self._overtaken(one, prepared):
+        one.highest = own.promised if own else one.highest
+        # If this node has promised a higher ballot itself, the others will have, too.
+        if prepared is None or own is None or own.promised > prepared.ballot:
             return self._prepare(one)
         heard = list(filterfalse(self._silent, one.poll.members))
-        if not one.poll.suffice(heard) or is_link(one.ask):
+        if one.deadline <= self._local.now or not one.poll.suffice(heard):
             return self._prepare(one)
         one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
         self._local.counters["strong_prepared"] += 1
         return self._propose(self._open(one, PREPARE), one)
 
-    def _overtaken(self, one: Round, prepared: PreparedBallot) -> bool:
-        """Whether this node has promised a higher ballot itself, so that the others will have, too."""
+    def _own(self, key: bytes) -> Register | None:
+        """What this node's own acceptor holds; None if that is damaged."""
         try:
-            promised = decode_register(self._outbox.register(one.ask.key)).promised
+            return decode_register(self._outbox.register(key))
         except Unreadable:
-            return True
-        one.highest = promised
-        return promised > prepared.ballot
+            return None
+
+    def _wait(self, one: Round, intent: Intent, seen: Ballot | None = None) -> None:
+        """Wait for the end of an intent. seen: under which ballot other owners have it."""
+        local, key = self._local, one.ask.key
+        local.counters["intents_met"] += 1
+        one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
+        for each in (one, *one.riders):
+            self.waiters.park(each, intent, local.now, local.cluster_wall)
+        self._over(one)
+        one.riders = ()
+        if seen is not None and (own := self._own(key)) and own.accepted > seen:
+            self.wake(key)  # the Accept that would wake it has come already
 
     def _prepare(self, one: Round) -> None:
         local = self._local
-        one.ballot = self._ballot(one)
+        if self.open_prepares.open(one.ask.key) and one.yields < config.YIELDS_MAX:
+            self._open(one, PREPARE)
+            one.again_at, one.yields = local.now + 1, one.yields + 1
+            return None
+        one.ballot = self._ballots.above(max(one.highest, one.ballot))
         one.accepted, one.record = NO_BALLOT, ()
         one.tries += 1
         local.counters["strong_rounds"] += 1
@@ -220,17 +249,14 @@ class Proposer:
             )
         return self._settle(rid, one)
 
-    def _ballot(self, one: Round) -> Ballot:
-        ballot = self._ballots.above(max(one.highest, one.ballot))
-        return Ballot(ballot.time, ballot.by | LINK_BIT) if is_link(one.ask) else ballot
-
-    def _accept(self, rid: int, one: Round, record: Record, problem: str = "") -> None:
+    def _accept(self, rid: int, one: Round, record: Record) -> None:
         blob = encode_record(record)  # first: should it raise, the deadline still ends this round
         assert one.phase == PREPARE, f"a value of {one.ask.key!r} is proposed without promises"
         del self._rounds[rid]
-        one.proposed, one.problem = record, problem
+        one.proposed = record
         # Who is outbid has others beside him, who would only outbid a prepared ballot.
-        ahead = isinstance(one.ask, Put) and record[0].value is not None and one.tries <= 1
+        lives = record[0].value is not None or record[0].intent is not None
+        ahead = isinstance(one.ask, Put) and lives and one.tries <= 1 and one.blocked is None
         one.next = self._ballots.above(one.ballot) if ahead else NO_BALLOT
         rid = self._open(one, ACCEPT)
         epoch = self._local.routes.epoch_of(one.ask.key)
@@ -266,18 +292,16 @@ class Proposer:
         one.tell(self._local.now, sender, "accepted" if told.record else "absent")
         one.told[sender] = told
         one.highest = max(one.highest, told.promised)
-        if told.accepted.by >= LINK_BIT:
-            one.rereads = self._local.rng.randint(config.REREADS, config.LINK_REREADS_MAX)
-        elif one.certain(told.accepted):
+        if one.certain(told.accepted):
             if why := self._local.standing.refusal:  # it could not tell whether a value has expired
                 return self._fail(told.rid, one, Error.REFUSED, why, "kvctl check")
             record = value_of(self._local, told.accepted, told.record)
-            if record and expired(record[0], self._local.expires_by):
+            if record and expired(record[0], self._local.expires_by) and not record[0].intent:
                 del self._rounds[told.rid]
                 return self._prepare(one)
             if record is not None:
                 self._local.counters["strong_one_trip"] += 1
-                return self._got(told.rid, one, record)
+                return self._got(told.rid, one, record, told.accepted)
         if one.poll.enough and not one.again_at:
             # The remaining owners may still make up a majority that agrees. If not, it takes a
             # ballot.
@@ -295,6 +319,8 @@ class Proposer:
         if not one.poll.agree(sender):
             return None
         one.tell(self._local.now, sender, "promised")
+        if told.earlier and time_to_wall(one.ballot.time - told.earlier) < config.BALLOTS_DEAD_MS:
+            one.follows_another = True
         if told.accepted > one.accepted:
             one.accepted, one.record = told.accepted, record
         if one.poll.enough:
@@ -312,47 +338,17 @@ class Proposer:
             one.highest = max(one.highest, Ballot(one.record[0].time, one.ballot.by))
             del self._rounds[rid]
             return self._prepare(one)
-        since = local.proven_wall - config.ATTEMPTS_MS
-        current = as_of(local.expires_by, one.record, one.ballot, since)
+        current = as_of(local.expires_by, one.record, one.ballot)
         if isinstance(ask, Get):
             # This majority accepted nothing, and no lower ballot can succeed any more.
             return self._accept(rid, one, current) if current else self._got(rid, one, ())
-        first = not one.maybe_applied and (one.named_here or young(ask, local.steady))
-        reaped = 0 if current else reaped_until(self._outbox, local.routes.partition(ask.key))
-        choice = choose(ask, current, first=first, maybe_applied=one.maybe_applied, reaped=reaped)
-        if choice.error is not None:
-            return self._fail(rid, one, choice.error, choice.problem)
-        if choice.carry_on:
-            answered = one.answered(current) if ask.function else ()
-            if answered is None:
-                text = "this was done, but nobody knows any more what the answer was"
-                return self._fail(rid, one, Error.INDETERMINATE, text)
-            one.reply = answered
-            return self._accept(rid, one, current, choice.problem)
-        gone = not current or current[0].value is None
-        if gone and versions_here(local, ask.key):
-            text = "this key has a value that was written in another mode"
-            way_out = "kvctl delete KEY, then kvctl put KEY VALUE --mode strong"
-            return self._fail(rid, one, Error.CONFLICT, text, way_out)
-        if ask.function and (carried := without_write(one, ask, current)) is not None:
-            return self._accept(rid, one, carried) if carried else self._written(rid, one)
-        limit = local.settings.max_pair_bytes
-        effect = effect_of(one.writes, current, one.ballot, local.cluster_wall, limit)
-        one.reply = effect.replies
-        if effect.content is None:
-            if ask.retry and not one.named_here:
-                # Its name stays nowhere, so an earlier attempt may still come and find another value.
-                text = "this changes nothing now, but an earlier attempt may yet be carried out"
-                return self._fail(rid, one, Error.INDETERMINATE, text)
-            if one.maybe_applied and not current:
-                current = deletion(one.ballot, {})  # or our earlier proposal could yet be chosen
-            return self._accept(rid, one, current) if current else self._written(rid, one)
-        if ask.function:
-            one.replies[one.ballot] = effect.replies
-        one.maybe_applied = True
-        local.counters["strong_writes"] += 1
-        past = authors_of(current, ask.author, since)
-        return self._accept(rid, one, (version_of(ask, effect.content, one.ballot, past),))
+        match proposal_for(local, one, current):
+            case (Error() as error, str(text), str(hint)):
+                return self._fail(rid, one, error, text, hint)
+            case (Version() as version,):
+                return self._accept(rid, one, (version,))
+            case _:
+                return self._written(rid, one)
 
     def _on_accepted(self, sender: NodeId, told: Accepted) -> None:
         """An owner has accepted the value."""
@@ -374,9 +370,12 @@ class Proposer:
             self.stragglers.missed(partition, node)
         self.stragglers.wait(told.rid, partition, one.poll.waiting, one.deadline)
         if isinstance(one.ask, Get):
-            return self._got(told.rid, one, one.proposed)
+            return self._got(told.rid, one, one.proposed, one.ballot)
         if one.ask.key in self._read_in_vain:
             self._tell_readers(one)
+        if one.blocked is not None:
+            del self._rounds[told.rid]
+            return self._wait(one, one.blocked, one.ballot)
         if one.problem:
             one.maybe_applied = False  # the old value was chosen, over anything of ours
             return self._fail(told.rid, one, Error.CONFLICT, one.problem)
@@ -390,8 +389,8 @@ class Proposer:
         self._read_in_vain.discard(write.ask.key)
         for rid, one in list(self._rounds.items()):
             waits = one.phase == READ and one.ask.key == write.ask.key and one.client != ITSELF
-            if waits and one.started <= write.asked:
-                self._got(rid, one, write.proposed)
+            if waits and one.met is None and one.started <= write.asked and rid in self._rounds:
+                self._got(rid, one, write.proposed, write.ballot)
 
     def _on_outbid(self, sender: NodeId, told: Outbid) -> None:
         """An owner has promised a higher ballot."""
@@ -440,11 +439,20 @@ class Proposer:
         finally:
             self._following.clear()
 
-    def _got(self, rid: int, one: Round, record: Record) -> None:
+    def _got(self, rid: int, one: Round, record: Record, seen: Ballot = NO_BALLOT) -> None:
+        """Answer a read with a value that is chosen under the ballot `seen`, unless it is locked."""
+        if record and (intent := record[0].intent) is not None:
+            # Between two intents the key was free, and had the value that lies beside the second.
+            free = intent.committed or (one.met is not None and one.met.id != intent.id)
+            if not free or one.client == ITSELF or expired(record[0], self._local.expires_by):
+                del self._rounds[rid]
+                one.reads = 0
+                return self._wait(one, intent, seen)
+            record = (replace(record[0], intent=None),)
         self._end(rid, one)
         blob = encode_record(record) if record else b""
         epoch, story = self._local.routes.epoch, one.story(self._local)
-        self._answer(one, Got(one.ask.rid, epoch, blob, story, register=bool(record)))
+        return self._answer(one, Got(one.ask.rid, epoch, blob, story, register=bool(record)))
 
     def _written(self, rid: int, one: Round) -> None:
         self._end(rid, one)
@@ -517,6 +525,8 @@ class Proposer:
         """What must hold between turns. Raises AssertionError."""
         self.stragglers.check_invariants()
         self._prepared.check_invariants()
+        self.waiters.check_invariants()
+        self.open_prepares.check_invariants()
         rounds = self._rounds.values()
         self._lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
         for one in rounds:
@@ -531,19 +541,20 @@ class Proposer:
     @property
     def clients(self) -> list[Address]:
         """Those that wait for an answer, once for each request."""
-        return [one.client for one in self._rounds.values() if one.client != ITSELF]
+        rounds = (*self._rounds.values(), *self.waiters.all)
+        return [one.client for one in rounds if one.client != ITSELF]
 
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer, and so, whether anything here has a
         deadline.
         """
-        return bool(self._rounds)
+        return bool(self._rounds or self.waiters.count)
 
     @property
     def wake_at(self) -> Millis:
         """At once while a round is under way: who is known to be out is not waited for."""
-        return AT_ONCE if self._rounds else NO_TIMER
+        return AT_ONCE if self.busy else NO_TIMER
 
     def on_tick(self, now: Millis) -> None:
         """End what is overdue, begin anew what was outbid, and wait for nobody who is known to be
@@ -555,6 +566,8 @@ class Proposer:
         for one in self._lanes.overdue(now):
             text = "others wrote this key until its deadline passed"
             refuse(self._local, one.client, one.ask, Error.UNAVAILABLE, text)
+        if self.waiters.count:
+            self._tick_waiters(now)
         for rid, one in list(self._rounds.items()):
             if now >= one.deadline:
                 self._expire(rid, one)
@@ -562,8 +575,8 @@ class Proposer:
                 del self._rounds[rid]
                 # A read that meets a write does not outbid it at once: it is mostly done in a
                 # moment.
-                written = self._lanes.busy(one.ask.key)
-                reads = one.phase == READ and (one.reads <= one.rereads or written)
+                most = config.REREADS_MAX if self._lanes.busy(one.ask.key) else config.REREADS
+                reads = one.phase == READ and one.reads <= most
                 if reads and one.reads > config.REREADS:
                     self._read_in_vain.add(one.ask.key)
                 self._read(one) if reads else self._prepare(one)
@@ -571,6 +584,14 @@ class Proposer:
                 for node in one.poll.waiting:
                     if rid in self._rounds and (why := self._missing(one, node)):
                         self._miss(node, rid, why)
+
+    def _tick_waiters(self, now: Millis) -> None:
+        for one in self.waiters.overdue(now):
+            if one.client != ITSELF:
+                text = "transactions kept this key locked until the deadline passed"
+                refuse(self._local, one.client, one.ask, Error.UNAVAILABLE, text, "kvctl status")
+        for key, intent in self.waiters.impatient(now).items():
+            self._settle_intent(key, intent)
 
     def _missing(self, one: Round, node: NodeId) -> str:
         """Why an owner is not waited for any more; empty while it is."""
@@ -582,7 +603,9 @@ class Proposer:
 
     def _expire(self, rid: int, one: Round) -> None:
         local = self._local
-        for node in one.poll.waiting:
+        # An owner that was asked only just now, or not at all, is not to blame.
+        late = not one.again_at and local.now - one.asked > (one.deadline - one.started) / 4
+        for node in one.poll.waiting if late else ():
             if node != local.me and local.peers.timed_out(node, one.asked, local.now):
                 local.event("avoided", f"{node} did not answer in time")
         error = Error.INDETERMINATE if isinstance(one.ask, Get) else Error.UNAVAILABLE

@@ -8,6 +8,7 @@ RegisterReapAnswer, ticks.
 
     a bare promise    its ballot is dead ─► each owner drops it by itself, and raises the floor
     an expired value  the first owner in reach has its deletion chosen
+    an intent         that has stayed for long: the same owner has its transaction settled
     a tombstone       the first owner sees it past the grace, and waits twice the life of a ballot
                       ─ ReapRegister(drop=False) ─► all owners: "exactly that"
                       ─ ReapRegister(drop=True)  ─► all owners drop it, and raise the floor
@@ -68,6 +69,8 @@ def due_at(register: Register, grace_ms: int) -> tuple[WallMillis, Chore]:
     if not register.value:
         return _dead_at(register.promised), Chore.FORGET
     version = decode_record(register.value)[0]
+    if version.intent is not None:
+        return _dead_at(register.accepted), Chore.EXPIRE  # the read that ends a value ends a lock
     if version.value is None:
         return time_to_wall(register.accepted.time) + grace_ms, Chore.REAP
     return (version.expires_at, Chore.EXPIRE) if version.expires_at else (NOT_DUE, Chore.NONE)

@@ -8,19 +8,21 @@ from __future__ import annotations
 from msgspec import MsgspecError, Struct
 from msgspec.structs import replace
 
-from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll
+from kvnode.core.state.routes import Routes
+from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll, poll_of
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import live
 from kvnode.protocol.consensus import RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
+from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
     NO_BALLOT,
     STRONG,
     Address,
     Ballot,
+    Intent,
     Millis,
     NodeId,
     Record,
@@ -51,8 +53,8 @@ class Round(Struct, gc=False):
     """How many ballots it has used."""
     reads: int = 0
     """How often the owners were asked what they hold."""
-    rereads: int = config.REREADS
-    """How often a read asks again before it takes a ballot."""
+    yields: int = 0
+    """For how many ticks it has let rounds of other nodes finish."""
     ballot: Ballot = NO_BALLOT
     next: Ballot = NO_BALLOT
     """The ballot for this node's next write of the key, which the owners promise with this one."""
@@ -66,20 +68,30 @@ class Round(Struct, gc=False):
     """What the owners answered to a read."""
     maybe_applied: bool = False
     """Whether the write may have been made: its value has been proposed."""
-    named_here: bool = False
-    """Whether this node gave the write its name, so that there is no other attempt at it."""
     proposed: Record = ()
     riders: tuple[Round, ...] = ()
     """Writes of other clients that are made together with this one, and share its fate (`lanes.py`).
     """
     reply: Replies = ()
     """What the functions answered, once what they were judged by is chosen."""
-    replies: dict[Ballot, Replies] = {}
-    """Ballot of each proposal -> what the function answered then. Of two proposals the first one may
-    be the one that is chosen in the end."""
+    proposals: dict[Ballot, Replies] = {}
+    """Ballot of each proposal of the write -> what the functions answered then. Of two proposals the
+    first one may be the one that is chosen in the end."""
+    follows_another: bool = False
+    """Whether an owner without a value had promised another ballot just before."""
+    made: bool = False
+    """Whether the proposed version is the one that this write has made."""
     problem: str = ""
     """Why the condition does not hold. The client is told once the value it was judged by is
     chosen."""
+    blocked: Intent | None = None
+    """The intent for which the write will wait, once the locked value is chosen."""
+    met: Intent | None = None
+    """The intent for which it has waited last."""
+    settles_at: Millis = 0
+    """When it has waited long enough for that one."""
+    asks_owners: bool = False
+    """Whether an intent in this node's own register is no reason to wait: it was settled."""
 
     def certain(self, accepted: Ballot) -> bool:
         """Whether a read may show what was accepted under this ballot.
@@ -126,31 +138,18 @@ class Round(Struct, gc=False):
         ask = self.ask
         assert isinstance(ask, Put)
         # If it was written over, or changed nothing, there is no version of it.
-        dot, past = (ask.author, ask.number), {}
-        for version in self.proposed:
-            if (version.author, version.number) == (ask.author, ask.number):
-                dot, past = (version.actor, version.time), version.past
+        own = self.proposed[0] if self.made else None
+        dot = (own.actor, own.time) if own else (ask.author, ask.number)
         return Written(
             ask.rid,
             local.routes.epoch,
             len(self.poll.agreed),
             self.poll.need,
             *dot,
-            past,
+            {},
             self.story(local),
             self.reply[0] if self.reply else b"",
         )
-
-    def answered(self, current: Record) -> Replies | None:
-        """What the function answered when this write was made; None if that cannot be told any
-        more. current: the register, by which the write is known to have been made.
-        """
-        for version in current:
-            if (version.author, version.number) == (self.ask.author, self.ask.number):  # type: ignore[union-attr]
-                return self.replies.get(Ballot(version.time, version.actor))
-        # Another attempt may have been made by another node, with another answer.
-        replies = set(self.replies.values()) if self.named_here else set()
-        return replies.pop() if len(replies) == 1 else None
 
     def failed(self, local: Local, error: Error, text: str, hint: str) -> Failed:
         """The answer to an operation that was given up. Its outcome is unknown if the write may
@@ -186,6 +185,16 @@ class Round(Struct, gc=False):
             strict=True,
             took_ms=round(local.now - self.started, 3),
         )
+
+
+def poll_for(routes: Routes, partition: int) -> Poll:
+    """A poll of all owners of a partition. While it moves, a majority of each set must agree."""
+    if partition not in routes.pending:
+        owners = routes.owners[partition]
+        return poll_of(owners, majority(len(owners)))
+    sides = routes.sides(partition)
+    both = tuple((frozenset(side), majority(len(side))) for side in sides)
+    return poll_of(routes.holders(partition), majority(len(sides[0])), both)
 
 
 def value_of(local: Local, accepted: Ballot, blob: bytes) -> Record | None:

@@ -7,20 +7,10 @@ Never: a default that is not written in docs/contract.md "Words and defaults".
 from __future__ import annotations
 
 from kvnode import config
-from kvnode.protocol.authors import latest
-from kvnode.protocol.context import BadContext, decode_context, join
+from kvnode.protocol.context import BadContext, decode_context
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import Condition, Get, Put
-from kvnode.protocol.types import (
-    AUTHOR_BIT,
-    DEFAULT,
-    MAJORITY,
-    Actor,
-    Past,
-    Record,
-    WallMillis,
-    time_to_wall,
-)
+from kvnode.protocol.types import DEFAULT, MAJORITY, Record, WallMillis, time_to_wall
 
 
 def young(ask: Put, steady: int) -> bool:
@@ -49,20 +39,6 @@ def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> str:
     return ""
 
 
-def authors_of(current: Record, but: Actor, since: WallMillis) -> Past:
-    """The authors that wrote a register since then, so that another attempt of theirs may be under
-    way, and the latest name of each. but: the author that writes it now.
-    """
-    if len(current) == 1 and current[0].author == but and not current[0].past:
-        return {}  # most keys have one writer
-    lately = {
-        author: number
-        for author, number in join(current).items()
-        if author >= AUTHOR_BIT and author != but and time_to_wall(number) >= since
-    }
-    return latest(lately, config.REGISTER_AUTHORS_MAX)
-
-
 def strong_problem(ask: Get | Put, limit: int) -> str:
     """What is wrong with a request in mode `strong`; empty if it can be served."""
     if (ask.r if isinstance(ask, Get) else ask.w) not in (DEFAULT, MAJORITY):
@@ -89,6 +65,7 @@ def strong_condition_problem(ask: Put, current: Record) -> str:
         return "the key exists"
     if ask.condition == Condition.MATCH:
         seen = decode_context(ask.key, ask.context)
-        if not all(seen.get(v.actor) == v.time for v in current) or (seen and not current):
+        there = [version for version in current if version.time]  # a lock alone is no change
+        if not all(seen.get(v.actor) == v.time for v in there) or (seen and not there):
             return "the key has changed since that context"
     return ""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.holes import Holes
 from kvnode.core.registers.intake import Intake
-from kvnode.core.registers.proposer import Proposer
+from kvnode.core.registers.proposer import Proposer, Settle
 from kvnode.core.registers.reaper import RegisterReaper
 from kvnode.core.registers.rejoin import Rejoin
 from kvnode.core.registers.repair import RegisterRepair
@@ -39,6 +39,7 @@ class Registering:
         unsettled: Callable[[int], str],
         hints_since: Callable[[], WallMillis],
         left_over: Callable[[], bool],
+        settle: Settle,
     ) -> None:
         """What these do is told where they are used: by `Rejoin`, `Proposer` and `RegisterReaper`."""
         self._questions = local.questions
@@ -50,8 +51,8 @@ class Registering:
             give_up_holes=self.holes.give_up,
             waive_more=waive_more,
         )
-        self.acceptor = Acceptor(local)
-        self.proposer = Proposer(local, ballots, silent=silent, missed=missed)
+        self.proposer = Proposer(local, ballots, silent=silent, missed=missed, settle=settle)
+        self.acceptor = Acceptor(local, self.proposer.open_prepares, self.proposer.wake)
         self.intake = Intake(local, self.proposer)
         self.reaper = RegisterReaper(
             local,
@@ -97,6 +98,7 @@ class Registering:
         self.holes.check_invariants()
 
     def on_tick(self, now: Millis) -> None:
-        """Let the mechanisms that bring lost votes back take their next steps."""
+        """Let the mechanisms that no client waits for take their next steps."""
         self.rejoin.on_tick(now)
         self.holes.on_tick(now)
+        self.proposer.open_prepares.on_tick(now)

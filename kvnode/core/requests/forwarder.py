@@ -4,8 +4,8 @@ Once no owner can be reached, an `eventual` request is coordinated here, by a fa
 
 Promises: one hop; the client hears from us whatever becomes of the owner. Never: sends a write
 again that has no name. One that nobody named is named here before its first hop, but in mode
-`strong`: the proposer does that. Input: Get and Put of keys owned elsewhere, Got, Written and
-Failed from owners, lost peers, ticks.
+`strong`: there its one proposer knows it by its ballots. Input: Get and Put of keys owned
+elsewhere, Got, Written and Failed from owners, lost peers, ticks.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
+from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId
 
 
@@ -182,8 +183,12 @@ class Forwarder:
         for rid, forwarded in list(self._pending.items()):
             if forwarded.owner != peer:
                 continue
-            del self._pending[rid]
             ask = forwarded.ask
+            if isinstance(ask, Put) and not ask.author and ask.function not in INTENT_WRITES:
+                # The owner may live and go on until the deadline. A client that was answered earlier
+                # would send its next write, and this one could undo that.
+                continue
+            del self._pending[rid]
             if safe_to_retry(ask):
                 self._send(forwarded.client, ask, forwarded.tried, forwarded.deadline)
             else:

@@ -13,7 +13,7 @@ quorum, deadline and message for each get:
 
 The full read is `reader.py`, or in mode `strong` `registers/proposer.py`. It also gets whatever is
 unusual from the start: a story that was asked for, a short deadline, a moving partition, a write
-under way, a link, a damaged copy, a node that is recovering.
+under way, an intent, a damaged copy, a node that is recovering.
 
     mode                how many owners must hold the same, this node among them
     eventual, quorum    R
@@ -41,7 +41,6 @@ from kvnode.protocol.replication import BALLOTS_BYTES
 from kvnode.protocol.types import (
     ALL,
     DEFAULT,
-    LINK_BIT,
     MAJORITY,
     QUORUM,
     STRONG,
@@ -104,8 +103,7 @@ class Glances:
             blob, digest = register.value, kept[:BALLOTS_BYTES]
             if blob:
                 record = decode_record(blob)
-                linked = register.accepted.by >= LINK_BIT
-                if linked or len(record) != 1 or expired(record[0], local.cluster_wall):
+                if len(record) != 1 or record[0].intent or expired(record[0], local.cluster_wall):
                     return False
             r = MAJORITY if register.promised == register.accepted else ALL
             got = Got(ask.rid, local.routes.epoch, blob, register=blob != ABSENT)

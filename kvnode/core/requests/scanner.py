@@ -30,7 +30,11 @@ from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import majority
-from kvnode.protocol.types import ALL, Address, Millis, NodeId
+from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
+
+SettleRows = Callable[[Address, Scanned, dict[bytes, Record]], None]
+"""Sends a page once the rows that transactions have locked are read anew. It is given their keys, and
+the versions of other modes beside each register."""
 
 
 class ScanPage(Struct, gc=False):
@@ -50,7 +54,8 @@ class ScanPage(Struct, gc=False):
 class Scanner:
     """The scans this node gathers for clients."""
 
-    def __init__(self, local: Local, heal: Callable[[bytes], None]) -> None:
+    def __init__(self, local: Local, heal: Callable[[bytes], None], settle: SettleRows) -> None:
+        self._settle = settle
         self._local = local
         self._heal = heal
         self._rids = local.questions.asker(from_node(ReplicaRefused, self._on_refused))
@@ -185,13 +190,15 @@ class Scanner:
             )
             return outbox.send(page.client, failed)
         try:
-            reply = self._merge(page)
+            reply, locked = self._merge(page)
         except msgspec.MsgspecError:
             self._local.counters["malformed_records"] += 1
             failed = Failed(
                 page.ask.rid, epoch, Error.UNAVAILABLE, "a member sent a malformed record"
             )
             return outbox.send(page.client, failed)
+        if locked:
+            return self._settle(page.client, reply, locked)
         return outbox.reply(page.client, reply, volatile=page.volatile)
 
     def _gap(self, page: ScanPage) -> str:
@@ -228,7 +235,7 @@ class Scanner:
                 )
         return ""
 
-    def _merge(self, page: ScanPage) -> Scanned:
+    def _merge(self, page: ScanPage) -> tuple[Scanned, dict[bytes, Record]]:
         told = page.told.values()
         bound = _bound(page)
         records: dict[bytes, Held] = {}
@@ -241,19 +248,24 @@ class Scanner:
                     records[row.key] = merge_held(held, row.record)
         registers = _latest(part.registers for part in told)
         lives = {key for key, held in registers.items() if held.live_bytes}
+        wall = self._local.expires_by
+        locked: dict[bytes, Record] = {}
         for key, held in registers.items():
             if not bound or key <= bound:
+                if any(v.intent and not v.intent.committed for v in held.record()):
+                    beside = as_read(records.get(key), wall)
+                    locked[key] = decode_record(beside) if beside else ()
                 records[key] = merge_held(records.get(key), held.blob)
         keys = sorted(records)
         kept = keys[: page.ask.limit]
-        wall = self._local.expires_by
         rows = tuple(Row(key, as_read(records[key], wall)) for key in kept)
         cut = len(kept) < len(keys)
         after = bound if bound and not cut else kept[-1] if kept else page.ask.after
         marked = tuple(key for key in kept if key in lives)
-        return Scanned(
+        scanned = Scanned(
             rid=page.ask.rid, rows=rows, after=after, more=cut or bool(bound), registers=marked
         )
+        return scanned, {key: locked[key] for key in kept if key in locked}
 
 
 def _bound(page: ScanPage) -> bytes:

@@ -16,7 +16,7 @@ from kvnode.core.requests.healer import Healer
 from kvnode.core.requests.reader import Reader
 from kvnode.core.requests.readrepair import ReadRepair
 from kvnode.core.requests.replica import Replica
-from kvnode.core.requests.scanner import Scanner
+from kvnode.core.requests.scanner import Scanner, SettleRows
 from kvnode.core.requests.writeback import WriteBack
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
@@ -30,7 +30,12 @@ class Requesting:
     """What a node needs to serve clients, and other owners, in `eventual` and `quorum` mode."""
 
     def __init__(
-        self, local: Local, keeper: Keeper, *, settled: Callable[[Partition], WallMillis]
+        self,
+        local: Local,
+        keeper: Keeper,
+        *,
+        settled: Callable[[Partition], WallMillis],
+        settle_rows: SettleRows,
     ) -> None:
         """`keeper` keeps hints. `settled` is explained by `Writer`."""
         self._local = local
@@ -54,7 +59,7 @@ class Requesting:
         self.read_repair = ReadRepair(local, self.reader)
         self.forwarder = Forwarder(local, self._stand_in)
         self.replica = Replica(local, heal=self.healer.heal, heal_found=self.healer.heal_found)
-        self.scanner = Scanner(local, self.healer.heal_found)
+        self.scanner = Scanner(local, self.healer.heal_found, settle_rows)
 
     def check_invariants(self) -> None:
         """What must hold between turns, of every mechanism here that remembers anything."""

@@ -23,6 +23,7 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.transitions import cancelled, departed, flipped, idle
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Chooser, Newcomers, StagedSet
+from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.messages import (
     AskPlan,
     CancelMoves,
@@ -39,7 +40,6 @@ from kvnode.protocol.messages import (
     StageChange,
     StagedNow,
 )
-from kvnode.protocol.newcomers import newcomer_problem
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.types import Address, Millis, NodeId
 

@@ -31,8 +31,9 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.types import NodeId, decode_record
 
-UNSEALED, FORMAT = 1, 2
-"""Version of the whole data directory. A newer one is refused. Format 1 had no checksums in meta.
+UNSEALED, FORMAT = 1, 3
+"""Version of the whole data directory. A newer one is refused. Format 1 has no checksums in meta.
+Registers of formats 1 and 2 have no write ids and no intents, and are read as they are.
 """
 
 PLAIN, ZLIB = 0, 1

@@ -17,13 +17,12 @@ from kvnode.core.functions import (
     Problem,
     Simple,
     apply,
-    pack_step,
     size_problem,
 )
 
 NOW = 1_800_000_000_000
 OK = Simple("OK")
-TOO_LARGE = Problem("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+TOO_LARGE = Problem("ERR string exceeds maximum allowed size (max_pair_bytes)")
 MINUTE = 60_000
 
 
@@ -181,8 +180,5 @@ def test_every_other_function_can_write() -> None:
         for args in arguments
         if apply(name, args.encode().split(), before, NOW).content is not None
     }
-    linked = [b"a link", b"", pack_step(b"SET", [b"1"])]
-    if apply(b"kv:linked", linked, Content(None), NOW).content is not None:
-        wrote.add(b"kv:linked")
     missing = FUNCTIONS.keys() - READS - wrote
-    assert missing <= {b"kv:exec", b"kv:delete"}, missing  # their arguments are made, not typed
+    assert missing <= {b"kv:exec"}, missing  # its arguments are made, not typed

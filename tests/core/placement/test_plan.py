@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode.core.placement.plan import plan_of, without
-from kvnode.protocol.newcomers import newcomer_problem
+from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import JOINING, LEAVING, NORMAL, Member, Move, Ring
 from kvnode.protocol.types import NodeId

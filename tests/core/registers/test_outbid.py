@@ -7,10 +7,12 @@ The node under test proposes; the hands answer for the two other owners.
 from __future__ import annotations
 
 import msgspec
+import pytest
 
 from kvnode import config
+from kvnode.core.registers import writeids
 from kvnode.protocol.consensus import Accept, Accepted, Outbid, Prepare, Promised
-from kvnode.protocol.messages import Condition, Error, Failed, Written
+from kvnode.protocol.messages import Condition, Written
 from kvnode.protocol.types import (
     NO_BALLOT,
     STRONG,
@@ -19,7 +21,7 @@ from kvnode.protocol.types import (
     decode_record,
     encode_record,
 )
-from tests.harness.core.hand import CLIENT, N2, N3, Hand, blob, one, put, to, version
+from tests.harness.core.hand import CLIENT, N2, N3, Hand, blob, one, put, to
 
 
 def outbid(hand: Hand, condition: Condition = Condition.NONE) -> tuple[Accept, Prepare, Ballot]:
@@ -38,55 +40,25 @@ def outbid(hand: Hand, condition: Condition = Condition.NONE) -> tuple[Accept, P
     return proposed, again, rival
 
 
-def test_a_put_that_was_made_and_written_over_is_not_made_again() -> None:
-    """What replaced it has its name in the past: to write it once more would undo that. Its client
-    hears that it was made, with a context that covers nothing else.
+@pytest.mark.parametrize("condition", [Condition.NONE, Condition.ABSENT])
+def test_a_put_that_was_made_and_written_over_is_not_made_again(condition: Condition) -> None:
+    """What replaced it lists its id: to write it once more would undo that. Its client hears that it
+    was made, with a context that covers nothing else.
     """
     hand = Hand()
     hand.wait(1)
-    proposed, again, rival = outbid(hand)
+    proposed, again, rival = outbid(hand, condition)
     (mine,) = decode_record(proposed.record)
-    theirs = blob(version(9, 1, {mine.author: mine.number}, b"theirs"))
+    writes = writeids.with_entry(mine.writes, writeids.of_ballot(rival), hand.wall)
+    theirs = blob(Version(rival.by, rival.time, {}, b"theirs", writes=writes))
 
-    more = one(N3, hand.say(N2, Promised(again.rid, rival, theirs)), Accept)
-    told = one(CLIENT, hand.say(N2, Accepted(more.rid)), Written)
-
-    assert more.record == theirs
-    assert (told.actor, told.time, told.past) == (mine.author, mine.number, {})
-
-
-def test_a_blind_put_that_a_later_one_of_its_client_overtook_is_written() -> None:
-    """Of each author only the latest write is remembered. Made or not, nobody can tell that it did
-    not come just before that one; but that one must be there to stay.
-    """
-    hand = Hand()
-    hand.wait(1)
-    proposed, again, rival = outbid(hand)
-    (mine,) = decode_record(proposed.record)
-    later = blob(version(9, 1, {mine.author: mine.number + 1}, b"theirs"))
-
-    left = hand.say(N2, Promised(again.rid, rival, later))
+    left = hand.say(N2, Promised(again.rid, rival, theirs))
     more = one(N3, left, Accept)
     told = one(CLIENT, hand.say(N2, Accepted(more.rid)), Written)
 
     assert to(CLIENT, left) == []
-    assert more.record == later
-    assert (told.actor, told.time, told.past) == (mine.author, mine.number, {})
-
-
-def test_a_conditional_put_that_a_later_one_of_its_client_overtook_may_have_been_made() -> None:
-    """Just before that one its condition may have failed."""
-    hand = Hand()
-    hand.wait(1)
-    proposed, again, rival = outbid(hand, Condition.ABSENT)
-    (mine,) = decode_record(proposed.record)
-    later = blob(version(9, 1, {mine.author: mine.number + 1}, b"theirs"))
-
-    left = hand.say(N2, Promised(again.rid, rival, later))
-
-    told = one(CLIENT, left, Failed)
-    assert (told.error, told.maybe_applied) == (Error.INDETERMINATE, True)
-    assert to(N3, left) == []
+    assert more.record == theirs
+    assert (told.actor, told.time, told.past) == (0, 0, {})
 
 
 def test_a_put_that_a_majority_never_took_is_made_again_and_one_it_took_is_finished() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
 from kvnode.core.functions.content import NOT_AN_INTEGER
 from kvnode.core.functions.packing import unpack_reply
@@ -114,7 +115,8 @@ def test_a_prepared_ballot_does_not_outlive_a_higher_promise() -> None:
     hand.say(N3, m.Prepare(7, 1, b"k", higher, WALL + 1_000))
     prepared = replace(first, ballot=first.next, next=Ballot(first.next.time + 1, first.next.by))
     assert one(N2, hand.say(N2, prepared), m.Outbid).promised == higher
-    assert one(N2, hand.say(CLIENT, INCR), m.Prepare).ballot > higher
+    assert not to(N2, hand.say(CLIENT, INCR)), "it lets the other round finish"
+    assert one(N2, hand.wait(config.YIELD_MS + 2 * config.TICK_MS), m.Prepare).ballot > higher
 
 
 def test_an_owner_that_accepts_a_value_promises_the_next_ballot() -> None:
@@ -153,7 +155,7 @@ def test_a_long_line_that_finds_no_majority_is_answered() -> None:
 def test_flags_that_cannot_be_stored_do_not_close_the_key() -> None:
     """The round ended in an exception and kept its lane, so that no later write of the key began."""
     hand = Hand()
-    giant = command(b"kv:write", b"v", b"0", b"%d" % (1 << 62), b"0", b"1")
+    giant = command(b"kv:write", b"v", b"0", b"%d" % (1 << 62), b"0")
     second = behind(hand, counting(hand), giant)
     assert replies(hand.say(N2, m.Accepted(second.rid))) == [NOT_AN_INTEGER]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from kvnode.core.functions import Content, Problem, Reply, Simple, apply, matches
-from kvnode.fronts.asking import Ask, Gets, Question, Run, Walk
+from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple, apply, matches, several
+from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 
 
@@ -25,13 +25,11 @@ class OneDict:
         match question:
             case Run(key, function, args):
                 before = self.contents.get(key, Content(None))
-                reply, after = apply(function, args, before, self.wall())
-                if after is not None:
-                    self._ballot += 1
-                    self.contents[key] = after._replace(cas=self._ballot)
+                reply, after = apply(function, args, before, self.wall(), self._ballot + 1)
+                self._write({} if after is None else {key: after})
                 return reply
-            case Gets(wanted, mode):
-                return tuple(self.ask(Run(key, b"GET", (), mode)) for key in wanted)
+            case Together(runs, watched):
+                return self._together(runs, watched)
             case Walk(cursor, most, pattern, kind):
                 keys = sorted(key for key in self.contents if self._held(key))
                 page = keys[cursor : cursor + most]
@@ -46,12 +44,33 @@ class OneDict:
             case Ask(name):
                 return Problem(f"ERR nobody answers {name.decode()}")
 
+    def _write(self, changes):
+        for key, content in changes.items():
+            self._ballot += 1
+            self.contents[key] = content._replace(cas=self._ballot)
+
+    def _together(self, runs, watched):
+        keys, wall = {*watched, *(key for run in runs for key in (run.key, *run.more))}, self.wall()
+        held = {key: self.contents.get(key, Content(None)) for key in keys}
+        if any(apply(b"kv:version", (), held[key], wall).reply != watched[key] for key in watched):
+            return None
+        for key, content in held.items():
+            held[key] = content if self._held(key) else Content(None, cas=content.cas)
+
+        def single(run, content):
+            reply, after = apply(run.function, run.args, content, wall)
+            return Outcome(reply, after and after._replace(cas=-1))
+
+        replies, changes = several.run(runs, held, single)
+        self._write(changes)
+        return replies
+
     def _is(self, key: bytes, kind: bytes) -> bool:
         told = apply(b"TYPE", (), self.contents[key], self.wall()).reply
         return not kind or told == Simple(kind.decode())
 
     def _held(self, key: bytes) -> bool:
-        return apply(b"EXISTS", (), self.contents[key], self.wall()).reply == 1
+        return apply(b"EXISTS", (), self.contents.get(key, Content(None)), self.wall()).reply == 1
 
     def serve(self, connection: Connection, *pieces: bytes, draw: Random | None = None) -> bytes:
         """What a client that sends these bytes gets back. With `draw` the questions are answered in

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.registers import writeids
 from kvnode.protocol.consensus import Accept, Accepted, Outbid, Prepare, Promised
 from kvnode.protocol.messages import Failed, Written
-from kvnode.protocol.types import NO_BALLOT, STRONG, Ballot, Version
+from kvnode.protocol.types import NO_BALLOT, STRONG, Ballot, Version, decode_record
 from tests.harness.core.hand import CLIENT, N2, N3, Hand, Sent, blob, one, put, to, values, version
 from tests.harness.sim.guarding import HOUR_MS
 
@@ -46,11 +50,17 @@ def test_a_function_that_finds_nothing_at_its_second_try_buries_its_first_propos
     one(CLIENT, hand.say(N2, Accepted(burial.rid)), Written)
 
 
-def test_a_function_whose_name_another_clock_may_have_dropped_is_not_made_again() -> None:
-    """Another proposer has built on our INCR. By its clock our name was an hour old, so it kept none."""
-    hand, theirs = Hand(), version(6, HOUR_MS, value=b"2")
+def test_a_function_whose_id_another_clock_may_have_dropped_is_not_made_again() -> None:
+    """Others have built on our INCR. By their clocks its id was an hour old, so they dropped it."""
+    hand = Hand()
     hand.wait(1)
     sent = promised(hand, hand.hear(CLIENT, put(value=None, mode=STRONG, function=b"INCR")), None)
+    theirs = version(6, HOUR_MS, value=b"9")
+    writes = decode_record(one(N2, sent, Accept).record)[0].writes
+    for node in range(config.WRITE_IDS_MIN):
+        entry = writeids.of_ballot(Ballot(theirs.time, node))
+        writes = writeids.with_entry(writes, entry, hand.wall + HOUR_MS)
+    theirs = replace(theirs, writes=writes)
     sent = promised(hand, outbid(hand, sent, by=theirs), theirs)
     assert not to(N2, sent)
     assert one(CLIENT, sent, Failed).maybe_applied

@@ -12,7 +12,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.registers import proposer
+from kvnode.core.registers import proposal
 from kvnode.core.registers import reaper as regreaper
 from kvnode.core.registers.reaper import RegisterReaper, died_at
 from kvnode.core.registers.rejoin import Rejoin
@@ -440,7 +440,7 @@ def test_without_waiting_a_write_is_made_twice(monkeypatch: pytest.MonkeyPatch) 
     owners also note when they last reaped; that is taken away here, too.
     """
     monkeypatch.setattr(config, "BALLOTS_DEAD_MS", 0)
-    monkeypatch.setattr(proposer, "reaped_until", lambda *_: 0)
+    monkeypatch.setattr(proposal, "reaped_until", lambda *_: 0)
     call, values = made_again(World(seed=1, settings=SOON))
     assert isinstance(call.result, Written)
     assert values == [b"v"], "read, deleted, read as absent, and back"

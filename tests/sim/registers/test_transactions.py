@@ -1,197 +1,249 @@
-"""Transactions that read several keys and write one: all of them fit into one order in time.
-
-Each write appends a word of its own. So the last value of a key tells the order of its writes, and
-each read tells between which two it came. Those orders and that of time must form no circle.
-"""
+"""Transactions over several keys, story by story. Seeds judge them in bulk: `--clients transactions`."""
 
 from __future__ import annotations
 
-from graphlib import TopologicalSorter
-from itertools import pairwise
-from random import Random
-from typing import Any, NamedTuple
+from collections import Counter
 
 import pytest
 
-from kvctl.scenarios.simulating import Wanted
-from kvnode.core.functions.packing import unpack_reply
-from kvnode.core.functions.together import LINK, LINKED, pack_step
+from kvnode import config
+from kvnode.core.values.consensus import decode_register
 from kvnode.protocol import messages as m
-from kvnode.protocol.types import DEFAULT, STRONG
-from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
-from kvnode.sim.world.door import GuestWire
+from kvnode.protocol.transactions import Step
+from kvnode.protocol.types import DEFAULT, decode_record
+from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
-from tests.harness.cases import later
+from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.guarding import world_of
 
-KEYS = "a", "b", "c"
+
+def intents(world, *keys):
+    """The intents that the nodes that are up hold for these keys, by key."""
+    found = {}
+    for node in world.nodes.values():
+        for key in keys if node.up else ():
+            value = decode_register(node.node.local.outbox.register(key.encode())).value
+            if value and (intent := decode_record(value)[0].intent):
+                found[key] = intent
+    return found
 
 
-def send(wire: GuestWire, *lines: str) -> list[Any]:
-    """Send commands. The list will get their replies."""
-    told: list[Any] = []
-    wire.send([tuple(line.encode().split()) for line in lines], told.append)
-    return told
+def hear(world, wire, *lines):
+    """The reply to the last of these commands, on a connection that goes on."""
+    replies = send(wire, *lines)
+    world.run_until(lambda: len(replies) == len(lines))
+    return replies[-1]
 
 
-def ask(world: World, *lines: str, wire: GuestWire | None = None) -> Any:
-    """The reply to the last of these commands."""
-    told = send(wire or world.node("n1").door.connect(), *lines)
-    world.run_until(lambda: len(told) == len(lines))
-    return told[-1]
-
-
-def apply(world: World, function: bytes, *args: bytes) -> Any:
-    """The reply of a function of key b."""
-    put = m.Put(
-        world.clients.next_number(),
-        b"b",
-        None,
-        DEFAULT,
-        STRONG,
-        2_000,
-        function=function,
-        args=args,
-    )
-    written = world.ask("n1", put)
-    assert isinstance(written, m.Written)
-    return unpack_reply(written.reply)
-
-
-def write(world: World, link: bytes) -> bool:
-    """Whether a write with this link is made."""
-    return apply(world, LINKED, link, b"", pack_step(b"SET", [b"new"])) is not None
-
-
-@pytest.mark.parametrize("before", ["SET b old", "PING"])
-@pytest.mark.parametrize("between", ["GET b", "SET b other XX", "EXISTS b", "GET a"])
-def test_whoever_looks_at_a_key_breaks_its_link(before: str, between: str) -> None:
-    """With a value or without."""
+def die_after(committed: bool) -> World:
+    """n1 dies in `MSET a new b new c new`, once all keys are held, or just after the commit."""
     world = world_of(3)
-    ask(world, before)
-    link = apply(world, LINK)[0]
+    ask(world, "n1", "MSET a old b old")
     world.run(100)
-    ask(world, between, wire=world.node("n2").door.connect())
+    send(world.node("n1").door.connect(), "MSET a new b new c new")
+    n2 = world.node("n2").node.local.outbox
 
-    assert write(world, link) == (between == "GET a") == (ask(world, "GET b") == b"new")
+    def reached():
+        value = decode_register(n2.register(b"a" if committed else b"c")).value
+        intent = value and decode_record(value)[0].intent
+        return intent and intent.committed == committed
+
+    while not reached():
+        world.run(0.1)
+    world.crash("n1")
+    world.run(20)
+    assert intents(world, "a", "b", "c").keys() >= {"a", "c"}
+    return world
 
 
-def test_of_two_links_the_later_one_holds() -> None:
-    """The write that fails does not break it, or neither would ever be made."""
+def test_several_keys_are_written_at_one_moment_and_nothing_stays_locked() -> None:
+    """Whichever node is asked, and whether it owns them or not."""
+    world = World(1, nodes=5)
+    world.run(1_000)
+
+    replies = ask(world, "n4", "MULTI", "SET a 1", "INCR b", "GET c", "RENAME a d", "GET d", "EXEC")
+
+    assert replies[-1] == [b"OK", 1, None, b"OK", b"1"]
+    assert ask(world, "n2", "MGET a b c d") == [[None, b"1", None, b"1"]]
+    world.run(100)
+    assert not intents(world, *"abcd")
+
+
+@pytest.mark.parametrize("committed", [False, True])
+@pytest.mark.parametrize("key", "abc")
+def test_whoever_meets_the_keys_of_a_dead_node_ends_its_transaction(committed, key) -> None:
+    """All of it is there, or nothing, whichever key is asked for first."""
+    world = die_after(committed)
+    wanted = dict.fromkeys("abc", b"new") if committed else {"a": b"old", "b": b"old", "c": None}
+
+    assert ask(world, "n2", f"GETSET {key} mine") == [wanted[key]]
+    assert ask(world, "n3", "MGET a b c") == [list((wanted | {key: b"mine"}).values())]
+
+
+@pytest.mark.parametrize("committed", [False, True])
+def test_a_scan_shows_all_of_a_transaction_or_nothing(committed) -> None:
+    """Also the key that it makes, whose register has no value yet."""
+    world = die_after(committed)
+
+    page = world.ask("n2", m.Scan(world.clients.next_number(), b"", b"", 10, DEFAULT, 2_000))
+
+    values = {row.key: decode_record(row.record)[0].value for row in page.rows}
+    wanted = (
+        dict.fromkeys([b"a", b"b", b"c"], b"new") if committed else {b"a": b"old", b"b": b"old"}
+    )
+    assert {key: value for key, value in values.items() if value} == wanted
+    assert page.registers == tuple(wanted)
+
+
+@pytest.mark.parametrize("committed", [False, True])
+def test_keys_that_nobody_asks_for_are_settled_too(committed) -> None:
+    """Otherwise their intents would stay for ever."""
+    world = die_after(committed)
+    world.restart("n1")
+
+    world.run_until(lambda: not intents(world, *"abc"), 180_000)
+
+    assert ask(world, "n1", "MGET a b c") == [[b"new"] * 3 if committed else [b"old", b"old", None]]
+
+
+def test_a_read_of_a_locked_key_waits_for_its_transaction() -> None:
+    """Also when all owners are there, and hold the same."""
+    world = die_after(committed=True)
+    world.restart("n1")
+    world.run_until(lambda: world.well and world.voting)
+    assert intents(world, "b")
+
+    assert ask(world, "n2", "GET b") == [b"new"]
+
+
+def test_a_client_with_little_time_gets_past_a_dead_node() -> None:
+    """It does not spend all its time waiting."""
+    world = die_after(committed=False)
+    get = m.Get(world.clients.next_number(), b"c", DEFAULT, 2, 200)
+
+    assert isinstance(world.ask("n2", get), m.Got)
+
+
+def test_a_value_does_not_expire_under_its_transaction() -> None:
+    """The intent would go with it, and a committed write be lost."""
     world = world_of(3)
-    first, second = apply(world, LINK)[0], apply(world, LINK)[0]
+    ask(world, "n1", "SET b old PX 300")
+    send(world.node("n1").door.connect(), "MSET a new b new")
+    while not getattr(intents(world, "a").get("a"), "committed", False):
+        world.run(0.1)
+    world.run(1.5)
+    world.crash("n1")
+    world.run(2_000)
 
-    assert (write(world, first), write(world, second), write(world, second)) == (False, True, False)
+    a, b = ask(world, "n2", "GET b", "GET a")[::-1]
+
+    assert a == b == b"new"
 
 
-@pytest.mark.parametrize("changed", KEYS)
-def test_each_watched_key_stops_the_transaction(changed: str) -> None:
+@pytest.mark.parametrize("changed", "abc")
+def test_each_watched_key_stops_the_transaction(changed) -> None:
     """The one that it writes, and the one that it does not use at all."""
     world = world_of(3)
     wire = world.node("n2").door.connect()
-    ask(world, "WATCH a b", wire=wire)
-    ask(world, f"SET {changed} 5")
+    hear(world, wire, "WATCH a b")
+    ask(world, "n1", f"SET {changed} 5")
 
-    told = ask(world, "MULTI", "INCR b", "MGET c b", "EXEC", wire=wire)
+    told = hear(world, wire, "MULTI", "INCR b", "MGET c b", "EXEC")
 
     assert told == ([1, [b"5", b"1"]] if changed == "c" else None)
-    assert ask(world, "GET b") == {"a": None, "b": b"5", "c": b"1"}[changed]
+    assert ask(world, "n1", "GET b") == [{"a": None, "b": b"5", "c": b"1"}[changed]]
+
+
+def test_a_lock_alone_is_no_change() -> None:
+    """Another transaction reads the watched keys, one of which has no value."""
+    world = world_of(3)
+    ask(world, "n1", "SET a 1")
+    wire = world.node("n2").door.connect()
+    hear(world, wire, "WATCH a b")
+    ask(world, "n1", "MULTI", "MGET a b", "SET c 1", "EXEC")
+
+    assert hear(world, wire, "MULTI", "INCR a", "EXEC") == [2]
 
 
 @pytest.mark.parametrize("second", ["n1", "n2"])
-def test_of_two_that_each_watch_what_the_other_writes_one_succeeds(second: str) -> None:
+def test_of_two_that_each_watch_what_the_other_writes_one_succeeds(second) -> None:
     """Two doctors are on call, and each leaves if the other one stays."""
     world = world_of(3)
-    ask(world, "MSET a on b on")
+    ask(world, "n1", "MSET a on b on")
     wires = {"a": world.node("n1").door.connect(), "b": world.node(second).door.connect()}
     for wire in wires.values():
-        ask(world, "WATCH a b", wire=wire)
+        hear(world, wire, "WATCH a b")
 
     told = [send(wire, "MULTI", f"SET {key} off", "EXEC") for key, wire in wires.items()]
     world.run(2_000)
 
     assert [each[2] for each in told] in ([None, [b"OK"]], [[b"OK"], None])
-    assert sorted(ask(world, "MGET a b")) == [b"off", b"on"]
+    assert sorted(ask(world, "n1", "MGET a b")[0]) == [b"off", b"on"]
 
 
-def test_the_one_key_that_is_read_may_change_all_the_time() -> None:
-    """A counter that never rests does not keep the transaction from its end."""
+@pytest.mark.parametrize("command", ["MGET a b", "RENAME a c", "MSET a 0 b 0"])
+def test_keys_that_change_all_the_time_keep_no_transaction_from_its_end(command) -> None:
+    """Two counters never rest."""
     world = world_of(3)
-    told = send(world.node("n2").door.connect(), "MULTI", "EXISTS a", "INCR b", "EXEC")
-    while len(told) < 4:
-        ask(world, "INCR a")
 
-    assert told[3] == [1, 1]
+    def count(wire, key):
+        wire.send([(b"INCR", key)], lambda _: count(wire, key))
 
+    for key in (b"a", b"b"):
+        count(world.node("n1").door.connect(), key)
+    world.run(50)
 
-class Done(NamedTuple):
-    """A transaction, which has the name of the word that it may append."""
-
-    word: bytes
-    read: list[str]
-    writes: bool
-    began: int
-    ended: int
-    told: Any
+    assert not isinstance(ask(world, "n2", command)[0], ErrorReply)
 
 
-def transact(world: World, rng: Random, history: list[Done]) -> None:
-    """Begin a random transaction at a random node."""
-    word, began = b"%x" % rng.getrandbits(32), world.timeline.now
-    read, written = rng.sample(KEYS, rng.randrange(3)), rng.sample(KEYS, rng.randrange(2))
-    commands = [(b"MULTI",), *((b"GET", key.encode()) for key in read)]
-    told: list[Any] = []
+@pytest.mark.parametrize("seed", range(5))
+def test_of_two_workers_that_rename_one_job_one_gets_it(seed) -> None:
+    """The other one is told that there is none, and its own key stays as it was."""
+    world = World(seed)
+    world.run(1_000)
+    ask(world, "n1", "MSET job work mine:n1 before mine:n2 before")
 
-    def hear(reply: Any) -> None:
-        told.append(reply)
-        if len(told) == 2 + len(read) + len(written):
-            history.append(Done(word, read, bool(written), began, world.timeline.now, reply))
+    told = [send(world.node(n).door.connect(), f"RENAME job mine:{n}") for n in ("n1", "n2")]
+    world.run(3_000)
 
-    node = rng.choice(list(world.nodes.values()))
-    if node.up:
-        appends = [(b"APPEND", key.encode(), word + b" ") for key in written]
-        node.door.connect().send([*commands, *appends, (b"EXEC",)], hear)
+    (values,) = ask(world, "n3", "MGET mine:n1 mine:n2")
+    outcomes = {(reply, value) for (reply,), value in zip(told, values, strict=True)}
+    assert outcomes == {(b"OK", b"work"), (ErrorReply("ERR no such key"), b"before")}
 
 
-def judge(history: list[Done], final: dict[str, list[bytes]]) -> None:
-    """Raises unless one order explains all that clients were told."""
-    order: TopologicalSorter[bytes] = TopologicalSorter()
-    made = [word for words in final.values() for word in words]
-    for words in final.values():
-        for earlier, following in pairwise(words):
-            order.add(following, earlier)
-    answered = [one for one in history if isinstance(one.told, list)]
-    for one in history:
-        order.add(one.word, *(other.word for other in answered if other.ended < one.began))
-        if isinstance(one.told, ErrorReply):
-            unsure = one.told == NO_REPLY or one.told.text.startswith("UNSURE")
-            assert made.count(one.word) <= unsure, one
-            continue
-        assert made.count(one.word) == one.writes, one
-        for key, value in zip(one.read, one.told, strict=False):
-            seen = (value or b"").split()
-            assert seen == final[key][: len(seen)], one
-            order.add(one.word, *seen[-1:])
-            for unseen in {*final[key][len(seen) :][:1]} - {one.word}:
-                order.add(unseen, one.word)
-    order.prepare()
+def test_transactions_that_wait_for_each_other_all_end() -> None:
+    """Each takes its own first key, and then the same others."""
+    world = world_of(3)
+    shared = [f"INCR {key}" for key in "uvwxyz"]
+    told = [
+        send(world.node(name).door.connect(), "MULTI", f"INCR {name}:{n}", *shared, "EXEC")
+        for name in world.nodes
+        for n in range(3)
+    ]
+    world.run(3_000)
+
+    assert Counter(type(replies[-1]) for replies in told) == {list: 9}
+    assert ask(world, "n1", "MGET u z") == [[b"9", b"9"]]
 
 
-@pytest.mark.parametrize(("seed", "seconds"), [(0, 6), *later(*((n, 30) for n in range(1, 41)))])
-def test_transactions_fit_into_one_order_whatever_breaks(seed: int, seconds: int) -> None:
-    """They come in crowds, under the faults of a hostile run."""
-    world, rng = World(seed, nodes=5), Random(seed)
-    faults = Wanted(minutes=1, profile="hostile", mode="strong").case(seed).faults
-    breaker = Breaker(world, [fault for fault in faults if {*fault.nodes} <= world.nodes.keys()])
-    history: list[Done] = []
-    for _ in range(4 * seconds):
-        for _ in range(6):
-            world.run(rng.randrange(20))
-            transact(world, rng, history)
-        world.run(190)
-    breaker.mend()
-    world.run_until(lambda: world.well and world.voting and world.quiet)
+def test_one_value_that_is_too_large_stops_them_all() -> None:
+    """An error says that nothing was done."""
+    world = world_of(3)
 
-    judge(history, {key: (ask(world, f"GET {key}") or b"").split() for key in KEYS})
-    assert any(one.writes and len(one.read) > 1 and isinstance(one.told, list) for one in history)
+    refused, values = ask(world, "n1", f"MSET a 1 b {'x' * 10_000} c 3", "MGET a b c")
+
+    assert isinstance(refused, ErrorReply)
+    assert values == [None, None, None]
+
+
+def test_a_transaction_beyond_the_limits_is_refused_with_the_limit(monkeypatch) -> None:
+    """Before any key is locked."""
+    monkeypatch.setattr(config, "TRANSACTION_KEYS_MAX", 2)
+    world = world_of(3)
+    steps = tuple(Step(key, b"SET", (b"1",)) for key in (b"a", b"b", b"c"))
+
+    refused = world.ask("n1", m.Transact(world.clients.next_number(), steps, 2_000))
+
+    assert (refused.error, refused.maybe_applied) == (m.Error.INVALID, False)
+    assert refused.message == "the transaction has 3 keys; the limit is 2"
+    assert not intents(world, *"abc")

@@ -240,11 +240,11 @@ def others_write(world: World, count: int) -> None:
 def test_a_write_that_a_register_has_forgotten_is_not_made_a_second_time(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It remembers the latest authors, not all of two minutes: with many new clients a second, each
-    write would carry 100 KB. Ann's second attempt is told that her write was made while that is
+    """It lists its latest writes only, or each write of a hot key would carry
+    100 KB. Ann's second attempt is told that her write was made while that is
     known, and then that nobody knows. What others wrote stays.
     """
-    monkeypatch.setattr(config, "REGISTER_AUTHORS_MAX", 4)
+    monkeypatch.setattr(config, "WRITE_IDS_MAX", 5)
     name = world.name("k", "ann")
     assert strong(world, "ann", name).written
 
@@ -256,7 +256,7 @@ def test_a_write_that_a_register_has_forgotten_is_not_made_a_second_time(
     assert (again.failed.error, again.failed.maybe_applied) == (Error.INDETERMINATE, True)
     (there,) = world.wait(world.get("k", "n3", mode="strong")).record
     assert there.value is not None and there.value.startswith(b"other-9")
-    assert len(there.past) == 5
+    assert len(there.writes) == 8 + 5 * 16
 
 
 def test_a_client_whose_clock_is_behind_can_write_a_register_that_many_write(
@@ -265,7 +265,7 @@ def test_a_client_whose_clock_is_behind_can_write_a_register_that_many_write(
     """Its new write looks older than what was forgotten. A first attempt that was sent just now is
     made all the same; one that was long on its way may be the second to come.
     """
-    monkeypatch.setattr(config, "REGISTER_AUTHORS_MAX", 4)
+    monkeypatch.setattr(config, "WRITE_IDS_MAX", 5)
     behind = [world.name("k", f"ann{i}") for i in range(2)]
     world.run(5_000)
     others_write(world, 10)

@@ -1,0 +1,137 @@
+"""Commands that make the value of one key depend on another: RENAME, COPY and MSETNX.
+
+Promises: time to live, client flags and kind travel with a value. Never: locks anything: a transaction
+reads all its keys by `kv:read`, calls `run`, and writes what has changed (`core/transactions`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from kvnode.core.functions.content import (
+    GONE,
+    NOT_AN_INTEGER,
+    OK,
+    SYNTAX,
+    Content,
+    Function,
+    Outcome,
+    Problem,
+    Reply,
+    table,
+)
+from kvnode.core.functions.numbers import integer
+from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.transactions import Step
+from kvnode.protocol.types import FLAG_BITS, KIND_BITS, pack_meta
+
+NO_KEY = Problem("ERR no such key")
+
+Changes = dict[bytes, Content]
+Command = Callable[
+    [Sequence[bytes], Sequence[bytes], Mapping[bytes, Content]], tuple[Reply, Changes]
+]
+"""Its keys, its other arguments, and what all keys hold -> the reply, and what is written."""
+
+
+def _rename(done: Reply, *, replaces: bool) -> Command:
+    def rename(
+        keys: Sequence[bytes], args: Sequence[bytes], held: Mapping[bytes, Content]
+    ) -> tuple[Reply, Changes]:
+        source, target = keys[0], keys[-1]
+        if held[source].value is None:
+            return NO_KEY, {}
+        if not replaces and held[target].value is not None:
+            return 0, {}
+        return done, {} if source == target else {source: GONE, target: held[source]}
+
+    return rename
+
+
+def copy(
+    keys: Sequence[bytes], args: Sequence[bytes], held: Mapping[bytes, Content]
+) -> tuple[Reply, Changes]:
+    """COPY. With any argument it replaces a value."""
+    source, target = keys[0], keys[-1]
+    if held[source].value is None or (held[target].value is not None and not args):
+        return 0, {}
+    return 1, {target: held[source]}
+
+
+def msetnx(
+    keys: Sequence[bytes], args: Sequence[bytes], held: Mapping[bytes, Content]
+) -> tuple[Reply, Changes]:
+    """MSETNX: the arguments are the values."""
+    if len(keys) != len(args):
+        return SYNTAX, {}
+    if any(held[key].value is not None for key in keys):
+        return 0, {}
+    return 1, dict(zip(keys, map(Content, args), strict=True))
+
+
+FUNCTIONS: dict[bytes, Command] = {
+    b"RENAME": _rename(OK, replaces=True),
+    b"RENAMENX": _rename(1, replaces=False),
+    b"COPY": copy,
+    b"MSETNX": msetnx,
+}
+
+
+def run(
+    steps: Sequence[Step],
+    contents: Mapping[bytes, Content],
+    single: Callable[[Step, Content], Outcome],
+) -> tuple[tuple[Reply, ...], Changes]:
+    """The replies of all steps, and what they write. single: carries out a step on one key."""
+    held, replies = dict(contents), []
+    changed: Changes = {}
+    for step in steps:
+        if step.function in FUNCTIONS:
+            reply, changes = FUNCTIONS[step.function]((step.key, *step.more), step.args, held)
+        else:
+            reply, after = single(step, held[step.key])
+            changes = {} if after is None else {step.key: after}
+        replies.append(reply)
+        held |= changes
+        changed |= changes
+    return tuple(replies), changed
+
+
+# ---- between a register and the coordinator ----------------------------------------------------
+
+
+def read(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:read`: value, expiry, flags and kind; null without a value."""
+    if content.value is None:
+        return Outcome(None)
+    return Outcome((content.value, content.expires_at, content.flags, content.kind))
+
+
+def content_in(reply: Reply) -> Content:
+    """What a reply of `kv:read` shows."""
+    match reply:
+        case (bytes(value), int(expires_at), int(flags), int(kind)):
+            return Content(value, expires_at, flags, kind)
+        case _:
+            return GONE
+
+
+def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:write`: takes what `kv:read` gives."""
+    expires_at, flags, kind = map(integer, args[1:])
+    if expires_at < 0 or flags >> FLAG_BITS or kind >> KIND_BITS:
+        return Outcome(NOT_AN_INTEGER)
+    if problem := meta_problem(args[0], pack_meta(kind, flags, 0)):
+        return Outcome(Problem(f"ERR {problem}"))
+    return Outcome(OK, Content(args[0], expires_at, flags, kind))
+
+
+def writing(content: Content) -> tuple[bytes, tuple[bytes, ...]]:
+    """The function that gives a key this content, and its arguments."""
+    if content.value is None:
+        return b"DEL", ()
+    numbers = (content.expires_at, content.flags, content.kind)
+    return b"kv:write", (content.value, *(b"%d" % number for number in numbers))
+
+
+SINGLE: dict[bytes, Function] = table((b"kv:read", read, 0, 0), (b"kv:write", write, 4, 4))

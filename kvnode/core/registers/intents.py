@@ -1,0 +1,105 @@
+"""Intents: the four writes by which a transaction locks, commits and frees one register.
+
+Promises: an intent changes only by a write that names its id. A transaction is committed or aborted
+by one write of its first key, never both. Never: looks at another key (`core/transactions` does).
+
+    write     on a free key         on an open intent of this id      on a committed one
+    hold      runs its commands,    the same, from the old value      -
+              and keeps the result
+              beside the old value
+    commit    "gone"                the result becomes the value;     -
+                                    the intent stays, as the record
+    abort     "gone"                drops the intent: "aborted"       tells the other keys
+    release   "gone"                the result becomes the value      drops the intent
+
+Any other write of a locked key waits, and so does a read unless the intent is committed.
+"""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from kvnode.core.functions import GONE, Outcome, Reply, apply
+from kvnode.core.functions.packing import pack_reply
+from kvnode.core.functions.stored import content_of
+from kvnode.core.functions.together import UNREADABLE
+from kvnode.core.registers.effect import Effect, stored, version_of, within
+from kvnode.protocol.requests import Put
+from kvnode.protocol.transactions import (
+    ABORT,
+    DONE,
+    ENDINGS,
+    HOLD,
+    INTENT_WRITES,
+    NO_INTENT,
+    RELEASE,
+)
+from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis
+
+MISSING = Version(actor=0, time=0, past={}, value=None)
+"""What a register holds that was never written: it carries an intent, and is watched as no register is."""
+
+_decoder = msgspec.msgpack.Decoder(Intent)
+
+
+def intent_of(ask: Put) -> Intent | None:
+    """The transaction for which a write is sent; None for other writes, and unreadable ones."""
+    if ask.function not in INTENT_WRITES or not ask.args:
+        return None
+    try:
+        return _decoder.decode(ask.args[0])
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+
+
+def blocks(intent: Intent, ask: Put) -> bool:
+    """Whether a write has to wait until this intent is gone."""
+    if ask.function == HOLD:
+        own = intent_of(ask)
+        return own is not None and (own.id != intent.id or intent.committed)
+    return ask.function not in ENDINGS
+
+
+def intent_effect(
+    ask: Put, current: Record, ballot: Ballot, wall: WallMillis, limit: int
+) -> Effect:
+    """What one of the four writes makes of a register that does not block it."""
+    own, old = intent_of(ask), current[0] if current else MISSING
+    held = old.intent
+    new: Version | None = None
+    reply: Reply = DONE
+    if own is None:
+        reply = UNREADABLE
+    elif ask.function == HOLD:
+        reply, write = _run(ask, old, wall, limit)
+        if isinstance(reply, tuple):
+            new = replace(old, intent=Intent(own.id, own.began, own.first, wall + own.until, write))
+    elif held is None or held.id != own.id:
+        reply = NO_INTENT
+    elif ask.function == RELEASE:
+        new = _applied(old, held.write, ballot)
+    elif held.committed:
+        reply = held.others
+    elif ask.function == ABORT:
+        new = replace(old, intent=None)
+    else:
+        reply, write = _run(ask, old, wall, limit) if ask.args[1:] else ((), held.write)
+        if isinstance(reply, tuple):
+            record = replace(own, until=wall + own.until, write=None, committed=True)
+            new, reply = replace(_applied(old, write, ballot), intent=record), DONE
+    return new, (pack_reply(reply),)
+
+
+def _run(
+    ask: Put, old: Version, wall: WallMillis, limit: int
+) -> tuple[Reply, tuple[bytes | None, int, int] | None]:
+    """The replies of a transaction's commands on this key, and what they write."""
+    content = GONE if old is MISSING else content_of(old)
+    outcome: Outcome = within(limit, ask.key, apply(b"kv:exec", ask.args[1:], content, wall))
+    return outcome.reply, None if outcome.content is None else stored(outcome.content)
+
+
+def _applied(old: Version, write: tuple[bytes | None, int, int] | None, ballot: Ballot) -> Version:
+    """The version that a committed transaction leaves."""
+    return replace(old, intent=None) if write is None else version_of(ballot, write)

@@ -1,0 +1,89 @@
+"""Proposals: what a round does with its write, once it knows what the register holds.
+
+Promises: a client is told only what rests on a chosen value: whatever was looked at is carried on.
+Never: sends anything.
+
+    made already        carry the value on, and answer as then       `choice.py`
+    locked              carry it on, and wait                        `intents.py`
+    condition fails     carry it on, and refuse                      `rules.py`
+    changes nothing     carry it on, and answer
+    otherwise           the next version, with this write's id       `effect.py`
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvnode.core.registers import writeids
+from kvnode.core.registers.choice import Choice, choose
+from kvnode.core.registers.effect import effect_of
+from kvnode.core.registers.intents import MISSING, blocks, intent_effect
+from kvnode.core.registers.round import Round, versions_here
+from kvnode.core.registers.rules import strong_condition_problem, young
+from kvnode.core.state.floors import reaped_until
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Error, Put
+from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
+from kvnode.protocol.types import Record
+
+Refusal = tuple[Error, str, str]
+"""What kind of error, what is wrong, and what to do next."""
+
+
+def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
+    """What the owners are to accept; empty if nothing need be. Notes in the round what follows."""
+    ask = one.ask
+    assert isinstance(ask, Put)
+    one.made, one.blocked, one.problem = False, None, ""
+    writes = writeids.listed(current)
+    if ask.author or one.proposals:
+        reaped = 0 if current else reaped_until(local.outbox, local.routes.partition(ask.key))
+        choice = choose(ask, writes, one.proposals, first=young(ask, local.steady), reaped=reaped)
+        if choice.unknown:
+            return Error.INDETERMINATE, choice.unknown, "kvctl status"
+        if choice.made:
+            return _made(one, ask, current, choice)
+    if current and current[0].intent is not None and blocks(current[0].intent, ask):
+        one.blocked = current[0].intent
+        return current
+    if ask.condition and (problem := strong_condition_problem(ask, current)):
+        one.problem = problem
+        return current or (Error.CONFLICT, problem, "kvctl status")
+    gone = not current or current[0].value is None
+    if gone and ask.function not in ENDINGS and versions_here(local, ask.key):
+        text = "this key has a value that was written in another mode"
+        return Error.CONFLICT, text, "kvctl delete KEY, then kvctl put KEY VALUE --mode strong"
+    return _next(local, one, ask, current, writes)
+
+
+def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Refusal:
+    if choice.under is not None:
+        one.reply = one.proposals[choice.under]
+    elif ask.function:
+        text = "another attempt has carried this out, and only that one had the answer"
+        return Error.INDETERMINATE, text, "kvctl status"
+    one.made = current[0].writes.endswith(writeids.of_name(ask.author, ask.number))
+    return current
+
+
+def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) -> Record | Refusal:
+    ballot, wall, limit = one.ballot, local.cluster_wall, local.settings.max_pair_bytes
+    if ask.function in INTENT_WRITES:
+        version, one.reply = intent_effect(ask, current, ballot, wall, limit)
+    else:
+        version, one.reply = effect_of(one.writes, current, ballot, wall, limit)
+    if version is None:
+        if ask.retry:
+            # Its id stays nowhere, so an earlier attempt may still come and find another value.
+            text = "this changes nothing now, but an earlier attempt may yet be carried out"
+            return Error.INDETERMINATE, text, "kvctl status"
+        # What one owner alone has accepted could be chosen after this answer. This ends it.
+        return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
+    if ask.function or not ask.author:
+        writes = writeids.with_entry(writes, writeids.of_ballot(ballot), wall)
+        one.proposals[ballot] = one.reply
+    if ask.author:
+        writes = writeids.with_entry(writes, writeids.of_name(ask.author, ask.number), wall)
+    one.maybe_applied = one.made = True
+    local.counters["strong_writes"] += 1
+    return (replace(version, writes=writes),)

@@ -1,0 +1,100 @@
+"""Requests that wait for others: for a transaction's intent, or for another node's round.
+
+Promises: nobody waits for ever. An intent that stays too long is settled, and another node's round
+is waited for `YIELD_MS` at most. Never: decides anything that safety rests on.
+"""
+
+from __future__ import annotations
+
+from kvnode import config
+from kvnode.core.registers.intents import intent_of
+from kvnode.core.registers.round import Round
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Put
+from kvnode.protocol.types import Intent, Millis, WallMillis
+
+
+class Waiters:
+    """The rounds that have met an intent, by key and in their order."""
+
+    def __init__(self) -> None:
+        self._rounds: dict[bytes, list[Round]] = {}
+        """Invariant: no list is empty, and `count` is the sum of their lengths."""
+        self.count = 0
+
+    def park(self, one: Round, intent: Intent, now: Millis, wall: WallMillis) -> None:
+        """Let a round wait. Its patience with one intent does not begin anew when it is woken."""
+        if one.met is None or one.met.id != intent.id or one.settles_at <= now:
+            # Half of its time at most: with a short timeout it would never get past a dead node's.
+            one.settles_at = now + min(_patience(one, intent, wall), (one.deadline - now) / 2)
+        one.met = intent
+        self._rounds.setdefault(one.ask.key, []).append(one)
+        self.count += 1
+
+    def take(self, key: bytes) -> list[Round]:
+        """Remove and return those that wait for this key."""
+        rounds = self._rounds.pop(key, [])
+        self.count -= len(rounds)
+        return rounds
+
+    def overdue(self, now: Millis) -> list[Round]:
+        """Remove and return those that have waited until their deadline."""
+        late = [one for one in self.all if one.deadline <= now]
+        for key in dict.fromkeys(one.ask.key for one in late):
+            if rest := [one for one in self._rounds.pop(key) if one.deadline > now]:
+                self._rounds[key] = rest
+        self.count -= len(late)
+        return late
+
+    def impatient(self, now: Millis) -> dict[bytes, Intent]:
+        """The intents that are to be settled now, by key."""
+        return {one.ask.key: one.met for one in self.all if one.met and one.settles_at <= now}
+
+    @property
+    def all(self) -> list[Round]:
+        """Every round that waits."""
+        return [one for rounds in self._rounds.values() for one in rounds]
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(self._rounds.values()), "a key is waited for by nobody"
+        assert self.count == len(self.all), f"{len(self.all)} wait, and {self.count} are counted"
+
+
+def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
+    """How long a round waits before it settles an intent.
+
+    Wound-wait: transactions that hold keys can wait for each other in a circle, and each circle has an
+    older one that waits for a younger one. That one does not wait for long.
+    """
+    own = intent_of(one.ask) if isinstance(one.ask, Put) else None
+    wounds = own and own.first != one.ask.key and (own.began, own.id) < (intent.began, intent.id)
+    if wounds and not intent.committed:
+        return config.INTENT_WAIT_MS_MIN
+    return min(max(intent.until - wall, config.INTENT_WAIT_MS_MIN), config.INTENT_WAIT_MS_MAX)
+
+
+class OpenPrepares:
+    """Keys for which this node has promised another node's ballot, whose Accept has not come yet.
+
+    A proposer that lets such a round finish does not outbid it. Otherwise the node that writes a key
+    most often would keep the others out until their deadlines.
+    """
+
+    def __init__(self, local: Local) -> None:
+        self._local = local
+        self.since: dict[bytes, Millis] = {}
+        """Invariant: no time is to come."""
+
+    def open(self, key: bytes) -> bool:
+        """Whether another node's round of this key is worth waiting for."""
+        return key in self.since and self._local.now - self.since[key] < config.YIELD_MS
+
+    def on_tick(self, now: Millis) -> None:
+        """Forget the rounds that were given up."""
+        if self.since:
+            self.since = {key: at for key, at in self.since.items() if self.open(key)}
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(at <= self._local.now for at in self.since.values()), "a wait would not end"

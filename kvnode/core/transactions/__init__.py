@@ -1,0 +1,10 @@
+"""Transactions: commands on several registers that take effect at one moment.
+
+The node that is asked coordinates, by ordinary gets and puts that it sends to itself. It keeps nothing
+on disk: if it dies, whoever meets one of its intents finishes or aborts the transaction.
+
+locking.py       the protocol of writes: hold, commit, release. Read this first
+snapshots.py     transactions that only read, and the locked rows of a scan
+coordinator.py   lets transactions in, and answers their clients
+tasks.py         runs a protocol that is written as a generator of requests
+"""

@@ -1,0 +1,180 @@
+"""Two-phase locking over registers, with the commit record in the first key.
+
+Promises: a transaction takes effect whole or not at all, at a moment between its request and its
+answer, whoever dies. Never: needs a clock, or its coordinator, for that.
+
+    1 hold the first key        a hold locks a key, checks WATCH, and runs that key's commands
+    2 hold the others           side by side; also those that are only read
+    3 commit the first key      if its intent is still there. This is the moment; the client is told
+    4 release the others        each takes the value that its hold has made
+    5 release the first key     once all others are released
+
+Whoever has waited long enough for an intent asks its first key to abort (`settle`). If that is
+committed, they take steps 4 and 5. Otherwise the transaction can never commit, and they drop the intent.
+
+Why this order. An intent whose first key has none is taken for aborted. That is true only because the
+first key is held before any other, is released after all others, and is never held twice under one id.
+
+Where a value goes from one key to another (RENAME), the holds only read. The coordinator computes the
+new values, and holds the changed keys again with them. That of the first key goes with the commit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import Problem, Reply, apply, pack_step, several
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.state.local import Local
+from kvnode.core.state.questions import Asker
+from kvnode.core.transactions.tasks import Outcome, Steps
+from kvnode.protocol.messages import Error, Failed, Put, Written
+from kvnode.protocol.transactions import ABORT, COMMIT, DONE, HOLD, RELEASE, Transact
+from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
+
+_pack = msgspec.msgpack.Encoder().encode
+_READ = pack_step(b"kv:read", ())
+ABORTED = Failed(0, 0, Error.OVERLOADED, "other clients kept using the keys of this transaction")
+
+
+class IntentWrites:
+    """The writes of one transaction's intents, by its coordinator or by whoever settles it."""
+
+    def __init__(self, local: Local, rids: Asker, intent: Intent) -> None:
+        self._local = local
+        self._rids = rids
+        self.intent = intent
+        self._packed = _pack(intent)
+
+    def put(self, key: bytes, function: bytes, *args: bytes, ms: int = 0) -> Put:
+        """One write. ms: how long it may take, if not as long as a command."""
+        return Put(
+            rid=self._rids.next(),
+            key=key,
+            value=None,
+            w=DEFAULT,
+            mode=STRONG,
+            timeout_ms=ms or config.FRONT_TIMEOUT_MS,
+            function=function,
+            args=(self._packed, *args),
+        )
+
+    def ask_first(self) -> Steps[Reply | Failed]:
+        """Abort the transaction unless it is committed: then its other keys are told."""
+        (answer,) = yield [self.put(self.intent.first, ABORT)]
+        return reply_of(answer)
+
+    def drop(self, keys: Iterable[bytes]) -> Steps[None]:
+        """Free keys of a transaction that can never commit."""
+        yield [self.put(key, ABORT) for key in keys]
+
+    def release(self, others: Iterable[bytes]) -> Steps[None]:
+        """Free all keys of a committed transaction. What fails is left to whoever meets it."""
+        answers = yield [self.put(key, RELEASE) for key in others]
+        if all(type(answer) is Written for answer in answers):
+            yield [self.put(self.intent.first, RELEASE)]
+
+
+def reply_of(answer: Outcome) -> Reply | Failed:
+    """What a function answered, or why it did not."""
+    if isinstance(answer, Written):
+        return unpack_reply(answer.reply)
+    assert isinstance(answer, Failed)
+    return answer
+
+
+def commands_by_key(ask: Transact, keys: Sequence[bytes]) -> dict[bytes, list[bytes]]:
+    """The arguments of `kv:exec` for each key, where each step is about one."""
+    commands = {key: [ask.watched.get(key, b"")] for key in keys}
+    for step in ask.steps:
+        commands[step.key].append(pack_step(step.function, step.args))
+    return commands
+
+
+class Attempt:
+    """One attempt at a transaction, under an id of its own."""
+
+    def __init__(self, local: Local, writes: IntentWrites, ask: Transact, deadline: Millis) -> None:
+        self._local = local
+        self._writes = writes
+        self._ask = ask
+        self._deadline = deadline
+        self._first = writes.intent.first
+        self._others = [key for key in ask.keys if key != self._first]
+        self._held: dict[bytes, None] = {}
+        """The keys that may have this attempt's intent."""
+        self._told: dict[bytes, tuple[Reply, ...]] = {}
+        self._committed: bool | None = False
+        """None if nobody knows."""
+
+    def run(self) -> Steps[Reply | Failed]:
+        """Steps 1 to 3. Ends with the replies, with null or a problem of a hold, or with a failure."""
+        ask, first = self._ask, self._first
+        crosses = any(step.function in several.FUNCTIONS for step in ask.steps)
+        if crosses:
+            commands = {key: [ask.watched.get(key, b""), _READ] for key in (first, *self._others)}
+        else:
+            commands = commands_by_key(ask, (first, *self._others))
+        for keys in ([first], self._others):
+            if (stop := (yield from self._hold({key: commands[key] for key in keys}))) != ():
+                return stop
+        if not crosses:
+            rest = {key: iter(replies) for key, replies in self._told.items()}
+            return (yield from self._commit(tuple(next(rest[s.key]) for s in ask.steps), []))
+        contents = {key: several.content_in(told[0]) for key, told in self._told.items()}
+        wall = self._local.cluster_wall
+        replies, changed = several.run(
+            ask.steps, contents, lambda step, held: apply(step.function, step.args, held, wall)
+        )
+        commands = {key: [b"", pack_step(*several.writing(new))] for key, new in changed.items()}
+        last = commands.pop(first, [])
+        if (stop := (yield from self._hold(commands))) != ():
+            return stop
+        return (yield from self._commit(replies, last))
+
+    def _hold(self, commands: dict[bytes, list[bytes]]) -> Steps[Reply | Failed]:
+        """Hold keys. Ends with what stops the transaction; empty if nothing does."""
+        left = int(self._deadline - self._local.now)
+        if left < 1:
+            return ABORTED
+        answers = yield [self._writes.put(k, HOLD, *args, ms=left) for k, args in commands.items()]
+        stop: Reply | Failed = ()
+        for key, answer in zip(commands, answers, strict=True):
+            reply = reply_of(answer)
+            if isinstance(reply, tuple):
+                self._held[key], self._told[key] = None, reply
+                continue
+            if isinstance(reply, Failed) and reply.maybe_applied:
+                self._held[key], reply = None, replace(ABORTED, message=reply.message)
+            stop = reply if stop == () else stop
+        return stop
+
+    def _commit(self, replies: Reply, commands: list[bytes]) -> Steps[Reply | Failed]:
+        if self._local.now >= self._deadline:
+            return ABORTED
+        record = replace(self._writes.intent, others=tuple(self._others))
+        commit = self._writes.put(self._first, COMMIT)
+        (answer,) = yield [replace(commit, args=(_pack(record), *commands))]
+        reply = reply_of(answer)
+        if isinstance(reply, Failed) and reply.maybe_applied:
+            found = yield from self._writes.ask_first()
+            if found == DONE:
+                return replace(ABORTED, message=reply.message)
+            if not isinstance(found, tuple):
+                self._committed = None  # without an intent it was aborted, or finished by others
+                return reply
+        elif reply != DONE:
+            return reply if isinstance(reply, Failed | Problem) else ABORTED
+        self._committed = True
+        return replies
+
+    def end(self) -> Steps[None]:
+        """Steps 4 and 5, or the dropping of all intents."""
+        if self._committed:
+            yield from self._writes.release(self._others)
+        elif self._committed is not None:
+            yield from self._writes.drop(self._held)

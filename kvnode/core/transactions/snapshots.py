@@ -1,0 +1,122 @@
+"""Reading several registers without a lock.
+
+Promises: a version never comes back, so keys that show the same version in two readings, one after the
+other, all held it at the moment between the two. Never: writes, or compares readings that are further
+apart than the life of a ballot: a key may have come, gone and been reaped in between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import GONE, Content, Reply, apply
+from kvnode.core.functions.content import version_of
+from kvnode.core.functions.stored import content_of
+from kvnode.core.state.local import Local
+from kvnode.core.state.questions import Asker
+from kvnode.core.transactions.tasks import Steps
+from kvnode.core.values.versions import merge
+from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
+from kvnode.protocol.transactions import Step, Transact
+from kvnode.protocol.types import DEFAULT, STRONG, Millis, Record, decode_record, encode_record
+
+Reading = dict[bytes, bytes]
+"""Key -> its record."""
+CHANGING = Failed(0, 0, Error.OVERLOADED, "other clients kept writing these keys")
+
+
+class Snapshots:
+    """The readings of one request."""
+
+    def __init__(self, local: Local, rids: Asker, deadline: Millis) -> None:
+        self._local = local
+        self._rids = rids
+        self._deadline = deadline
+
+    def _read(self, keys: Iterable[bytes]) -> Steps[Reading | Failed]:
+        left = max(1, int(self._deadline - self._local.now))
+        asks = [Get(self._rids.next(), key, DEFAULT, STRONG, left) for key in keys]
+        reading: Reading = {}
+        for ask, answer in zip(asks, (yield asks), strict=True):
+            if isinstance(answer, Failed):
+                return replace(answer, maybe_applied=False)
+            assert isinstance(answer, Got)
+            reading[ask.key] = answer.record
+        return reading if self._local.now < self._deadline else CHANGING
+
+    def at_one_moment(self, ask: Transact, keys: list[bytes]) -> Steps[Reply | Failed]:
+        """The replies of steps that only read; null if a watched key has changed; `CHANGING` if no
+        two readings were equal.
+        """
+        earlier = None
+        for _ in range(1 + config.SNAPSHOT_READS):
+            reading = yield from self._read(keys)
+            if isinstance(reading, Failed):
+                return reading
+            if any(version_of(_content(reading[k])) != seen for k, seen in ask.watched.items()):
+                return None
+            if len(keys) == 1 or (earlier and all(_same(earlier[k], reading[k]) for k in keys)):
+                return self._replies(ask.steps, reading)
+            earlier = reading
+        return CHANGING
+
+    def in_order(self, steps: Sequence[Step]) -> Steps[Reply | Failed]:
+        """The replies of reads that need only follow each other. Those up to the first changed key
+        count between two readings, that one in the second, and the rest is read again.
+        """
+        replies: tuple[Reply, ...] = ()
+        earlier: Reading = {}
+        while steps:
+            reading = yield from self._read(dict.fromkeys([step.key for step in steps]))
+            if isinstance(reading, Failed):
+                return reading
+            if len(reading) == 1 or reading == earlier:
+                return replies + self._replies(steps, reading)
+            if earlier:
+                changed = (
+                    n for n, s in enumerate(steps, 1) if not _same(earlier[s.key], reading[s.key])
+                )
+                final = next(changed, len(steps))
+                replies, steps = replies + self._replies(steps[:final], reading), steps[final:]
+            earlier = reading
+        return replies
+
+    def _replies(self, steps: Sequence[Step], reading: Reading) -> tuple[Reply, ...]:
+        """What the owners gave is there, whatever this clock says: they decide when a value expires."""
+        wall, replies = self._local.cluster_wall, []
+        for step in steps:
+            content = _content(reading[step.key])
+            now = min(wall, content.expires_at - 1) if content.expires_at else wall
+            replies.append(apply(step.function, step.args, content, now).reply)
+        return tuple(replies)
+
+    def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[Scanned | Failed]:
+        """A page of a scan whose locked rows show what their transactions have left.
+
+        locked: key -> the versions of other modes beside its register.
+        """
+        reading = yield from self._read(locked)
+        if isinstance(reading, Failed):
+            return reading
+        fresh = {key: decode_record(blob) if blob else () for key, blob in reading.items()}
+        rows = tuple(
+            Row(row.key, encode_record(merge(fresh[row.key], locked[row.key])))
+            if row.key in fresh
+            else row
+            for row in page.rows
+        )
+        lives = {key for key, record in fresh.items() if record and record[0].value is not None}
+        registers = (set(page.registers) - fresh.keys()) | lives
+        return replace(page, rows=rows, registers=tuple(sorted(registers)))
+
+
+def _content(record: bytes) -> Content:
+    return content_of(decode_record(record)[0]) if record else GONE
+
+
+def _same(earlier: bytes, later: bytes) -> bool:
+    """Whether two records of a register are one version. A lock in between changes its write ids."""
+    return earlier == later or _content(earlier).cas == _content(later).cas

@@ -1,0 +1,70 @@
+"""Transactions: commands on several keys of mode `strong` that take effect at one moment.
+
+Promises: clients and nodes refuse a transaction that is too large in the same words.
+Never: says how one is carried out (`core/transactions`).
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct, field
+
+from kvnode import config
+from kvnode.protocol.types import WireKey
+from kvnode.protocol.wire import Blob, Count, Rid, Wire
+
+HOLD, COMMIT, ABORT, RELEASE = b"tx:hold", b"tx:commit", b"tx:abort", b"tx:release"
+"""Functions of the `Put` that a coordinator sends to each key (`core/registers/intents.py`). The first
+argument is a packed `Intent`, whose `until` is a duration. Those of `kv:exec` follow for a hold, and
+may for a commit."""
+ENDINGS = frozenset((COMMIT, ABORT, RELEASE))
+INTENT_WRITES = ENDINGS | {HOLD}
+NO_INTENT, DONE = 0, 1
+"""Replies of the three endings. A committed intent answers with its other keys instead."""
+
+
+class Step(Struct, frozen=True, array_like=True, gc=False):
+    """One command of a transaction: a function of `core/functions`, and its keys."""
+
+    key: WireKey
+    function: Annotated[bytes, Meta(max_length=config.FUNCTION_NAME_MAX)]
+    args: tuple[Blob, ...] = ()
+    more: tuple[WireKey, ...] = ()
+    """The further keys of RENAME, COPY and the like."""
+
+
+class Transact(Wire, frozen=True, tag=35):
+    """Asks to carry out steps at one moment. Answered with `Failed`, or with `Written`, whose reply has
+    one reply for each step, or is null if a watched key has changed.
+    """
+
+    rid: Rid
+    steps: tuple[Step, ...]
+    timeout_ms: Count
+    watched: dict[WireKey, Blob] = field(default_factory=dict)
+    """Key -> the `version_token` that it must still have."""
+    pipelined: bool = False
+    """The steps need only take effect in their order, and the client can send them one by one if they
+    are refused. So reads take no lock, and a conflict is not tried again."""
+
+    @property
+    def keys(self) -> list[bytes]:
+        """Every key that it uses, once."""
+        keys = dict.fromkeys([step.key for step in self.steps]) | dict.fromkeys(self.watched)
+        for step in self.steps:
+            if step.more:
+                keys |= dict.fromkeys(step.more)
+        return list(keys)
+
+
+def transaction_problem(keys: list[bytes], steps: int) -> str:
+    """Why a transaction is too large, as a sentence; empty if it is not."""
+    for what, count, most in (
+        ("keys", len(keys), config.TRANSACTION_KEYS_MAX),
+        ("bytes of keys", sum(map(len, keys)), config.TRANSACTION_KEY_BYTES_MAX),
+        ("commands", steps, config.TRANSACTION_STEPS_MAX),
+    ):
+        if count > most:
+            return f"the transaction has {count} {what}; the limit is {most}"
+    return ""
