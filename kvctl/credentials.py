@@ -42,21 +42,32 @@ class LocalSpec(msgspec.Struct):
 
 def find_key(given: KeyPath, addresses: tuple[str, ...]) -> CurveKey | None:
     """The key for the cluster at these addresses; None for none. Raises `Refused`."""
-    if given is not None:
-        return load_key(given) if given else None
+    path = key_source(addresses)[0] if given is None else given
+    return load_key(path) if path else None
+
+
+def key_source(addresses: tuple[str, ...]) -> tuple[str | None, str]:
+    """The key file for these addresses, if any, and what names it: `env`, `context NAME`,
+    `cluster NAME` or `default`. Raises `Invalid` or `Refused`.
+    """
     directory, secure = local_cluster_at(addresses)
     if directory is not None and not secure:
-        return None
+        return None, f"cluster {directory.name}"
     if of_environment := os.environ.get("KVCTL_KEY"):
-        return load_key(of_environment)
-    of_context = context_key()
-    key = load_key(of_context) if of_context else None
-    if directory is None:
-        return key
+        return of_environment, "env"
+    config = endpoints.read_config()
+    context = config.contexts.get(config.context)
     # A context for a remote cluster stays in use while `--connect` names a local one.
-    if key and key.cluster == load_key(directory / KEYS_FOLDER / CLUSTER_SECRET).cluster:
-        return key
-    return load_key(directory / KEYS_FOLDER / f"{ADMIN_IDENTITY}.key")
+    if context is not None and context.key and (directory is None or fits(context.key, directory)):
+        return context.key, f"context {config.context}"
+    if directory is None:
+        return None, "default"
+    return str(directory / KEYS_FOLDER / f"{ADMIN_IDENTITY}.key"), f"cluster {directory.name}"
+
+
+def fits(key_file: str, directory: Path) -> bool:
+    """Whether a key was made for the local cluster in this directory. Raises `Refused`."""
+    return load_key(key_file).cluster == load_key(directory / KEYS_FOLDER / CLUSTER_SECRET).cluster
 
 
 def load_key(path: str | os.PathLike[str]) -> CurveKey:
@@ -68,13 +79,6 @@ def load_key(path: str | os.PathLike[str]) -> CurveKey:
         return read_key(Path(os.path.expanduser(path)))
     except AuthProblem as problem:
         raise Refused(str(problem), "kvctl config view --origin") from None
-
-
-def context_key() -> str | None:
-    """The key file that the current context names. Raises `Invalid`."""
-    config = endpoints.read_config()
-    context = config.contexts.get(config.context)
-    return context.key if context is not None else None
 
 
 def local_cluster_at(addresses: tuple[str, ...]) -> tuple[Path | None, bool]:

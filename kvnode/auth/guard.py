@@ -85,8 +85,8 @@ class Guard:
         return passed, replies
 
     def refuse(self, cause: str, text: str, times: int = 1) -> None:
-        """Count a refusal as `refused_CAUSE`, and keep its text for the log."""
-        self.counters[f"refused_{cause}"] += times
+        """Count a refusal as `denied_CAUSE`, and keep its text for the log."""
+        self.counters[f"denied_{cause}"] += times
         room = text in self._refusals or len(self._refusals) < config.REFUSALS_LOG_LINES
         self._refusals[text if room else OTHERS] += times
 

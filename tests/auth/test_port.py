@@ -130,7 +130,7 @@ def test_without_a_listed_key_no_type_arrives_and_nothing_is_told(
                 send(dealer, greeting, [message])
     port.settle(1)
     assert port.transport.counters.keys() == {
-        "refused_key" if whose == "unlisted" else "refused_handshake"
+        "denied_key" if whose == "unlisted" else "denied_handshake"
     }
     assert not port.heard and not dealer.poll(0)
 
@@ -140,7 +140,7 @@ def test_a_clients_key_cannot_speak_as_a_member(port: Port, role: str) -> None:
     dealer = port.dial(port.keys.key_file(role))
     send(dealer, AS_MEMBER, EACH)
     port.settle(len(EACH))
-    assert port.transport.counters == {"refused_role": len(EACH)}
+    assert port.transport.counters == {"denied_role": len(EACH)}
     assert not port.heard and not dealer.poll(0)
 
 
@@ -180,7 +180,7 @@ def test_a_frame_that_waits_for_its_turn_keeps_its_role(port: Port) -> None:
     send(dealer, AS_CLIENT, [m.Put(0, b"k", b"v", 1, 0, 1_000)])
     assert port.transport.router.poll(WAIT_MS)
     assert eventually(lambda: bool(port.turn() and port.transport.counters))
-    assert port.transport.counters == {"refused_role": 1}
+    assert port.transport.counters == {"denied_role": 1}
     assert {type(message) for message in port.heard} == {m.Get}
 
 

@@ -35,7 +35,7 @@ def test_a_reader_may_get_and_is_told_why_it_may_not_put() -> None:
     assert passed == [GET]
     assert (refusal.rid, refusal.error, refusal.maybe_applied) == (2, m.Error.REFUSED, False)
     assert refusal.message == "read-user has the role read, and Put needs write"
-    assert guard.counters == {"refused_role": 1}
+    assert guard.counters == {"denied_role": 1}
     assert guard.take_events(0) == [("refused", f"refused: {refusal.message}")]
 
 
@@ -78,7 +78,7 @@ def test_only_a_key_of_role_node_speaks_as_a_member() -> None:
     guard = new_guard()
     assert [role for role in Role if guard.is_member(USERS[role])] == [Role.NODE]
     assert not guard.is_member("")
-    assert guard.counters == {"refused_role": 3, "refused_key": 1}
+    assert guard.counters == {"denied_role": 3, "denied_key": 1}
 
 
 def test_a_key_that_was_taken_off_the_list_may_not_even_say_hello() -> None:
@@ -106,7 +106,7 @@ def test_a_flood_of_refusals_is_counted_whole_and_makes_few_lines() -> None:
     guard.screen("another", [GET])
     assert guard.take_events(config.REFUSALS_LOG_MS - 1) == []
     assert len(guard.take_events(config.REFUSALS_LOG_MS)) == 1
-    assert guard.counters["refused_key"] == 1_001
+    assert guard.counters["denied_key"] == 1_001
 
 
 # ---- the Redis door ----------------------------------------------------------------------------
@@ -185,7 +185,7 @@ def test_wrong_passwords_end_the_connection_and_are_not_logged() -> None:
     replies = say(connection, *tries, b"AUTH read-user " + PASSWORD).splitlines()
     assert replies == [b"-WRONGPASS invalid username-password pair or user is disabled."] * 3
     assert connection.take().closes
-    assert guard.counters == {"refused_password": 3}
+    assert guard.counters == {"denied_password": 3}
     assert "guess" not in str(guard.take_events(0))
 
 

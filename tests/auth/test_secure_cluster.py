@@ -112,6 +112,8 @@ def test_the_operator_needs_no_flag_and_each_order_is_logged_with_the_name(secur
     for line in ("put cart milk", "status", "repair pause", "repair resume", "node ls"):
         assert kvctl(*line.split()).code == 0, line
     assert kvctl("get", "cart").text.strip() == "milk"
+    key = kvctl("config", "view", "--origin", "-o", "json").json["settings"][-1]
+    assert (key["origin"], Path(key["value"]).name) == ("cluster local", "admin.key")
     assert "admin ordered PauseRepair" in kvctl("events", "--kind", "audit").text
     assert secure.logged("admin ordered PauseRepair")
 
@@ -125,7 +127,7 @@ def test_a_reader_reads_and_is_refused_the_rest_with_exit_8(secure: Secure) -> N
         assert ran.code == 8 and "rita has the role read" in ran.errors, (line, ran.errors)
     assert kvctl("get", "menu", KVCTL_KEY=key).text.strip() == "soup"
     assert secure.logged("rita has the role read, and Put needs write")
-    assert "refused_role" in "".join(kvctl("node", "stats", n).text for n in ("n1", "n2", "n3"))
+    assert "denied_role" in "".join(kvctl("node", "stats", n).text for n in ("n1", "n2", "n3"))
 
 
 def test_from_elsewhere_only_a_context_with_a_listed_key_gets_in(

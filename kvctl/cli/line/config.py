@@ -17,7 +17,7 @@ from kvctl.cli.line.command import Ctl, command, group
 from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, NoSuchObject
-from kvctl.credentials import load_key
+from kvctl.credentials import key_source, load_key
 from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 
@@ -55,7 +55,7 @@ def view(
 
     endpoints.read_config().in_use()
     entries: list[Object] = []
-    for name in settings.KEYS:
+    for name in (each for each in settings.KEYS if each != "key"):
         setting = ctl.setting(name)
         value, source = setting.value, setting.origin
         if name == "connect" and value is None:
@@ -68,12 +68,23 @@ def view(
     entries.append(
         {"name": "context", "value": settings.current_context(), "origin": "config.toml"}
     )
+    entries.append(_key_in_use(ctl))
     rows = tuple((e["name"], show(e["value"] or "-"), show(e["origin"])) for e in entries)
     table = Table(("NAME", "VALUE", "ORIGIN"), rows, wide_from=3)
     if not origin:
         entries = [{"name": e["name"], "value": e["value"]} for e in entries]
         table = Table(("NAME", "VALUE"), tuple(row[:2] for row in rows))
     ctl.show(View("config.view", {"settings": entries}, table, entries))
+
+
+def _key_in_use(ctl: Ctl) -> Object:
+    """The key file that a command would take, which depends on the cluster."""
+    try:
+        value, source = key_source(endpoints.resolve(ctl.connect).addresses)
+    except KvError:
+        setting = ctl.setting("key")
+        value, source = setting.value, setting.origin
+    return {"name": "key", "value": value, "origin": source}
 
 
 @command(app, "set")
