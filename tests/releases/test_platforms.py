@@ -19,7 +19,8 @@ from tests.harness.live.procs import free_ports
 
 AS_ON_MACOS = """
 import errno, os, select, signal, socket, sys, sysconfig, types
-import ctypes, psutil, selectors, zmq  # each has its own way on macOS: they keep that of Linux
+# Each of these has its own way on macOS, and keeps that of Linux here.
+import ctypes, psutil, selectors, ssl, urllib.request, uuid, zmq
 
 sysconfig.get_config_vars()
 sys.platform = "darwin"

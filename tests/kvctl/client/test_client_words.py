@@ -6,6 +6,7 @@ import asyncio
 import copy
 import inspect
 import pydoc
+import re
 from collections.abc import Callable, Iterator
 from importlib.resources import files
 from typing import Any, get_type_hints
@@ -40,7 +41,9 @@ def kv(node: SmallNode) -> Iterator[Client]:
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_help_shows_what_is_for_keys_and_where_the_rest_is(kind: type[Any]) -> None:
     """Whoever types `help(Client)` looks for get and put, and not for plans and events."""
-    text, _, deprecated = pydoc.plain(pydoc.render_doc(kind)).partition("compat.DeprecatedMembers:")
+    # Newer Pythons give each parameter of a long signature a line.
+    page = re.sub(r"\(\n \| +", "(", pydoc.plain(pydoc.render_doc(kind)))
+    text, _, deprecated = page.partition("compat.DeprecatedMembers:")
     assert deprecated.count("(self") <= deprecated.count("Deprecated: use `admin.")
     assert " put(self" in text and "help(kv.admin)" in text
     operators = [name for name in vars(Admin) if not name.startswith("_")]
