@@ -30,6 +30,11 @@ test: setup
 test-all: setup
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n 2
 
+# Every lab of `kvctl learn` on real nodes: about two minutes.
+.PHONY: test-labs
+test-labs: setup
+	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py
+
 demo: setup
 	$(BIN)/kvctl demo tour
 
@@ -120,6 +125,7 @@ web-apps: setup
 fuzz: setup
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
 	$(BIN)/python -m tests.harness.fronts.logins
+	$(BIN)/python -m tests.harness.kvctl.labfuzz
 	$(BIN)/python -m tests.tools.fuzz
 
 # The asynchronous client's operations, from those of the synchronous one.

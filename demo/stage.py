@@ -7,12 +7,8 @@ afterwards, also when the story breaks. Never: touches a cluster of yours (its h
 
 from __future__ import annotations
 
-import json
 import os
-import shutil
 import socket
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -26,30 +22,16 @@ from rich.text import Text
 
 from kvctl import Client
 from kvctl.client.requests import GetOptions
-from kvctl.local.warden import guarded
+from kvctl.scenarios.sandbox import Ran, Sandbox
 
 from .readback import read_back
 from .witness import Witness
 
-COMMAND_S = 90
 PROBLEMS_SHOWN = 10
 ANSWERS_WITHIN_S = 15.0
 HOME = "KVCTL_DEMO_HOME"
 """Where the stage is set up, if someone wants to watch (`kvctl demo --dashboard`): an empty
 directory, removed at the end."""
-
-
-class Ran(NamedTuple):
-    """A command that was run."""
-
-    exit: int
-    out: str
-    err: str
-
-    @property
-    def json(self) -> Any:
-        """What it printed with `-o json`; its error object where it failed without output."""
-        return json.loads(self.out or self.err)
 
 
 class Claim(NamedTuple):
@@ -73,15 +55,12 @@ class Stage:
         self._nodes = nodes
         self._disk_lost = disk_lost
         given = os.environ.get(HOME)
-        self._home = Path(given) if given else Path(tempfile.mkdtemp(prefix="kvctl-demo-"))
-        self._env = os.environ | {"KVCTL_HOME": str(self._home), "KVCTL_OUTPUT": "table"}
-        self._env.pop("KVCTL_CONNECT", None)
+        self._sandbox = Sandbox(Path(given or tempfile.mkdtemp(prefix="kvctl-demo-")))
         self._console = Console(highlight=False)
         self._exit = ExitStack()
 
     def __enter__(self) -> Self:
-        self._exit.callback(shutil.rmtree, self._home, ignore_errors=True)
-        self._exit.enter_context(guarded(self._home))
+        self._exit.enter_context(self._sandbox.guarded())
         port = self._exit.enter_context(own_ports(self._nodes))
         ran = self.kvctl("up", "--nodes", str(self._nodes), "--base-port", str(port), show=False)
         if ran.exit:
@@ -139,16 +118,7 @@ class Stage:
         if show:
             self._console.print(Text("$ kvctl " + " ".join(args), "cyan"), soft_wrap=True)
             self._pause(args)
-        done = subprocess.run(  # noqa: S603 -- our own command
-            [sys.executable, "-m", "kvctl", *args],
-            env=self._env,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=COMMAND_S,
-            check=False,
-        )
-        ran = Ran(done.returncode, done.stdout, done.stderr)
+        ran = self._sandbox.kvctl(*args, stdin=stdin)
         if show:
             for text, style in ((ran.out, ""), (ran.err, "yellow")):
                 for line in text.rstrip().splitlines():

@@ -170,6 +170,7 @@ TOOLS = (
     "operate",
     "render",
     "scenarios",
+    "labs",
     "console",
     "cli",
 )
@@ -214,7 +215,7 @@ def test_no_import_leads_back_to_its_module() -> None:
 
 MAPPED = (
     r"kvnode/\w+(/\w+)?|"
-    r"kvctl/(client|facts|local|operate|render|scenarios|console/(model|text)|cli(/\w+)?)"
+    r"kvctl/(client|facts|local|operate|render|scenarios|labs|console/(model|text)|cli(/\w+)?)"
 )
 """Folders whose first page is a map."""
 

@@ -28,6 +28,7 @@ GROUPS = {
         "auth": "nodes.auth",
         "completion": "line.completion", "help": "line.about", "version": "line.about",
     },
+    "Learn": {"learn": "programs.learn"},
     "Prove": {
         "demo": "programs.demo", "scenario": "programs.scenario", "simulate": "programs.simulate",
         "bench": "programs.bench", "load": "programs.load",

@@ -21,5 +21,6 @@ completion.py     what can follow in a typed command
 keyqueue.py       delivers keys one at a time
 ending.py         signals, and the terminal after them
 story.py          a demo that runs beside the console
+labconsole.py     the console with the lesson of a lab
 web.py            the console in a browser; its page is in `browser`
 """

@@ -9,8 +9,10 @@ members. Never: imports the application, which stands above all pages.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
+from textual.geometry import Size
+from textual.widget import Widget
 from textual.worker import Worker
 
 from kvctl.console.actions import Action
@@ -85,4 +87,21 @@ class Board(Protocol):
 
     def command(self, text: str) -> None:
         """Run what the user typed after a colon."""
+        ...
+
+
+@runtime_checkable
+class SplitBoard(Protocol):
+    """A console whose pages share the terminal with one more pane: the lesson of a lab."""
+
+    def side_pane(self, page: str) -> Widget:
+        """A new pane, for a new page of this name. It places itself."""
+        ...
+
+    def side_size(self, page: str) -> Size:
+        """The columns and rows that the pane takes from a page of this name."""
+        ...
+
+    def side_focused(self) -> bool:
+        """Whether the pane has the focus when a page opens."""
         ...

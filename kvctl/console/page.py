@@ -13,12 +13,13 @@ from typing import ClassVar
 from textual.app import ComposeResult
 from textual.binding import BindingType
 from textual.events import ScreenResume
+from textual.geometry import Size
 from textual.screen import Screen
 from textual.widget import Widget
 from textual.widgets import Input
 
 from kvctl.console.actions import Action
-from kvctl.console.board import Board
+from kvctl.console.board import Board, SplitBoard
 from kvctl.console.keymap import CHANGING, PAGE_KEYS, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text.status import status_lines
@@ -47,17 +48,16 @@ class Page(Screen[None]):
     INVITES_TRAFFIC: ClassVar[bool] = False
     """Whether the page says which key starts traffic, while the cluster is idle."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
-    HORIZONTAL_BREAKPOINTS = WIDTHS
-    VERTICAL_BREAKPOINTS = HEIGHTS
     COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     AUTO_FOCUS = ""
     BINDINGS: ClassVar[list[BindingType]] = bindings(PAGE_KEYS)
 
     def __init__(self, board: Board) -> None:
+        self._split = board if isinstance(board, SplitBoard) else None
         super().__init__()
-        # Textual would add these after the first layout, and then style and lay out all again.
-        for cells, points in zip(self.app.size, (WIDTHS, HEIGHTS), strict=True):
-            self.add_class([name for least, name in points if cells >= least][-1], update=False)
+        self._side = self._split.side_pane(self.NAME) if self._split else None
+        # After the first layout these would have Textual style and lay out all again.
+        self.add_class(*(name for name, on in self._size_classes().items() if on), update=False)
         # A new page gets the styles as they are now. Textual would parse them all again for it.
         self._css_update_count = self.app._css_update_count
         self.board = board
@@ -78,6 +78,22 @@ class Page(Screen[None]):
         yield Offers()
         yield Prompt(self.board.completer)
         yield KeyBar()
+        if self._side is not None:
+            yield self._side
+
+    @property
+    def size(self) -> Size:
+        """The room of the page: the terminal, less what a pane beside it takes."""
+        whole = super().size
+        return whole - self._split.side_size(self.NAME) if self._split else whole
+
+    def _size_classes(self) -> dict[str, bool]:
+        """Each class of `WIDTHS` and `HEIGHTS`, and whether the page has it at its size."""
+        classes: dict[str, bool] = {}
+        for cells, points in zip(self.size, (WIDTHS, HEIGHTS), strict=True):
+            fitting = [name for least, name in points if cells >= least][-1]
+            classes |= {name: name == fitting for _, name in points}
+        return classes
 
     def body(self) -> Iterable[Widget]:
         """Return the widgets between the status lines and the names of the screens."""
@@ -163,6 +179,8 @@ class Page(Screen[None]):
 
     def take_focus(self) -> None:
         """Move the focus from the prompt back to the body."""
+        if self._side is not None and self._split and self._split.side_focused():
+            return self._focus_on(self._side)
         found = self.query(self.FOCUS) if self.FOCUS else self.query(KeyTable)
         for widget in found:
             if widget.focusable and widget.display:
@@ -174,6 +192,7 @@ class Page(Screen[None]):
         if not (self._ready and self.is_current and self.display):
             return  # a view can arrive while the widgets are being created or removed
         view, now_ms = self.board.view, self.board.now_ms()
+        self.update_classes(self._size_classes(), animate=False)
         self._fitted = self._shape()
         with self.app.batch_update():
             self.query_one("#status", Text).show(

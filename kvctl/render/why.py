@@ -198,7 +198,7 @@ def _value_reason(key: bytes, history: KeyHistory) -> Reason:
         evidence += [
             f"{history.names.of(last)} is dated {later} after {history.names.of(first)}, but "
             f"clocks decide nothing",
-            suggest("a put with the context of `kvctl get {}` replaces them all", name),
+            suggest("a put with the context from `kvctl get {} -o wide` replaces them all", key),
         ]
     elif history.live:
         (version,) = history.live
@@ -333,10 +333,12 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
     for r in range(1, len(sides[0].owners) + 1):
         results = [read_results(side, r, wall_ms) for side in reversed(sides)]
         by_r.append({result: nodes for side in results for result, nodes in side.items()})
+    if len(by_r[0]) == 1 and all(results.keys() == by_r[0].keys() for results in by_r):
+        return Reason(READS, f"A read with R=1 {_returning(*by_r[0])}, as does any other R.")
     if len(by_r[0]) > 1:
         text = "What a read with R=1 returns depends on the node that answers."
     elif by_r[0]:
-        text = f"A read with R=1 returns {next(iter(by_r[0]))}."
+        text = f"A read with R=1 {_returning(*by_r[0])}."
     else:
         text = "A read fails, even with R=1: no copy can be reached."
     evidence = [
@@ -360,6 +362,10 @@ def _value(version: Version) -> str:
     if version.value is None:
         return "(deleted)"
     return f'"{cut(show(version.value[: 4 * VALUE_CELLS + 4]), VALUE_CELLS)}"'
+
+
+def _returning(result: str) -> str:
+    return "finds no value" if result == "not found" else f"returns {result}"
 
 
 def _duration(ms: int) -> str:

@@ -167,6 +167,13 @@ def stories(slot: Slot) -> list[Candidate]:
     return [*((name, module.TITLE) for name, module in STORIES.items()), ("tour", "most of them")]
 
 
+def labs(slot: Slot) -> list[Candidate]:
+    """The labs that come with kvctl."""
+    from kvctl.labs import COURSE, load
+
+    return [(name, load(name).about) for name in COURSE]
+
+
 def faults(slot: Slot) -> list[Candidate]:
     """The faults of processes that are in force, and the nodes that have one."""
     from kvctl.local import cluster as local
@@ -188,6 +195,8 @@ BY_NAME: dict[str, Callable[[Slot], list[Candidate]]] = {
     "scenario run file": scenarios,
     "scenario run on": words("sim", "cluster"),
     "demo name": stories,
+    "learn lab": labs,
+    "serve lab": labs,
     "simulate profile": words(*PROFILES),
     "simulate clients": words("native", "redis"),
     "config use name": contexts,

@@ -332,6 +332,11 @@ EXAMPLES = {
         kvctl scenario run everything
         kvctl scenario run everything --on cluster
     """,
+    "learn": """
+        kvctl learn                                 # lists the labs
+        kvctl learn quorums
+        kvctl learn mine.toml --check               # a lab of your own: see docs/labs.md
+    """,
     "demo": """
         kvctl demo                                  # lists the stories
         kvctl demo hints

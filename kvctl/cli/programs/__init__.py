@@ -7,6 +7,7 @@ cluster can do.
     dashboard.py     the console in this terminal; `serve.py` shows it in a browser
     report.py        a recording of the console, as a page
     demo.py          stories that are told on a cluster of their own
+    learn.py         labs: predict, try, and be told why
     scenario.py      faults and load from a file, with a verdict
     simulate.py      the same with random faults, in the simulator
     load.py          steady traffic, and a count of what was lost

@@ -13,6 +13,7 @@ from typing import Annotated
 import typer
 
 from kvctl.cli.line.command import Ctl, command
+from kvctl.cli.line.words import Usage
 from kvctl.client.errors import KvError
 
 PORT = 8765
@@ -31,6 +32,10 @@ def serve(
     allow_writes: Annotated[
         bool, typer.Option("--allow-writes", help="Let the browser do what the console can.")
     ] = False,
+    lab: Annotated[
+        str | None,
+        typer.Option("--lab", metavar="LAB", help="Show this lab: a cluster for each tab."),
+    ] = None,
 ) -> None:
     """Show the console in a browser. It is read-only unless told otherwise. Ctrl-C ends it."""
     try:
@@ -42,8 +47,20 @@ def serve(
 
     words = [sys.executable, "-m", "kvctl", "dashboard", *([] if allow_writes else ["--readonly"])]
     words += ["--connect", ctl.connect] if ctl.connect else []
+    if lab is not None:
+        words = lab_command(ctl, lab, allow_writes=allow_writes)
     ctl.note(
         f"http://127.0.0.1:{port}/ ({'may change things' if allow_writes else 'read-only'}); "
         f"Ctrl-C ends"
     )
     serve_console(shlex.join(words), port)
+
+
+def lab_command(ctl: Ctl, lab: str, *, allow_writes: bool) -> list[str]:
+    """The command that runs a lab for one tab. Raises `KvError` for a lab that cannot be run."""
+    from kvctl.cli.programs.learn import checked_lab
+
+    checked_lab(ctl, lab)
+    if not allow_writes:
+        raise Usage("in a lab the browser runs commands, so --lab needs --allow-writes")
+    return [sys.executable, "-m", "kvctl", "learn", "--", lab]

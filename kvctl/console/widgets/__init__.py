@@ -10,6 +10,7 @@ dialogs.py       confirmations, forms and texts over a page
 orderform.py     a form that puts a command together; `choice.py` is its list of words
 prompt.py        the line for commands and filters
 screennames.py   the names of all screens
+lesson.py        the lesson of a lab, beside the page
 toast.py         a message for some seconds
 keybar.py        the keys of a page
 tones.py         text with tones, and the removal of terminal controls. Read this first

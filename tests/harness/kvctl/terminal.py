@@ -53,6 +53,15 @@ class Terminal:
             if select.select([self._ours], [], [], 0.05)[0]:
                 self._sent += os.read(self._ours, 65536)
 
+    def ended(self) -> int:
+        """The exit code. What the program shows until then is read, so that it never blocks."""
+        deadline = time.monotonic() + WAIT_S
+        while self.process.poll() is None:
+            assert time.monotonic() < deadline, "the program does not end"
+            if select.select([self._ours], [], [], 0.05)[0]:
+                self._sent += os.read(self._ours, 65536)
+        return self.process.returncode
+
     def __enter__(self) -> Self:
         return self
 

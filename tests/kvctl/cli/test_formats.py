@@ -91,6 +91,7 @@ RUNS = {
     "bench": "--keys 2 --duration 10ms --in-flight 1",
     "load": "--keys 2 --for 1ms",
     "demo": "",
+    "learn": "",
     "node add": "",
     "cluster join": "n4 --dry-run",
     "cluster replace": "n3 n4 --dry-run",

@@ -53,7 +53,7 @@ def test_siblings_are_drawn_as_a_fork_from_what_both_writers_had_seen() -> None:
         '  a:1 ─┬─► a:2 "eggs"   sibling, on n1, n2, n3\n'
         '       └─► b:3 "bread"  sibling, on n1, n2, n3\n'
     ) in text
-    assert 'A read with R=1 returns "eggs" + "bread".' in text
+    assert 'A read with R=1 returns "eggs" + "bread", as does any other R.' in text
 
 
 def test_a_merge_joins_the_branches_and_a_stale_owner_is_named() -> None:

@@ -1,0 +1,156 @@
+"""`kvctl learn`: labs, in the console beside a lesson pane, or as plain text.
+
+Promises: a mistake in a lab file is told before any node starts. Never: touches another cluster:
+each lab starts its own, and removes it.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from functools import cache, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from kvctl.cli.line.command import Ctl, command
+from kvctl.cli.line.words import Usage
+from kvctl.client.errors import KvError
+from kvctl.output import suggest
+
+if TYPE_CHECKING:
+    from kvctl.labs import Lab
+    from kvctl.labs.lesson import Score
+
+
+def register(app: typer.Typer) -> None:
+    """Add this command."""
+    command(app)(learn)
+
+
+def learn(
+    ctl: Ctl,
+    lab: Annotated[
+        str | None, typer.Argument(metavar="[LAB]", help="A lab by its name, or a TOML file.")
+    ] = None,
+    plain: Annotated[bool, typer.Option("--plain", help="As text, without the console.")] = False,
+    list_them: Annotated[bool, typer.Option("--list", help="List the labs.")] = False,
+    check: Annotated[
+        bool, typer.Option("--check", help="Only read the file, and tell its mistakes.")
+    ] = False,
+    auto: Annotated[
+        bool,
+        typer.Option("--auto", help="Run it through; exit 1 if it goes otherwise than it says."),
+    ] = False,
+) -> None:
+    """Take a lab: predict what a cluster will do, and try it.
+
+    Each lab has a cluster of its own, which is gone afterwards. Without LAB it lists the labs.
+    """
+    from kvctl import labs
+
+    if lab is None and (check or auto):
+        raise Usage("--check and --auto need a lab", "kvctl learn --check FILE.toml")
+    if lab is None or list_them:
+        return show_labs(ctl, labs.COURSE)
+    loaded = checked_lab(ctl, lab)
+    if check:
+        return show_labs(ctl, [lab])
+    later = labs.COURSE[labs.COURSE.index(lab) + 1 :] if lab in labs.COURSE else ()
+    after = suggest("Next: kvctl learn {}" + " --plain" * plain, later[0]) if later else ""
+    terminal = sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    if plain or auto or not (terminal or "TEXTUAL_DRIVER" in os.environ):
+        score = in_text(loaded, after, auto=auto)
+    else:
+        score = in_console(ctl, loaded, Path(lab).stem, after)
+    if auto and (score.problems or not score.finished):
+        raise KvError("the lab did not go as its file says: see above")
+    return None
+
+
+def checked_lab(ctl: Ctl, name: str) -> Lab:
+    """Read a lab; of a teacher's file also check the commands. Raises `KvError`."""
+    from kvctl.labs import COURSE, load
+
+    if ctl.connect:
+        raise Usage("a lab runs on a cluster of its own, so it takes no --connect")
+    return load(name, None if name in COURSE else line_problem)
+
+
+def show_labs(ctl: Ctl, names: Sequence[str]) -> None:
+    """Print a row for each of these labs."""
+    from kvctl.labs import COURSE, load
+    from kvctl.output import Object, Table, View, escape
+
+    lines: list[Object] = [
+        {"name": name, "about": lab.about, "minutes": lab.minutes, "steps": len(lab.steps)}
+        for name, lab in zip(names, map(load, names), strict=True)
+    ]
+    rows = tuple((escape(row["name"]), str(row["minutes"]), escape(row["about"])) for row in lines)
+    hint = (
+        suggest("Begin with: kvctl learn {}", COURSE[0])
+        if len(names) > 1
+        else "The file has no mistake."
+    )
+    table = Table(("NAME", "MINUTES", "LAB"), rows, frozenset({"MINUTES"}), below=(hint,))
+    ctl.show(View("learn", {"labs": lines}, table, lines))
+
+
+@cache
+def _tree() -> Any:
+    from kvctl.cli.line.tree import tree_of
+
+    return tree_of()
+
+
+def line_problem(words: Sequence[str]) -> str:
+    """What the command line has against these words; empty if it accepts them. Nothing is run."""
+    from typer.exceptions import TyperException
+
+    from kvnode.config.tomlfile import nearest
+
+    found, path, rest = _tree(), "kvctl", list(words)
+    while commands := getattr(found, "commands", None):
+        word = rest.pop(0) if rest else ""
+        if word not in commands:
+            return f"`{path}` has no command `{word}`: {nearest(word, commands)}"
+        found, path = commands[word], f"{path} {word}"
+    try:
+        found.make_context(path, [word for word in rest if word not in ("-h", "--help")])
+    except TyperException as error:
+        return f"`{path}`: {error.format_message()}"
+    return ""
+
+
+def in_text(lab: Lab, after: str, *, auto: bool) -> Score:
+    """Run a lab on stdin and stdout."""
+    from kvctl.labs.cluster import started
+    from kvctl.labs.lesson import Lesson
+    from kvctl.labs.plain import HOW, Autopilot, PlainLearner
+
+    learner = (Autopilot if auto else PlainLearner)(len(lab.steps))
+    learner.say(f"{lab.about}\n\n{HOW}\n\nStarting {lab.nodes} nodes for this lab ...")
+    with started(lab) as cluster:
+        score = Lesson(lab, cluster, learner, after).run()
+    if not score.finished:
+        learner.say(f"You left the lab before its end. {score.text}")
+    return score
+
+
+def in_console(ctl: Ctl, lab: Lab, name: str, after: str) -> Score:
+    """Run a lab in the console. Raises `typer.Exit` if a signal ends it."""
+    from kvctl.cli.line.offers import offers
+    from kvctl.labs.cluster import started
+
+    ctl.note(f"starting {lab.nodes} nodes for this lab ...")
+    with started(lab) as cluster:
+        from kvctl.console.labconsole import take_lab
+
+        commands = partial(offers, ",".join(cluster.addresses))
+        code, score = take_lab(lab, name, cluster, after, commands)
+    if code:
+        raise typer.Exit(code)
+    ctl.note(f"{score.text} The lab's cluster is gone. {after * score.finished}".strip())
+    return score

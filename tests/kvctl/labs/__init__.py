@@ -1,0 +1,1 @@
+"""Labs: their files, and the lesson that goes through one."""

@@ -1,0 +1,155 @@
+"""`kvctl learn` on real nodes. `make test` takes one short lab, and `make test-labs` all of this."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kvctl import labs
+from kvctl.labs.cluster import LabCluster, started
+from kvctl.labs.lesson import Lesson, LessonState, Score
+from tests.conftest import eventually
+from tests.harness.kvctl.learners import Scripted
+from tests.harness.kvctl.terminal import Terminal
+
+LEARN = [sys.executable, "-m", "kvctl", "learn"]
+OUTCOMES = {
+    "cap": "cbaca",
+    "merkle": "cacc",
+    "gossip": "bcbb",
+    "incident": "*cb",
+    "hints": "bcba",
+    "hashing": "cbcac",
+    "quorums": "abcca",
+    "clocks": "acab",
+    "deletes": "bbbb",
+}
+"""What happens at each question, the longest lab first. `*` has to be found out."""
+
+
+def env_in(folder: Path) -> dict[str, str]:
+    """An environment whose temporary files are in this folder, and whose cluster is not the lab's."""
+    folder.mkdir()
+    own = {"TMPDIR": str(folder), "KVCTL_HOME": str(folder.parent / "home")}
+    return os.environ | own | {"KVCTL_CONNECT": "not an address", "COLUMNS": "120", "LINES": "36"}
+
+
+def left_in(folder: Path) -> list[str]:
+    """The files in a folder, and the processes that were started with it as `TMPDIR`."""
+    found = [path.name for path in folder.iterdir()]
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):
+            if process.environ().get("TMPDIR") == str(folder):
+                found.append(" ".join(process.cmdline()))
+    return found
+
+
+def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> None:
+    """One wrong prediction, one right one, and a command of the learner's own in between."""
+    typed = "a\n\n\n\nwhy account\n\nb\n\n\n\n\nskip\nskip\n"
+    done = subprocess.run(
+        [*LEARN, "deletes", "--plain"],
+        env=env_in(tmp_path / "tmp"),
+        input=typed,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert "No, it was b) A new version, without a value" in done.stdout, done.stdout
+    assert '"open" from n3' in done.stdout, "why hears the other side of the split"
+    assert "Right: b) No: n3 gets the tombstone" in done.stdout, done.stdout
+    assert "Right answers: 1 of 2." in done.stdout
+    assert left_in(tmp_path / "tmp") == []
+    assert not (tmp_path / "home").exists()
+
+
+def diagnosed(cluster: LabCluster) -> str:
+    """The letter of the node that is behind, found in the events as a learner would."""
+    (number,) = set(re.findall(r"hints for n(\d) were dropped", cluster.run(["events"]).out))
+    return "abcde"[int(number) - 1]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("name", OUTCOMES)
+def test_each_lab_goes_as_it_teaches(name: str) -> None:
+    """Every second prediction is wrong, and is told what happened instead."""
+    assert sorted(OUTCOMES) == sorted(labs.COURSE)
+    lab, expected, verdicts = labs.load(name), iter(OUTCOMES[name]), []
+
+    def decide(now: LessonState) -> str:
+        if now.phase != "ask":
+            return ""
+        letter = next(expected).replace("*", diagnosed(cluster) if name == "incident" else "")
+        wrong = len(verdicts) % 2
+        verdicts.append(f"No, it was {letter})" if wrong else f"Right: {letter})")
+        return ("b" if letter == "a" else "a") if wrong else letter
+
+    learner = Scripted(decide)
+    with started(lab) as cluster:
+        score = Lesson(lab, cluster, learner).run()
+    text, count = learner.transcript, len(OUTCOMES[name])
+    assert re.findall(r"(?m)^(?:Right:|No, it was) .\)", text) == verdicts, text
+    assert score == Score(right=count - count // 2, wrong=count // 2, finished=True), text
+    assert not re.search(r"\bunknown\b", text), text
+
+
+@pytest.mark.parametrize(
+    ("flags", "when", "ending"),
+    [
+        (["--plain"], "Your answer", signal.SIGINT),
+        pytest.param(["--plain"], "Starting", signal.SIGINT, marks=pytest.mark.slow),
+        pytest.param(["--plain"], "Your answer", signal.SIGKILL, marks=pytest.mark.slow),
+        pytest.param([], "Press a", signal.SIGINT, marks=pytest.mark.slow),
+        pytest.param([], "Press a", signal.SIGHUP, marks=pytest.mark.slow),
+    ],
+)
+def test_ctrl_c_leaves_nothing_behind(
+    flags: list[str], when: str, ending: signal.Signals, tmp_path: Path
+) -> None:
+    """At a question or while the nodes start, as text or in the console; nor does a kill."""
+    folder, lab = tmp_path / "tmp", tmp_path / "one.toml"
+    choices = "".join(f'[[step.choice]]\ntext = "{n}"\nwhen = "{{members}} == {n}"\n' for n in "12")
+    lab.write_text(f'about = "x"\nnodes = 1\nn = 1\n[[step]]\ntitle = "x"\nask = "?"\n{choices}')
+    with Terminal([*LEARN, str(lab), *flags], env_in(folder)) as terminal:
+        modes = terminal.modes
+        terminal.until(when)
+        assert eventually(lambda: any(" kvnode run " in line for line in left_in(folder)))
+        if ending == signal.SIGINT:
+            terminal.type("\x03")
+        else:
+            terminal.process.send_signal(ending)
+        assert terminal.ended() == (-ending if ending == signal.SIGKILL else 128 + ending)
+        assert terminal.modes == modes
+    assert eventually(lambda: not left_in(folder)), left_in(folder)
+
+
+@pytest.mark.slow
+def test_a_lab_is_taken_in_the_console(tmp_path: Path) -> None:
+    """An answer by its letter; a command by Enter, typed after a colon, or done in another way."""
+    with Terminal([*LEARN, "deletes"], env_in(tmp_path / "tmp")) as terminal:
+        for shown, keys in (
+            ("Press a", "b"),
+            ("kvctl fault partition", "\r"),
+            ("kvctl delete account", "3:delete account --via n1\r"),
+            ("kvctl hints drop", "\r"),
+            (r"(?s)Right: b\).*Enter goes on", "\r"),
+            ("Press a", "a"),
+            ("kvctl fault heal", "H"),
+            ("kvctl repair resume", "\r"),
+            ("kvctl get account", "\r"),
+            (r"No, it was b\)", "q"),
+        ):
+            terminal.until(shown)
+            terminal.type(keys)
+        terminal.until("Right answers: 1 of 2.")
+        assert terminal.ended() == 0
+    assert left_in(tmp_path / "tmp") == []
