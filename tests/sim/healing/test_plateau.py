@@ -1,0 +1,158 @@
+"""Garbage levels off under a steady load, and expired keys that nobody reads leave counts and disk.
+
+The scrubber keeps its day in all of these: what goes was found by the sweep.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from kvnode import config
+from kvnode.config import Settings
+from kvnode.core.state.floors import for_ballots
+from kvnode.core.values.consensus import decode_register
+from kvnode.protocol.ring import partition_of
+from kvnode.sim.world.world import World
+from tests.harness.cases import later
+from tests.harness.sim.churn import LIFE_S, SHORT, Churn, weather_a_load
+from tests.harness.sim.dialogue import ask, send
+
+MODES = ["strong", "eventual"]
+
+
+def started(settings: Settings = SHORT) -> World:
+    world = World(1, settings=settings)
+    world.run(1_000)
+    return world
+
+
+def counted(world: World) -> list[int]:
+    return [node.disk.live_keys for node in world.nodes.values() if node.up]
+
+
+def registers_under(world: World, command: str, rate: int, seconds: int) -> list[int]:
+    """The registers of n1 after each second of so many commands, each on a new key."""
+    wire, rows = world.node("n1").door.connect(), []
+    for second in range(seconds):
+        send(wire, *(command.format(f"key:{n}:{second}") for n in range(rate)))
+        world.run(1_000)
+        rows.append(len(world.disk("n1").kept_registers))
+    return rows
+
+
+def test_sessions_that_expire_leave_a_number_of_rows_that_levels_off() -> None:
+    """A row lasts for its time to live, the grace, and the wait for old ballots."""
+    rows = registers_under(started(), "SET {} x EX 1", rate=15, seconds=40)
+    assert 15 * 25 <= max(rows) <= 15 * 29
+
+
+@pytest.mark.parametrize("command", ["GETDEL {}", *later("SET {} x PX 100")])
+def test_the_sweep_keeps_up_with_writes_far_beyond_its_own_pace(
+    command: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its fixed rates are cut to a tenth of the load. Commands on missing keys leave promises."""
+    monkeypatch.setattr(config, "SWEEP_ROWS_PER_S", 2)
+    monkeypatch.setattr(config, "EXPIRIES_PER_S", 0.5)
+    monkeypatch.setattr(config, "SWEEP_PAGE", 4)
+    rows = registers_under(started(), command, rate=20, seconds=100)
+    assert max(rows) <= 2 * 20 * 27
+
+
+def test_a_tombstone_under_the_promise_of_a_refused_write_goes_and_the_promise_holds() -> None:
+    world = started()
+    world.network.holds_cut = 0.0
+    ask(world, "n1", "SET k v", "DEL k")
+    world.run(100)
+    world.partition({"n1"}, {"n2", "n3"})
+    assert ask(world, "n1", "SET k again") != [b"OK"]
+    world.heal()
+    tombstone = decode_register(world.disk("n1").accepted(b"k"))
+    assert tombstone.promised > tombstone.accepted
+
+    world.run(30_000)
+
+    assert not any(node.disk.kept_registers for node in world.nodes.values())
+    outbox, partition = world.node("n1").local.outbox, partition_of(b"k", world.ring.q)
+    assert for_ballots(outbox, partition, b"k").promised >= tombstone.promised
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_expired_keys_that_nobody_reads_leave_counts_and_disk_within_seconds(mode: str) -> None:
+    """With the default settings. More of them than one page holds, among keys that stay."""
+    world = started(Settings())
+    for number in range(100):
+        ttl_ms = 3_000 if number % 5 else 0
+        world.wait(world.put(f"k{number}", "x" * 500, "n1", mode=mode, ttl_ms=ttl_ms))
+    world.run(1_000)
+    assert counted(world) == [100] * 3
+
+    world.run(4_000)
+
+    assert counted(world) == [20] * 3
+    disk = world.disk("n2").snapshot()
+    blobs = [*disk.registers.values(), *(held.blob for held in disk.records.values())]
+    assert sum(b"x" * 500 in blob for blob in blobs) == 20
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_keys_expire_after_a_restart_and_while_their_first_owner_is_down(mode: str) -> None:
+    world = started(Settings())
+    world.wait(world.put("k", "v", "n1", mode=mode, ttl_ms=8_000))
+    world.settle()
+    first, *others = world.owners("k")
+    world.crash(*world.names)
+    world.restart(*others)
+    world.run(6_000)
+    assert counted(world) == [1, 1]
+    world.run(5_000)
+    assert counted(world) == [0, 0]
+    world.restart(first)
+    world.run_until(lambda: counted(world) == [0, 0, 0])
+
+
+def test_an_expired_sibling_goes_and_the_other_one_stays() -> None:
+    world = started()
+    world.wait(world.put("k", "brief", "n1", ttl_ms=1_000, siblings=True))
+    world.wait(world.put("k", "lasting", "n2", ttl_ms=60_000, siblings=True))
+    world.run(3_000)
+    assert [{v.value for v in record} for record in world.replicas("k").values()] == [
+        {None, b"lasting"}
+    ] * 3
+
+
+def test_a_node_that_starts_alone_with_a_wrong_clock_drops_no_value() -> None:
+    """No exchange would bring the bytes back: the version is the same with them and without."""
+    world = started()
+    world.wait(world.put("k", "v", "n1", ttl_ms=3_600_000))
+    world.settle()
+    world.partition({"n2"}, {"n1", "n3"})
+    world.crash("n2")
+    world.wall_skew("n2", 7_200_000)
+    world.restart("n2")
+    world.run(5_000)
+    assert counted(world) == [1] * 3
+
+
+def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Values that stay, a long time to live, and a tombstone within its grace."""
+    world = started(Settings())
+    ask(world, "n1", "SET stays v", "SET long v EX 3600", "SET gone v", "DEL gone")
+    world.run(config.BALLOTS_DEAD_MS + 2_000)
+    monkeypatch.setattr("kvnode.core.values.order.KeyOrder.page", pytest.fail)
+    world.run(3_000)
+
+
+@pytest.mark.slow
+def test_a_load_of_all_kinds_leaves_no_old_row_in_either_mode() -> None:
+    world = started()
+    churn = Churn(world, rate=5)
+    world.run((LIFE_S + 30) * 1_000)
+    assert len(churn.began) > 900
+    assert not churn.overdue(30_000)
+    assert not list(churn.wrong())
+
+
+@pytest.mark.parametrize("seed", later(1, 2, 3))
+def test_what_piles_up_under_hostile_faults_and_ring_changes_goes_under_load(seed: int) -> None:
+    world, _ = weather_a_load(seed)
+    assert world.ring.epoch > 1
