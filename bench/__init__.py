@@ -5,6 +5,7 @@
     pipelines.py `make bench-pipelines`: long pipelines in order, and one hot counter
     costs.py     `make bench-costs`: where the time of a request goes
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
+    expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side
     scale.py     `make bench-scale`: more nodes, cores and keys, repair, a join and a scan
     systems.py   how each system is started, what it promises, and how it is asked

@@ -300,6 +300,7 @@ class SqliteEngine:
             "leaves_rebuilt": layers.leaves_rebuilt,
             "index_damaged": int(layers.table.misplaced),
             "rows_indexed": self._rows_indexed,
+            "registers": max(0, layers.register_rows),
             "memtable_bytes": layers.memtable.bytes,
         }
         disk, free = directory.disk_bytes(), directory.disk_free_bytes()

@@ -85,7 +85,10 @@ class Layers:
         self._register_leaves = bytearray(LEAVES)
         """Leaf -> whether a register was ever kept in it. Where none was, a look at the table is
         saved."""
+        self.register_rows = 0
+        """How many registers there are, tombstones and bare promises included."""
         for key in self.table.register_keys():
+            self.register_rows += 1
             self._register_leaves[leaf_of(key)] = True
         self._registers_kept = True in self._register_leaves
         self._doubtful: set[int] = set()
@@ -402,6 +405,7 @@ class Layers:
             memtable.bytes += len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
         else:
             memtable.bytes += len(register) - len(memtable.registers[key])
+            self.register_rows += bool(register) - bool(memtable.registers[key])
         memtable.registers[key] = register
         weight = memtable.weights[key] = weigh(register)
         self.tree.change(key, was.mark, weight.mark)
@@ -421,6 +425,7 @@ class Layers:
             self._doubtful.add(leaf)  # as in `_replace`
             old = register
         self.cache.take((key,))
+        self.register_rows += bool(register) - bool(old)
         was = weigh(old)
         if old:
             self.memtable.replaced_registers[key] = counted(key, was)
