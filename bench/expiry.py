@@ -1,7 +1,7 @@
 """`make bench-expiry`: twenty minutes of 1,000 new keys a second that expire, as sessions do.
 
 Promises: prints rows, disk and memory of a node as they develop, and exits with 1 unless all three
-level off. Never: reads a key: nothing but the nodes' own sweep finds the expired ones.
+level off at the rate that was asked for. Never: reads a key: nothing but the nodes' own sweep finds the expired ones.
 
     python -m bench.expiry [SECONDS [RATE [ENGINE]]]
 """
@@ -137,7 +137,7 @@ def main() -> int:
         publish("Keys that expire", "bench-expiry", method, table(head, lines), verdict)
     else:
         print(verdict)
-    return int(max(growth.values()) > GROWTH_MAX)
+    return int(max(growth.values()) > GROWTH_MAX or load.written < 0.95 * rate * seconds)
 
 
 if __name__ == "__main__":

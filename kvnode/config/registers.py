@@ -16,9 +16,13 @@ BALLOTS_DEAD_MS = 2 * BALLOT_LIFE_MS
 """After this time no ballot from before is alive anywhere, on any clock. A member that lost votes
 waits so long before it votes again, and a deleted register is dropped only after it."""
 
-EXPIRIES_PER_S = 1_000
-"""Expired registers whose deletion a node proposes in a second, and one more for each value with a
-time to live that it accepts. The sweep waits for the others."""
+EXPIRIES_AT_ONCE = 16
+"""Expired registers whose deletion a node has proposed and not yet accepted. This is no rate, because
+a busy cluster would start more rounds than end by their deadline. The sweep waits for a place."""
+
+EXPIRIES_PER_WRITE, EXPIRIES_SAVED = 2, 128
+"""Beyond that, the owners together may propose so many for each value with a time to live that is
+written; and a node saves up no more than the second number."""
 
 REGISTER_BACKOFF_MS, REGISTER_BACKOFF_MS_MAX = 10, 160
 """A proposer that was outbid waits for a random part of the first number. It doubles with each try,

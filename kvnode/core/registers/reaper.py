@@ -119,9 +119,10 @@ class RegisterReaper:
         self._outbox = local.outbox
         self._rids = local.questions.asker()
         self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self.visit)
-        self._expiries = 0.0
-        """How many more deletions of expired values may be proposed in this tick."""
-        self._ticked: Millis = 0.0
+        self._expiring: dict[bytes, Millis] = {}
+        """Key whose deletion was proposed -> when that round is over at the latest."""
+        self._earned = 0.0
+        """How many deletions may be proposed beyond `EXPIRIES_AT_ONCE`."""
         self._burials: OrderedDict[bytes, RegisterBurial] = OrderedDict()
         """Tombstones that wait for earlier ballots to die, the oldest first. The pace of the sweep
         bounds their number."""
@@ -169,11 +170,19 @@ class RegisterReaper:
         elif chore is Chore.REAP:
             self._bury(key, register.accepted)
         elif due <= self._local.expires_by and self._is_first_in_reach(key):
-            if self._expiries <= 0:
-                return None
-            self._expiries -= 1
-            self._expire(key)
+            return due if self._begin_expiry(key) else None
         return due
+
+    def _begin_expiry(self, key: bytes) -> bool:
+        """Have the deletion of an expired value chosen. False if too many are under way."""
+        if key not in self._expiring:
+            if len(self._expiring) >= config.EXPIRIES_AT_ONCE:
+                if self._earned < 1:
+                    return False
+                self._earned -= 1
+            self._expiring[key] = self._local.now + self._local.settings.deadline_ms
+            self._expire(key)
+        return True
 
     def _own(self, key: bytes) -> Register:
         """This node's register, with what this turn made of it; the empty one if it is damaged."""
@@ -201,20 +210,31 @@ class RegisterReaper:
         """Go on with the sweep, ask about tombstones that have waited, and give up those whose
         owners do not answer.
         """
-        local = self._local
-        passed, self._ticked = min(now - self._ticked, config.POLL_MS_MAX), now
-        self._expiries = passed * config.EXPIRIES_PER_S / 1_000
-        for kept in self._outbox.new_registers.values():
-            if kept and not is_hole(kept):
-                due, chore = due_at(decode_register(kept), local.settings.grace_ms)
-                self._sweep.note(kept, due)
-                self._expiries += chore is Chore.EXPIRE and due > local.cluster_wall
-        self._outbox.new_registers.clear()
+        self._note_commits()
+        if self._expiring:
+            self._expiring = {key: end for key, end in self._expiring.items() if end > now}
         self._sweep.on_tick(now)
         while self._asked and next(iter(self._asked.values())).due <= now:
             self._asked.popitem(last=False)
         while self._burials and next(iter(self._burials.values())).due <= now:
             self._ask(self._burials.popitem(last=False)[1])
+
+    def _note_commits(self) -> None:
+        """Tell the sweep of the registers that were written, and count the expiries that they end
+        or pay for.
+        """
+        local = self._local
+        wall, lasting = local.cluster_wall, 0
+        for key, kept in self._outbox.new_registers.items():
+            if kept and not is_hole(kept):
+                due, chore = due_at(decode_register(kept), local.settings.grace_ms)
+                self._sweep.note(kept, due)
+                if chore is not Chore.EXPIRE or due > wall:
+                    self._expiring.pop(key, None)
+                    lasting += chore is Chore.EXPIRE
+        self._outbox.new_registers.clear()
+        earned = self._earned + lasting * config.EXPIRIES_PER_WRITE / local.routes.ring.n
+        self._earned = min(earned, max(config.EXPIRIES_SAVED, lasting))
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

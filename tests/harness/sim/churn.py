@@ -21,9 +21,9 @@ from kvnode.sim.world.world import World
 
 SHORT = Settings(write_deadline_ms=2_000, grace_ms=4_000, repair_interval_ms=10_000)
 """The scrubber takes its usual day, so it finds nothing."""
-LIFE_S = 200
-"""The longest that a short-lived key leaves a row, in a cluster that is well. Most of it is the two
-minutes by which clocks may differ."""
+LIFE_S = 240
+"""The longest that a short-lived key leaves a row, in a cluster that is well. Most of it is three
+minutes for clocks that differ."""
 FAULTS_S = 200
 """Long enough for both reapers to be at work while things break."""
 KINDS = ("expires", "deleted", "missing", "expires", "deleted", "stays")

@@ -50,12 +50,28 @@ def test_sessions_that_expire_leave_a_number_of_rows_that_levels_off() -> None:
 def test_the_sweep_keeps_up_with_writes_far_beyond_its_own_pace(
     command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its fixed rates are cut to a tenth of the load. Commands on missing keys leave promises."""
+    """Its fixed pace is cut to a tenth of the load. Commands on missing keys leave promises."""
     monkeypatch.setattr(config, "SWEEP_ROWS_PER_S", 2)
-    monkeypatch.setattr(config, "EXPIRIES_PER_S", 0.5)
+    monkeypatch.setattr(config, "EXPIRIES_AT_ONCE", 0)
     monkeypatch.setattr(config, "SWEEP_PAGE", 4)
     rows = registers_under(started(), command, rate=20, seconds=100)
     assert max(rows) <= 2 * 20 * 27
+
+
+def test_many_keys_that_expire_at_once_leave_room_for_clients() -> None:
+    """The disks are slow. Rounds that are begun faster than they end would all miss their deadline."""
+    world = started()
+    for number in range(150):
+        world.wait(world.put(f"k{number}", "v", "n1", mode="strong", ttl_ms=3_000))
+    for node in world.nodes.values():
+        node.node._registering.reaper._earned = 0
+        node.disk.commit = (2_000, 2_000)
+    loads = []
+    while any(counted(world)):
+        assert world.now_ms < 20_000
+        world.run(100)
+        loads += [node.node._proposer.load for node in world.nodes.values()]
+    assert config.EXPIRIES_AT_ONCE <= max(loads) <= 2 * config.EXPIRIES_AT_ONCE
 
 
 def test_a_tombstone_under_the_promise_of_a_refused_write_goes_and_the_promise_holds() -> None:
