@@ -20,6 +20,10 @@ REPLAY_BYTES_MAX = 32 * 1024 * 1024
 and over do not make it larger, but the log, and so the time that a start takes: a replay takes a second for
 5 to 15 MB."""
 
+LOG_BYTES_MIN, LOG_SHARE = 5 * 1024 * 1024, 0.25
+"""In a small store a flush begins sooner: after so many bytes of batches, plus this share of the live
+bytes. The log's file holds up to twice that, and does not shrink."""
+
 LOG_CHECKPOINT_BYTES = 4 * 1024 * 1024
 """Bytes of batches after which the log's WAL is copied into its file, behind the acks."""
 
@@ -43,12 +47,13 @@ FLUSH_BYTES = 1024 * 1024
 FLUSH_STATEMENTS = 8
 """Statements in one transaction of a flush. A checkpoint follows each transaction."""
 
-FLUSHED_BY_FILL, FLUSH_SPREAD_S = 0.8, 30
-"""A flush beside requests takes its time, but plans to be done when the next memtable is this full,
-and after this many seconds."""
+FLUSH_BURST_S, FLUSH_REST_FACTOR = 0.002, 8
+"""Beside requests a flush rests each time it has used this much CPU: so many times as long while the
+next memtable is empty, less as that fills, and not at all once it is full."""
 
-FLUSH_REST_S = 0.02
-"""How long a flush that is ahead of that plan rests, before it looks again."""
+FLUSH_EARLY = 0.25
+"""A node flushes earlier than its limits ask by up to this share, which its name decides. So the owners
+of a key, who get the same writes, do not all flush at once."""
 
 MEMTABLE_FACTOR_MAX = 2
 """How many times its bound the next memtable may grow to while a flush runs. Then the node stops
@@ -81,6 +86,9 @@ ENTRY_OVERHEAD_BYTES = 300
 """Measured size of Python's objects around a record in memory: headers, the struct, its place in a
 dict."""
 
+CACHE_GENERATIONS = 6
+"""Flushed memtables and other closed generations in the cache. A miss looks into each."""
+
 TABLE_CACHE_KB = 8 * 1024
 """SQLite's own page cache, on the connection that reads the table; or RocksDB's cache of blocks."""
 
@@ -91,8 +99,9 @@ comes first; memory is taken only as it is used."""
 ROCKS_ARENA_BYTES = 1024 * 1024
 """The pieces in which that buffer takes memory."""
 
-ROCKS_PAUSE_S = 0.0001
-"""How long a flush to RocksDB leaves the interpreter to the loop after each batch."""
+ROCKS_PAUSE_S, ROCKS_STALL_S = 0.0001, 0.02
+"""How long a flush to RocksDB leaves the interpreter to the loop after each batch, and how long it waits
+after one that RocksDB did not take."""
 
 ROCKS_TEXT_LOG_BYTES, ROCKS_TEXT_LOGS = 1024 * 1024, 2
 """Size and number of the files in which RocksDB tells what it does. The oldest one is deleted."""

@@ -7,19 +7,24 @@ import sqlite3
 import time
 from collections.abc import Callable
 from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.values.store import GONE
+from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.hashtree import HashTree, leaf_of
+from kvnode.core.values.store import GONE, Aside
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId
 from kvnode.shell.sqlite.directory import open_to_read
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.sqlite.flusher import is_ahead
+from kvnode.shell.sqlite.memtable import Memtable
+from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.shell.sqlite import (
     NO_FLUSH,
@@ -33,6 +38,8 @@ from tests.harness.shell.sqlite import (
     turn_found,
 )
 from tests.harness.shell.store import everything, held, wait
+
+PROMISE = encode_register(Register(Ballot(5, 1), NO_BALLOT, b""))
 
 
 def test_what_was_written_is_there_after_a_restart(tmp_path: Path) -> None:
@@ -154,7 +161,7 @@ def test_the_cache_keeps_to_its_bound(tmp_path: Path) -> None:
         settle(engine, 1)
         for i in range(1_000):
             engine.get(b"%04d" % i)
-        kept = len(engine._layers.cache._young) + len(engine._layers.cache._old)
+        kept = len(engine._layers.cache)
         assert 30 < kept <= 50_000 // (500 + config.ENTRY_OVERHEAD_BYTES) + 1
 
 
@@ -186,12 +193,72 @@ def test_a_write_during_a_flush_is_not_hidden_by_what_was_flushed(
         assert engine.get(b"k") == held(b"new", 2)
 
 
-def test_a_flush_plans_to_end_before_the_next_one_is_due() -> None:
-    """And within its time on a node that writes little or nothing."""
-    assert is_ahead(done=0.5, fill=0.2, took_s=1)
-    assert not is_ahead(done=0.5, fill=0.5, took_s=1)
-    assert not is_ahead(done=2, fill=config.FLUSHED_BY_FILL, took_s=1)
-    assert not is_ahead(done=2, fill=0.2, took_s=config.FLUSH_SPREAD_S)
+def test_keys_that_fit_into_the_cache_are_not_read_again_after_later_flushes(
+    tmp_path: Path,
+) -> None:
+    """Three flushes of other keys each."""
+    with opening(tmp_path / "n1", Settings(memtable_bytes=0)) as engine:
+        for turn in (1, 2, 3):
+            engine.submit(turn, {b"%d" % turn: held(b"v")}, Aside({}, {}, {b"%d" % turn: PROMISE}))
+            settle(engine, turn)
+        misses = engine.stats().counters["cache_misses"]
+
+        found = [(engine.get(key), engine.register(key)) for key in (b"1", b"2", b"3")]
+
+        assert found == [(held(b"v"), PROMISE)] * 3
+        assert engine.stats().counters["cache_misses"] == misses
+
+
+def test_flushed_memtables_keep_to_the_bound_of_the_cache(tmp_path: Path) -> None:
+    with opening(tmp_path / "n1", Settings(memtable_bytes=0, cache_bytes=50_000)) as engine:
+        for turn in range(1, 6):
+            engine.submit(turn, {b"%d:%d" % (turn, i): held(bytes(500)) for i in range(25)})
+            settle(engine, turn)
+        assert len(engine._layers.cache) == 50
+
+
+def test_the_log_of_a_small_store_stays_small(tmp_path: Path) -> None:
+    """A megabyte of keys is written sixty times over."""
+    with opening(tmp_path / "n1", Settings()) as engine:
+        for turn in range(1, 601):
+            keys = (b"%d:%d" % (turn % 10, i) for i in range(10))
+            engine.submit(turn, dict.fromkeys(keys, held(Random(turn).randbytes(9_990), turn)))
+            settle(engine, turn)
+        stats = engine.stats()
+    assert stats.disk_bytes < 3 * stats.value_bytes + 16_000_000
+
+
+def test_nodes_that_get_the_same_writes_flush_at_different_times(tmp_path: Path) -> None:
+    first_flush = set()
+    for node in ("n1", "n2", "n3"):
+        settings = Settings(memtable_bytes=20_000)
+        with closing(SqliteEngine(tmp_path / node, node, "none", settings)) as engine:
+            turn = 0
+            while not engine._frozen_turn:
+                turn += 1
+                engine.submit(turn, {b"%d" % turn: held(b"v")})
+            first_flush.add(turn)
+    assert len(first_flush) == 3
+
+
+def test_no_part_of_a_flush_passes_over_all_keys_without_a_rest() -> None:
+    """Its CPU time between two chances to rest, as a share of the whole. The keys are in the table
+    already, so that the pass over their places makes no statement.
+    """
+    memtable, record = Memtable(), held(b"v")
+    for number in range(40_000):
+        key = b"%d" % (number * 7_919 % 40_000)
+        memtable.records[key], memtable.replaced[key] = record, 1
+        memtable.place(key, leaf_of(key))
+
+    def bursts() -> list[float]:
+        times = [time.thread_time()]
+        for _ in Steps(1, 256, lambda: times.append(time.thread_time())).of(memtable, HashTree()):
+            times.append(time.thread_time())
+        return [after - before for before, after in pairwise(times)]
+
+    least = [min(burst) for burst in zip(bursts(), bursts(), bursts(), strict=True)]
+    assert max(least) < sum(least) / 50
 
 
 @pytest.mark.parametrize("read", [SqliteEngine.get, SqliteEngine.register])
@@ -203,13 +270,14 @@ def test_a_flush_rests_for_as_long_as_reads_come(
         rests: list[float] = []
 
         def rest(seconds: float) -> bool:
-            if seconds == config.FLUSH_REST_S:
+            if seconds != config.FORGET_PAUSE_S:
                 rests.append(seconds)
                 if len(rests) < 20:
                     read(engine, b"k")
             return False
 
-        monkeypatch.setattr(config, "FLUSH_SPREAD_S", 1_000_000)
+        monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
+        monkeypatch.setattr(config, "FLUSH_ROWS", 5)
         monkeypatch.setattr(engine._flusher._stopping, "wait", rest)
         engine.submit(1, {b"k": held(bytes(9_000)), **{b"%d" % n: held(b"v") for n in range(100)}})
         settle(engine, 1)

@@ -13,14 +13,12 @@ those of `kvnode/shell/sqlite/steps.py`.
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Iterator
 
 from kvnode import config
-from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
+from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE
-from kvnode.protocol.ring import SLOTS
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.rocks.table import (
     FACT,
@@ -41,6 +39,7 @@ from kvnode.shell.sqlite.format import (
     encode_register_row,
     encode_row,
 )
+from kvnode.shell.sqlite.steps import slots_of
 from kvnode.shell.wake import Wake
 
 UNCOMPRESSED = sys.maxsize
@@ -66,15 +65,10 @@ class RocksFlusher(FlushThread):
 
     def _copy(self, job: Flush) -> bool:
         """Hand all rows to RocksDB. False if the thread was told to stop before."""
-        memtable = job.memtable
-        keys = len(memtable.records) + len(memtable.registers)
-        rows = 1 + len(memtable.hints) + 2 * keys + min(keys, SLOTS)
-        done, began = 0, time.monotonic()
         for batch in self._batches(job):
             if not self._apply(batch, {"logged": job.logged, "flushing": 1}):
                 return False
-            done += len(batch)
-            self._rest(done / rows, began)
+            self._rest()
         return self._apply([], {"mark": job.mark, "flush": job.number, "flushing": 0})
 
     def _apply(self, batch: list[Change], marks: dict[str, int]) -> bool:
@@ -83,7 +77,7 @@ class RocksFlusher(FlushThread):
         while not self._stopping.wait(pause):
             if self._database.write(batch + meta_rows(self._counts | marks)):
                 return True
-            pause = config.FLUSH_REST_S
+            pause = config.ROCKS_STALL_S
         return False
 
     def _batches(self, job: Flush) -> Iterator[list[Change]]:
@@ -115,7 +109,7 @@ class RocksFlusher(FlushThread):
             self._count(old, counted(key, memtable.weights[key]))
             row = encode_register_row(key, register) if register else None
             yield _placed(REGISTER + key, leaf_of(key), row)
-        for slot in memtable.mended | {leaf // SLOT_LEAVES for leaf in memtable.leaves}:
+        for slot in slots_of(memtable, self._rest):
             now = job.tree.page(slot)  # first: if there is no copy after this, it had not changed
             yield [(numbered(PAGE, slot), encode_page(slot, memtable.pages.get(slot, now)))]
 

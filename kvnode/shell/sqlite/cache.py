@@ -1,24 +1,34 @@
 """The hot cache: recently used records and registers, bounded by bytes.
 
-Promises: never holds more than its bound and one entry; a hit costs one or two dict lookups.
-Never: is asked for a key that is in a memtable.
+Promises: never holds more than its bound and one entry; a lookup costs one dict lookup for each
+generation. Never: is asked for a key that is in a memtable, or has a key in two generations.
 
-It keeps two generations instead of a linked list. A hit in the old one moves to the young one. When
-the young one has half of the bound it becomes the old one, and the old one is dropped.
+It keeps a few generations instead of a linked list. A hit in an older one moves to the young one, which
+is closed when it has a share of the bound. The oldest generation is dropped when all are over the bound.
 
-What was written last is hot, too. So a memtable that was flushed takes the place of the old generation,
-as it is. Keys that were written again during its flush are out of date in it. Those stand in the next
-memtable, which hides them until it is flushed itself, and takes this place in turn.
+What was written last is hot, too. So a memtable that was flushed becomes a generation as it is, less
+the keys that were written again during its flush.
 """
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from kvnode import config
 from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import ABSENT, Held
-from kvnode.shell.sqlite.memtable import EMPTY, Emptied, Memtable
+from kvnode.shell.sqlite.memtable import Emptied, Memtable
 
 Cached = bytes | tuple[bytes]
+
+
+class Generation(Struct, gc=False):
+    """Entries that are dropped together."""
+
+    records: dict[Cached, Held] | dict[bytes, Held]
+    registers: dict[bytes, bytes]
+    """Those of a flushed memtable. Registers that were read are among `records`."""
+    bytes: int
 
 
 class HotCache:
@@ -26,20 +36,21 @@ class HotCache:
     bound.
     """
 
-    __slots__ = ("_bytes", "_bytes_max", "_flushed", "_old", "_room", "_young", "hits", "misses")
+    __slots__ = ("_bytes_max", "_older", "_room", "_young", "_young_bytes", "hits", "misses")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._room = bytes_max // 2
-        """How large the young generation may grow."""
-        self._flushed = EMPTY
-        """Invariant: the memtable that was flushed last, or none. Beside one, `_old` is empty."""
+        self._room = bytes_max
+        """The bound less the bytes of all generations."""
         self._young: dict[Cached, Held] = {}
-        self._old: dict[Cached, Held] = {}
-        self._bytes = 0
-        """Bytes of the young generation."""
+        self._young_bytes = 0
+        self._older: list[Generation] = []
+        """The newest first."""
         self.hits = 0
         self.misses = 0
+
+    def __len__(self) -> int:
+        return len(self._young) + sum(len(g.records) + len(g.registers) for g in self._older)
 
     def get(self, key: Cached) -> Held | None:
         """The record of a key; None if it is not here."""
@@ -57,41 +68,57 @@ class HotCache:
         """Keep a record that is not here yet."""
         assert key not in self._young
         self._young[key] = held
-        self._bytes += entry_bytes(key, held)
-        if self._bytes > self._room:
-            self._old, self._young, self._bytes = self._young, {}, 0
-            self._flushed, self._room = EMPTY, self._bytes_max // 2
+        size = entry_bytes(key, held)
+        self._young_bytes += size
+        self._room -= size
+        if self._young_bytes > self._bytes_max // 2:
+            self._older.insert(0, Generation(self._young, {}, self._young_bytes))
+            self._young, self._young_bytes = {}, 0
+        if self._room < 0:
+            self._evict()
 
     def take(self, key: Cached) -> Held | None:
         """Remove the record of a key that is being written, and return it."""
         held = self._young.pop(key, None)
         if held is None:
             return self._take_old(key)
-        self._bytes -= entry_bytes(key, held)
+        size = entry_bytes(key, held)
+        self._young_bytes -= size
+        self._room += size
         return held
 
     def _take_old(self, key: Cached) -> Held | None:
-        flushed = self._flushed
-        if flushed is EMPTY:
-            return self._old.pop(key, None)
-        if isinstance(key, bytes):
-            held = flushed.records.pop(key, None)
-            return None if held is GONE else held
-        register = flushed.registers.pop(key[0], None)
-        return Held(register, ABSENT) if register else None
+        for generation in self._older:
+            held = generation.records.pop(key, None)  # type: ignore[arg-type]
+            if held is None and isinstance(key, tuple):
+                register = generation.registers.pop(key[0], None)
+                held = None if register is None else Held(register, ABSENT)
+            if held is not None:
+                size = entry_bytes(key, held)
+                generation.bytes -= size
+                self._room += size
+                return None if held is GONE else held
+        return None
 
     def inherit(self, flushed: Memtable) -> list[Emptied]:
         """Keep the records and registers of a memtable that is in the table now, if they fit. Returns
         what nobody needs any more.
         """
-        unused = self._flushed.contents if self._flushed is not EMPTY else []
-        left = self._bytes_max - flushed.bytes
-        if left < self._bytes:
-            self._flushed, self._room = EMPTY, self._bytes_max // 2
-            return unused + flushed.contents
-        unused.append(self._old)
-        self._flushed, self._old, self._room = flushed, {}, min(left, self._bytes_max // 2)
-        return unused
+        if flushed.bytes + self._young_bytes > self._bytes_max:
+            return flushed.contents
+        self._older.insert(0, Generation(flushed.records, flushed.registers, flushed.bytes))
+        self._room -= flushed.bytes
+        for key in flushed.rewritten:
+            self._take_old(key)
+        return self._evict()
+
+    def _evict(self) -> list[Emptied]:
+        dropped: list[Emptied] = []
+        while self._older and (self._room < 0 or len(self._older) > config.CACHE_GENERATIONS):
+            oldest = self._older.pop()
+            self._room += oldest.bytes
+            dropped += oldest.records, oldest.registers
+        return dropped
 
 
 def entry_bytes(key: Cached, held: Held) -> int:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import select
 import time
+import zlib
 from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
@@ -42,6 +43,11 @@ SYNCHRONOUS = {"fsync": "FULL", "os": "NORMAL", "none": "NORMAL"}
 power cut leaves a log that can be read."""
 
 
+def haste_of(node: str) -> float:
+    """By what factor a node takes its memtable for fuller than it is."""
+    return 1 / (1 - config.FLUSH_EARLY * zlib.crc32(node.encode()) / 2**32)
+
+
 class SqliteEngine:
     """An open data directory. Only the loop's thread calls it."""
 
@@ -51,6 +57,7 @@ class SqliteEngine:
         """Open or create the directory, and replay what the table lacks. Raises `StoreFailed`."""
         self.durability = durability
         self._settings = settings
+        self._haste = haste_of(node)
         self._frozen_turn = 0
         self._frozen_mark = 0
         self._frozen_bytes = 0
@@ -193,9 +200,12 @@ class SqliteEngine:
         if aside is not None:
             layers.set_aside(aside)
         self._flusher.served = True
-        self._flusher.fill = fill = max(
+        log_bytes = min(
+            config.REPLAY_BYTES_MAX, config.LOG_BYTES_MIN + config.LOG_SHARE * layers.value_bytes
+        )
+        self._flusher.fill = fill = self._haste * max(
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
-            (self._log.appended_bytes - self._frozen_bytes) / config.REPLAY_BYTES_MAX,
+            (self._log.appended_bytes - self._frozen_bytes) / log_bytes,
         )
         if fill > 1 and layers.frozen is EMPTY:
             self._freeze()

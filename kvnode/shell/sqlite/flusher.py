@@ -9,9 +9,9 @@ of ours.
               └─ transaction ─┘                                              the loop drops the memtable
 
 The thread keeps its bursts short and waits for each statement: Python has one interpreter lock, and
-while this thread holds it the loop waits. Under load it also rests between statements: at full speed a
-flush takes half of a node's time for some seconds, and all owners of a key flush at the same moment.
-It only has to be done before the next memtable is full (`is_ahead`).
+while this thread holds it the loop waits. Under load it also rests, in proportion to the CPU time that
+it has used: at full speed a flush takes half of a node's time for some seconds. It only has to be done
+before the next memtable is full, so the rests get shorter as that fills.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from kvnode import config
 from kvnode.core.values.hashtree import HashTree
 from kvnode.shell.sqlite.format import decode_meta, encode_meta
 from kvnode.shell.sqlite.memtable import Emptied, Memtable
-from kvnode.shell.sqlite.steps import Steps, rows_of
+from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.sqlite.worker import CHECKPOINT, Worker
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
@@ -51,13 +51,6 @@ class Flush(Struct, frozen=True, eq=False):
     """Whether the index was found damaged: the next start builds it again."""
 
 
-def is_ahead(done: float, fill: float, took_s: float) -> bool:
-    """Whether a flush that has `done` this share of its work is ahead of time. `fill` says how full the
-    next memtable is.
-    """
-    return min(done, 1) > max(fill / config.FLUSHED_BY_FILL, took_s / config.FLUSH_SPREAD_S)
-
-
 class FlushThread(Thread, ABC):
     """The one thread that writes to the table."""
 
@@ -73,6 +66,8 @@ class FlushThread(Thread, ABC):
         """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
         self.served = False
         """Whether the loop has read or written a key since the last rest. The loop sets it."""
+        self._rested = 0.0
+        """This thread's CPU time at its last rest."""
 
     # ---- what the loop calls ---------------------------------------------------------------
 
@@ -118,11 +113,14 @@ class FlushThread(Thread, ABC):
     def _write(self, job: Flush) -> None:
         """Do a flush, and put it into `finished` once it is durable. Raises `StoreFailed`."""
 
-    def _rest(self, done: float, began: float) -> None:
-        """Leave the time to requests, for as long as some come and the flush is ahead."""
-        while self.served and is_ahead(done, self.fill, time.monotonic() - began):
-            self.served = False
-            self._stopping.wait(config.FLUSH_REST_S)
+    def _rest(self) -> None:
+        """Leave the time to requests, if some come and this thread has had a burst of work."""
+        used = time.thread_time() - self._rested
+        if used >= config.FLUSH_BURST_S:
+            self._rested += used
+            if self.served and self.fill < 1:
+                self.served = False
+                self._stopping.wait(used * config.FLUSH_REST_FACTOR * (1 - self.fill))
 
     def _close(self, seconds: float) -> bool:
         """Close what this thread has open. False if that did not happen in time."""
@@ -143,7 +141,7 @@ class Flusher(FlushThread):
         super().__init__(wake)
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
-        self._steps = Steps(boot, compress_min)
+        self._steps = Steps(boot, compress_min, self._rest)
         self._keys = self._count("keys")
         self._value_bytes = self._count("value_bytes")
 
@@ -154,13 +152,11 @@ class Flusher(FlushThread):
     def _write(self, job: Flush) -> None:
         keys, value_bytes = self._keys, self._value_bytes
         counts = {"logged": job.logged}
-        rows, done, began = rows_of(job.memtable), 0, time.monotonic()
         for number, step in enumerate(self._steps.of(job.memtable, job.tree), 1):
             self._worker.ask(step.sql, step.args)
             keys += step.keys
             value_bytes += step.value_bytes
-            done += step.rows
-            self._rest(done / rows, began)
+            self._rest()
             if number % config.FLUSH_STATEMENTS == 0:
                 self._commit(counts | {"keys": keys, "value_bytes": value_bytes})
                 if self._stopping.is_set():

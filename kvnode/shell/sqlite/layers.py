@@ -425,10 +425,12 @@ class Layers:
             self._doubtful.add(leaf)  # as in `_replace`
             old = register
         self.cache.take((key,))
-        self.register_rows += bool(register) - bool(old)
         was = weigh(old)
+        self.register_rows += bool(register) - bool(old)
         if old:
             self.memtable.replaced_registers[key] = counted(key, was)
+        if key in self.frozen.registers:
+            self.frozen.rewritten.append((key,))
         self.memtable.place(key, leaf)
         self.memtable.register_order.fresh.append(key)
         self._registers_kept = self._register_leaves[leaf] = True
@@ -481,8 +483,10 @@ class Layers:
         """Remember which record the memtable's first one of this key replaces, and return it;
         `GONE` where there is none.
         """
-        old = self.frozen.records.get(key) or self.cache.take(key)
-        if old is None:
+        old = self.frozen.records.get(key)
+        if old is not None:
+            self.frozen.rewritten.append(key)
+        elif (old := self.cache.take(key)) is None:
             if key in self._absent:
                 self._absent.discard(key)
                 return GONE

@@ -1,6 +1,7 @@
 """The memtable: recent writes, and what they replace in the table.
 
-Promises: a read costs one dict lookup. Never: changes during its flush, except for `pages`.
+Promises: a read costs one dict lookup. Never: changes during its flush, except for `pages` and
+`rewritten`.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import Protocol
 from kvnode import config
 from kvnode.core.values.marks import Weight
 from kvnode.core.values.order import KeyOrder
-from kvnode.core.values.store import GONE, Aside, Hint, HintKey
+from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
 
 
@@ -29,7 +30,7 @@ class Memtable:
 
     __slots__ = (
         "bytes", "crowded", "facts", "hints", "leaves", "mended", "order", "pages", "records",
-        "register_order", "registers", "replaced", "replaced_registers", "weights",
+        "register_order", "registers", "replaced", "replaced_registers", "rewritten", "weights",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -50,6 +51,8 @@ class Memtable:
         self.pages: dict[int, bytes] = {}
         """Slot -> its leaves as they were at the freeze. Filled only for slots that were written to
         since."""
+        self.rewritten: list[bytes | tuple[bytes]] = []
+        """Keys that were written again since the freeze, as the cache names them."""
         self.hints: dict[HintKey, Hint | None] = {}
         self.facts: dict[str, bytes] = {}
         self.registers: dict[bytes, bytes] = {}
@@ -82,15 +85,6 @@ class Memtable:
         """Note that this memtable has a key of this leaf."""
         if self.leaves.setdefault(leaf, key) is not key:
             self.crowded.setdefault(leaf, []).append(key)
-
-    def is_new(self, key: bytes) -> bool:
-        """Whether the flush will add a row, record or register, for a key that has none in the
-        table now.
-        """
-        held = self.records.get(key, GONE)
-        if held is not GONE and key not in self.replaced:
-            return True
-        return bool(self.registers.get(key)) and key not in self.replaced_registers
 
     def set_aside(self, aside: Aside) -> None:
         """Take in hints and facts. They count towards the size, so that a node that gets nothing else

@@ -2,8 +2,8 @@
 
 Promises: after every statement the index (`places`) names all rows there are, and maybe some that
 are gone; each statement is bounded in rows and bytes; after the last one the saved leaves agree
-with the rows. Never: commits, or walks a B-tree twice: each part is written in the order of its
-table.
+with the rows. Never: commits, passes over all keys without a chance to rest, or walks a B-tree
+twice: each part is written in the order of its table.
 
     hints, facts ─► places of new rows ─► rows, registers ─► places of dropped rows ─► saved leaves
                     in leaf order         in key order       in leaf order             in slot order
@@ -16,9 +16,9 @@ touches. No other leaf can be wrong, and the next flush saves these.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from heapq import merge
-from itertools import chain
+from itertools import chain, islice
 from typing import TypeVar
 
 from msgspec import Struct
@@ -27,7 +27,6 @@ from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, leaf_of
 from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE, HintKey
-from kvnode.protocol.ring import SLOTS
 from kvnode.shell.sqlite.format import (
     encode_fact,
     encode_hint,
@@ -47,6 +46,9 @@ NEITHER = (
 )
 
 Sortable = TypeVar("Sortable", bytes, HintKey)
+T = TypeVar("T")
+Rest = Callable[[], None]
+"""Called every so many keys of a pass that may make no statement."""
 
 
 class Statement(Struct, frozen=True):
@@ -56,20 +58,13 @@ class Statement(Struct, frozen=True):
     args: tuple[object, ...]
     keys: int = 0
     value_bytes: int = 0
-    rows: int = 0
-
-
-def rows_of(memtable: Memtable) -> int:
-    """About how many rows the flush of a memtable writes; at least one."""
-    keys = len(memtable.records) + len(memtable.registers)
-    places = keys - len(memtable.replaced) - len(memtable.replaced_registers)
-    return 1 + len(memtable.hints) + places + keys + min(len(memtable.leaves), SLOTS)
 
 
 class Steps:
     """Turns one memtable after another into statements. Only the flusher's thread calls it."""
 
-    def __init__(self, boot: int, compress_min: int) -> None:
+    def __init__(self, boot: int, compress_min: int, rest: Rest) -> None:
+        self._rest = rest
         self._boot = boot
         self._compress_min = compress_min
 
@@ -80,21 +75,17 @@ class Steps:
         )
         yield from self._hints(memtable)
         yield from _facts(memtable)
-        leaves = in_leaf_order(memtable.leaves)
         gone: list[bytes] = []
-        yield from _new_places(memtable, leaves)
+        yield from _new_places(memtable, self._rest)
         yield from self._rows(memtable, gone)
-        yield from _registers(memtable, gone)
-        yield from _dropped_places(gone)
-        slots = {leaf // SLOT_LEAVES: None for leaf in leaves}
-        yield from _pages(
-            memtable, tree, sorted(memtable.mended | slots.keys()) if memtable.mended else slots
-        )
+        yield from _registers(memtable, gone, self._rest)
+        yield from _dropped_places(gone, self._rest)
+        yield from _pages(memtable, tree, slots_of(memtable, self._rest))
 
     def _hints(self, memtable: Memtable) -> Iterator[Statement]:
         kept = Gathered("INSERT OR REPLACE INTO hints VALUES ", "(?,?,?)", ",")
         delivered = Gathered("DELETE FROM hints WHERE ", "(owner=? AND key=?)", " OR ")
-        for of in in_order(memtable.hints):
+        for of in in_order(memtable.hints, self._rest):
             hint = memtable.hints[of]
             if hint is None:
                 delivered.add(*of)
@@ -110,7 +101,7 @@ class Steps:
         """Write and delete rows, and collect the deleted keys in `gone`."""
         written = Gathered("INSERT OR REPLACE INTO kv VALUES ", "(?,?)", ",")
         dropped = Gathered("DELETE FROM kv WHERE ", "key=?", " OR ")
-        for key in in_order(memtable.records):
+        for key in in_order(memtable.records, self._rest):
             held = memtable.records[key]
             if held is GONE:
                 gathered = dropped
@@ -137,11 +128,11 @@ def _facts(memtable: Memtable) -> Iterator[Statement]:
             yield Statement("DELETE FROM facts WHERE name=?", (name,))
 
 
-def _registers(memtable: Memtable, gone: list[bytes]) -> Iterator[Statement]:
+def _registers(memtable: Memtable, gone: list[bytes], rest: Rest) -> Iterator[Statement]:
     """Write and delete registers, and collect the deleted keys in `gone`."""
     written = Gathered("INSERT OR REPLACE INTO registers VALUES ", "(?,?)", ",")
     dropped = Gathered("DELETE FROM registers WHERE ", "key=?", " OR ")
-    for key in in_order(memtable.registers):
+    for key in in_order(memtable.registers, rest):
         register = memtable.registers[key]
         gathered = written if register else dropped
         if register:
@@ -160,29 +151,45 @@ def _registers(memtable: Memtable, gone: list[bytes]) -> Iterator[Statement]:
     yield from chain(written.rest(), dropped.rest())
 
 
-def _new_places(memtable: Memtable, leaves: list[int]) -> Iterator[Statement]:
-    gathered = Gathered("INSERT OR IGNORE INTO places VALUES ", "(?,?)", ",")
-    for leaf in leaves:
-        for key in memtable.keys_in(leaf):
-            if memtable.is_new(key):
-                gathered.add(leaf, key)
-                if gathered.full:
-                    yield gathered.step()
-    yield from gathered.rest()
+def _new_places(memtable: Memtable, rest: Rest) -> Iterator[Statement]:
+    """Add the places of keys that get a row, record or register, and have none in the table now."""
+    new: list[bytes] = []
+    for keys in slices(memtable.records, rest):
+        new += [k for k in keys if k not in memtable.replaced and memtable.records[k] is not GONE]
+    for keys in slices(memtable.registers, rest):
+        new += [k for k in keys if k not in memtable.replaced_registers and memtable.registers[k]]
+    return _places(Gathered("INSERT OR IGNORE INTO places VALUES ", "(?,?)", ","), new, rest)
 
 
-def _dropped_places(gone: list[bytes]) -> Iterator[Statement]:
+def _dropped_places(gone: list[bytes], rest: Rest) -> Iterator[Statement]:
     """Delete the places of keys that have neither a record nor a register any more."""
     gathered = Gathered("DELETE FROM places WHERE (", "(leaf=? AND key=?)", " OR ", NEITHER)
-    of_leaf: dict[int, list[bytes]] = {}
-    for key in gone:
-        of_leaf.setdefault(leaf_of(key), []).append(key)
-    for leaf in in_leaf_order(of_leaf):
-        for key in of_leaf[leaf]:
+    return _places(gathered, gone, rest)
+
+
+def _places(gathered: Gathered, keys: list[bytes], rest: Rest) -> Iterator[Statement]:
+    """Statements about the places of these keys, in leaf order. Leaves are spread evenly, so they are
+    put in piles first: leaves of two piles need not be compared.
+    """
+    piles: list[list[tuple[int, bytes]]] = [[] for _ in range(LEAVES >> PILE_BITS)]
+    for some in slices(keys, rest):
+        for key in some:
+            leaf = leaf_of(key)
+            piles[leaf >> PILE_BITS].append((leaf, key))
+    while piles:
+        for leaf, key in sorted(piles.pop(0)):
             gathered.add(leaf, key)
             if gathered.full:
                 yield gathered.step()
     yield from gathered.rest()
+
+
+def slots_of(memtable: Memtable, rest: Rest) -> list[int]:
+    """The slots whose leaves a flush saves, in order."""
+    slots = set(memtable.mended)
+    for leaves in slices(memtable.leaves, rest):
+        slots.update([leaf // SLOT_LEAVES for leaf in leaves])
+    return sorted(slots)
 
 
 def _pages(memtable: Memtable, tree: HashTree, slots: Iterable[int]) -> Iterator[Statement]:
@@ -235,25 +242,20 @@ class Gathered:
             args=tuple(self._args),
             keys=self.keys,
             value_bytes=self.value_bytes,
-            rows=self._rows,
         )
         self._args, self.full = [], False
         self._rows = self._bytes = self.keys = self.value_bytes = 0
         return step
 
 
-def in_order(keys: Collection[Sortable]) -> Iterator[Sortable]:
+def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
+    """All of these, some at a time, with a chance to rest after each slice."""
+    left = iter(those)
+    while some := list(islice(left, 4 * config.FLUSH_ROWS)):
+        yield some
+        rest()
+
+
+def in_order(keys: Iterable[Sortable], rest: Rest) -> Iterator[Sortable]:
     """Sort keys without holding the interpreter for one long sort."""
-    every = list(keys)
-    step = 4 * config.FLUSH_ROWS
-    return merge(*(sorted(every[at : at + step]) for at in range(0, len(every), step)))
-
-
-def in_leaf_order(leaves: Iterable[int]) -> list[int]:
-    """Sort leaves. They are spread evenly, so they are put in piles first: leaves of two piles need
-    not be compared.
-    """
-    piles: list[list[int]] = [[] for _ in range(LEAVES >> PILE_BITS)]
-    for leaf in leaves:
-        piles[leaf >> PILE_BITS].append(leaf)
-    return [leaf for pile in piles for leaf in sorted(pile)]
+    return merge(*map(sorted, slices(keys, rest)))
