@@ -1,7 +1,8 @@
 """`make bench-expiry`: twenty minutes of 1,000 new keys a second that expire, as sessions do.
 
 Promises: prints rows, disk and memory of a node as they develop, and exits with 1 unless all three
-level off at the rate that was asked for. Never: reads a key: nothing but the nodes' own sweep finds the expired ones.
+level off at the rate that was asked for. Never: reads a key: only the nodes' own sweep finds the
+expired ones.
 
     python -m bench.expiry [SECONDS [RATE [ENGINE]]]
 """
@@ -18,6 +19,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
+
+import psutil
 
 from bench.page import publish, table
 from bench.systems import VALUE, kvnode
@@ -42,6 +45,8 @@ class Sample(NamedTuple):
     rows: int
     disk_mb: float
     memory_mb: float
+    cpu_s: float
+    """Of all nodes together, since their start."""
 
 
 class Sessions:
@@ -67,7 +72,8 @@ class Sessions:
                 self._idle.pop(0).sendall(command.encode())
                 self._next += 1 / self._rate
             for ready, _ in self._selector.select(0.005):
-                assert isinstance(connection := ready.fileobj, socket.socket)
+                connection = ready.fileobj
+                assert isinstance(connection, socket.socket)
                 if not (reply := connection.recv(4_096)):
                     raise ConnectionError("a node has closed its connection")
                 self.written += reply.startswith(b"+OK")
@@ -76,7 +82,7 @@ class Sessions:
                     self._idle.append(connection)
 
 
-def samples(client: Client, load: Sessions, seconds: float) -> Iterator[Sample]:
+def samples(client: Client, load: Sessions, seconds: float, pids: list[int]) -> Iterator[Sample]:
     """Run the load, and look at the nodes at even intervals."""
     began = time.monotonic()
     for number in range(1, SAMPLES + 1):
@@ -89,6 +95,7 @@ def samples(client: Client, load: Sessions, seconds: float) -> Iterator[Sample]:
             rows=max(report.counters["registers"] for report in reports),
             disk_mb=max(report.disk_bytes for report in reports) / 1e6,
             memory_mb=max(report.rss_bytes for report in reports) / 1e6,
+            cpu_s=sum(sum(psutil.Process(pid).cpu_times()[:2]) for pid in pids),
         )
 
 
@@ -101,7 +108,7 @@ def main() -> int:
     """Measure, and print the curve. A run of the full length and rate writes its section."""
     given = sys.argv[1:] + [str(SECONDS), str(RATE), "sqlite"][len(sys.argv) - 1 :]
     seconds, rate, engine = int(given[0]), int(given[1]), given[2]
-    head = ("second", "keys written", "live keys", "rows", "disk, MB", "memory, MB")
+    head = ("second", "keys written", "live keys", "rows", "disk, MB", "memory, MB", "all CPU, s")
     seen: list[Sample] = []
     lines: list[list[str]] = []
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
@@ -111,7 +118,7 @@ def main() -> int:
         client = stack.enter_context(Client(running.connect))
         load = Sessions(running.addresses, stack, rate)
         print(*(f"{name:>13}" for name in head))
-        for sample in samples(client, load, seconds):
+        for sample in samples(client, load, seconds, running.pids):
             seen.append(sample)
             if len(seen) % (SAMPLES // LINES) == 0:
                 lines.append([f"{figure:,.0f}" for figure in highest(seen[-SAMPLES // LINES :])])

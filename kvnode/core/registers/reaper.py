@@ -347,7 +347,9 @@ class RegisterReaper:
         """
         ballot = tombstone.accepted
         assert ballot != NO_BALLOT, f"{key!r} would be dropped, and no floor would stand for it"
-        hinted = self._hints_since() <= time_to_wall(ballot.time) + config.CLOCK_AHEAD_MAX_MS
+        version = decode_record(tombstone.value)[0]
+        recent = self._hints_since() <= time_to_wall(ballot.time) + config.CLOCK_AHEAD_MAX_MS
+        hinted = recent and bool(version.past or version.author)  # else it covers nothing
         try:
             if hinted or self._outbox.read(key) is not None:
                 self._outbox.merge(key, tombstone.value)
