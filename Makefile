@@ -55,6 +55,11 @@ bench-doors bench-costs bench-steady: bench-%: setup
 bench-keys: setup
 	$(BIN)/python -m bench.keys $(FOR)
 
+# Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
+.PHONY: bench-expiry
+bench-expiry: setup
+	$(BIN)/python -m bench.expiry $(FOR)
+
 # The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).
 .PHONY: bench-engines
 bench-engines: setup
