@@ -16,6 +16,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.client.errors import Invalid, NoEndpoint
+from kvctl.output import suggest
 from kvnode.net.resolver import look_up
 from kvnode.protocol.names import NotAnAddress, read_addresses
 
@@ -178,7 +179,7 @@ def raise_if_stopped(found: Endpoints) -> None:
     kind, _, name = found.origin.partition(" ")
     if kind != "cluster" or has_process(home() / "clusters" / name):
         return
-    again = "kvctl up" if name == "local" else f"kvctl up --name {name}"
+    again = "kvctl up" if name == "local" else suggest("kvctl up --name {}", name)
     raise NoEndpoint(f"cluster {name} is stopped", f"{again} starts it with its data")
 
 

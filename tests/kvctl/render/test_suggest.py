@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import ast
+import re
 import subprocess
 
 from kvctl.client.errors import Conflict
 from kvctl.output import suggest
+from tests.harness.source import SOURCES, nodes
 
 KEYS = (b"u:a b; echo HI", b"$(echo x)", b"`id`", b"it's", b"a\nb", b"\xff'\\", b"{}", b"*", b"~")
 
@@ -40,3 +43,17 @@ def test_a_key_is_put_into_a_hint_once() -> None:
     key = b"a KEY;echo HI"
     error = Conflict("", "kvctl explain KEY").about(key).about(key)
     assert words_of(error.hint) == [b"explain", key]
+
+
+def test_no_command_for_the_user_is_built_by_an_f_string() -> None:
+    command = re.compile(r"\b(kvctl|kvnode|redis-cli)(?! has| reads| report:)( [\w:-]+)+[ =]\0")
+    wrong = [
+        f"{path}:{node.lineno}"
+        for path in SOURCES
+        for node in nodes(path)
+        if path.startswith("kvctl/") and isinstance(node, ast.JoinedStr)
+        if command.search(
+            "".join(str(v.value) if isinstance(v, ast.Constant) else "\0" for v in node.values)
+        )
+    ]
+    assert not wrong, f"build these with kvctl.output.suggest, which quotes: {wrong}"
