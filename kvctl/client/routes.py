@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from kvctl.client.call import Call
 from kvnode.protocol.requests import Get, Put, Welcome
 from kvnode.protocol.ring import Ring, hash_slot, shift_of
+from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import STRONG
 
 AVOID_S = 1.0
@@ -119,7 +120,7 @@ class Routes:
         its connection and every request of mode `strong`. Anything else can go to every member.
         """
         ask = call.ask
-        if not isinstance(ask, Get | Put):
+        if not isinstance(ask, Get | Put | Transact):
             return self._untried(self.members, call, now)
         owners = self._untried(self.owners[hash_slot(ask.key) >> self.shift], call, now)
         if ask.mode == STRONG:
@@ -136,7 +137,7 @@ class Routes:
         if found:
             return found[0]
         ask, places = call.ask, self.members
-        if isinstance(ask, Get | Put):
+        if isinstance(ask, Get | Put | Transact):
             places = self.owners[hash_slot(ask.key) >> self.shift]
             if call.lost or ask.mode == STRONG:
                 places = (*places, *self.members)

@@ -43,6 +43,7 @@ from kvnode.protocol.requests import (
     Written,
 )
 from kvnode.protocol.ring import Ring, hash_slot
+from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import EVENTUAL, STRONG, Past
 from kvnode.protocol.wire import Error
 
@@ -394,7 +395,7 @@ class Session:
         """
         call.sent_at = self.now
         ask = call.ask
-        safe = isinstance(ask, Get | Put) and retries.may_repeat(ask, maybe_applied=True)
+        safe = isinstance(ask, Get | Put | Transact) and retries.may_repeat(ask, maybe_applied=True)
         if call.pinned or not safe:
             return
         self._routes.silent(call.address, self.now)

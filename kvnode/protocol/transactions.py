@@ -6,12 +6,12 @@ Never: says how one is carried out (`core/transactions`).
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct, field
 
 from kvnode import config
-from kvnode.protocol.types import WireKey
+from kvnode.protocol.types import STRONG, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
 HOLD, COMMIT, ABORT, RELEASE = b"tx:hold", b"tx:commit", b"tx:abort", b"tx:release"
@@ -47,6 +47,13 @@ class Transact(Wire, frozen=True, tag=35):
     pipelined: bool = False
     """The steps need only take effect in their order, and the client can send them one by one if they
     are refused. So reads take no lock, and a conflict is not tried again."""
+
+    mode: ClassVar[int] = STRONG
+
+    @property
+    def key(self) -> bytes:
+        """The key of its commit record, whose owner is the best node to ask."""
+        return min(self.keys, default=b"")
 
     @property
     def keys(self) -> list[bytes]:
