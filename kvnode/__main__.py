@@ -13,17 +13,16 @@ if sys.platform == "win32":  # before the imports, of which some would fail
 
 import argparse
 import logging
+import os
 import resource
 import signal
-from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
 from kvnode import __version__
 from kvnode.auth.identities import AuthProblem
-from kvnode.auth.keyfile import CurveKey
-from kvnode.config import OPEN_FILES, OPEN_FILES_MIN, WEIGHT_MAX, Settings
-from kvnode.config.tomlfile import TomlError, convert, read_toml
+from kvnode.config import OPEN_FILES, OPEN_FILES_MIN, TEXT_CHARS_MAX, WEIGHT_MAX
 from kvnode.core.placement.founding import (
     BadBootstrap,
     found,
@@ -31,15 +30,16 @@ from kvnode.core.placement.founding import (
     parse_address,
     parse_members,
 )
-from kvnode.protocol.names import NotAnAddress, read_addresses, valid_name
-from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.names import ANYWHERE, NotAnAddress, read_address, read_addresses, valid_name
+from kvnode.protocol.ring import Member
+from kvnode.protocol.topology import Founder
 from kvnode.protocol.types import NodeId
 from kvnode.shell.ending import FAILED, BugReports, end_soon, tell_end
 from kvnode.shell.engines import ENGINES, open_engine
-from kvnode.shell.joining import ask_for_ring, may_stand_outside
-from kvnode.shell.log import node_log
+from kvnode.shell.flags import BadFlag, Configured, command_line, configure
+from kvnode.shell.log import LEVELS, Writer, node_log
 from kvnode.shell.security import KeyFiles, Security
-from kvnode.shell.serve import CannotServe, Labels, serve
+from kvnode.shell.serve import CannotServe, Launch, Place, serve
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
 
 REFUSED, INTERRUPTED = 8, 130
@@ -54,114 +54,132 @@ class Stop(Exception):
         self.code = code
 
 
-def command_line() -> argparse.ArgumentParser:
-    """The commands and their flags. With typer a node would take half as long again to start."""
-    line = argparse.ArgumentParser("kvnode", description="One node of a kvctl cluster.")
-    commands = line.add_subparsers(dest="command", title="commands", required=True)
-    commands.add_parser("version", help="Print the version.")
-    about = "Run a node until SIGTERM."
-    add = commands.add_parser("run", help=about, description=about, allow_abbrev=False).add_argument
-    add("--name", required=True, help="This node's name.")
-    add("--listen", required=True, help="HOST:PORT to listen on.")
-    add("--data", type=Path, help="Data directory (not for --engine memory).")
-    add(
-        "--bootstrap",
-        default="",
-        help="n1=HOST:PORT,n2=...: the first members; the same text on each.",
-    )
-    add("--join", default="", help="HOST:PORT,...: members of the cluster that it is to join.")
-    add("--cluster", default="", help="Name of the cluster (local, unless it joins one).")
-    add("-n", type=int, default=3, help="Copies of each key (default: 3).")
-    add("-q", type=int, default=256, help="Partitions: a power of two, 16..16384 (default: 256).")
-    add(
-        "--host-label",
-        default="",
-        help="If it joins: its host. Copies are kept on different hosts.",
-    )
-    add("--rack", default="", help="If it joins: its rack, as for hosts.")
-    add("--weight", type=int, default=1, help="If it joins: its share of the data (default: 1).")
-    add("--redis", default="", help="HOST:PORT for clients of Redis (default: none).")
-    add("--memcached", default="", help="HOST:PORT for clients of memcached (default: none).")
-    add("--engine", default="sqlite", help="sqlite (default), rocksdb or memory.")
-    add("--durability", default="fsync", help="fsync (default), os or none.")
-    add("--allow-faults", action="store_true", help="Let clients order faults inside this node.")
-    add(
-        "--insecure-listen",
-        action=argparse.BooleanOptionalAction,
-        default=False,
-        help="Listen beyond loopback, without protection.",
-    )
-    add("--key", type=Path, help="This node's key file, of `kvctl auth new --role node`.")
-    add("--identities", type=Path, help="The list of those who are let in; read again at SIGHUP.")
-    add("--tls-cert", type=Path, help="With --key: the TLS certificate of the front doors (PEM).")
-    add("--tls-key", type=Path, help="The key of that certificate.")
-    add("--config", type=Path, help="A TOML file of settings.")
-    add("--log-file", type=Path, help="Log here instead of stderr.")
-    return line
-
-
-def run(flags: argparse.Namespace) -> None:
+def run(typed: argparse.Namespace) -> None:
     """Run a node until SIGTERM."""
-    name, cluster, data = flags.name, flags.cluster, flags.data
     try:
         have_files()
-        host, port = parse_address(flags.listen)
-        doors_at = {"redis": flags.redis, "memcached": flags.memcached}
-        doors_at = {protocol: at for protocol, at in doors_at.items() if at}
-        check_flags(name, cluster or DEFAULT_CLUSTER, flags.engine, flags.durability, data)
-        security = security_of(flags, host, doors_at)
-        settings = read_settings(flags.config)
-        labels = labels_of(flags, host)
-        founding = first_ring(
-            name,
-            f"{host}:{port}",
-            cluster,
-            flags.bootstrap,
-            flags.join,
-            labels,
-            n=flags.n,
-            q=flags.q,
-            key=security.key if security else None,
-        )
-    except (BadBootstrap, NotAnAddress) as problem:
+        configured = read_configuration(typed)
+        launch = launch_of(configured)
+        writer = open_log(configured.flags.log_file)
+    except (BadBootstrap, BadFlag, NotAnAddress) as problem:
         print(f"kvnode: {problem}", file=sys.stderr)
         raise SystemExit(2) from None
     except Stop as stop:
         print(f"kvnode: {stop}", file=sys.stderr)
         raise SystemExit(stop.code) from None
-    log = node_log(name, flags.log_file)
+    log = node_log(launch.me.id, writer, configured.flags.log_level)
+    for warning in configured.warnings:
+        log.warning("%s", warning, extra={"kind": "start"})
+
+    def on_hangup(*_: object) -> None:
+        writer.reopen()
+        if launch.security is not None:
+            launch.security.reload_soon()
+
+    signal.signal(signal.SIGHUP, on_hangup)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # until the node serves
     try:
-        store = open_engine(flags.engine, data, name, flags.durability, settings)
+        open_and_serve(configured.flags, launch, log)
+    finally:
+        writer.flush()
+
+
+def open_and_serve(flags: argparse.Namespace, launch: Launch, log: logging.Logger) -> None:
+    """Open the data directory, and serve from it. Raises `SystemExit` for a failure."""
+    name = launch.me.id
+    os.umask(0o077)
+    try:
+        store = open_engine(flags.engine, flags.data, name, flags.durability, launch.settings)
     except StoreFailed as failed:
         give_up(log, str(failed))
-    reports = data / "reports" if data is not None else None
     try:
-        same_cluster(store, cluster)
-        well = serve(
-            NodeId(name),
-            f"{host}:{port}",
-            founding,
-            store,
-            settings,
-            log,
-            allow_faults=flags.allow_faults,
-            labels=labels,
-            reports=reports,
-            doors_at=doors_at,
-            security=security,
-        )
+        if flags.data is not None:
+            make_private(flags.data)
+        same_cluster(store, flags.cluster)
+        well = serve(launch, store, log)
     except CannotServe as problem:
         give_up(log, str(problem))
     except Exception as bug:  # noqa: BLE001 -- whatever it is: one line, and a file for the developers
         end_soon()
-        give_up(
-            log,
-            f"{name} cannot serve because of a bug in kvnode: {BugReports(reports).write(bug)}",
-        )
+        report = BugReports(launch.reports).write(bug)
+        give_up(log, f"{name} cannot serve because of a bug in kvnode: {report}")
     finally:
         store.close()
     if not well:
         raise SystemExit(FAILED)
+
+
+def make_private(data: Path) -> None:
+    """Let only the owner read data files that were made under another umask."""
+    for pattern in ("log.db*", "table.db*", "table.rocks/*"):
+        for file in data.glob(pattern):
+            with suppress(OSError):  # it has just gone, or this file system has no modes
+                file.chmod(file.stat().st_mode & 0o700)
+
+
+def read_configuration(typed: argparse.Namespace) -> Configured:
+    """Flags, environment and file together. Raises `Stop` or `BadFlag`."""
+    try:
+        return configure(typed, os.environ)
+    except OSError as error:
+        raise Stop(
+            f"cannot read {error.filename or 'the --config file'}: {error.strerror}"
+        ) from error
+
+
+def open_log(path: Path | None) -> Writer:
+    """Where the lines of the log go. Raises `Stop`."""
+    try:
+        return Writer(path)
+    except OSError as error:
+        raise Stop(f"cannot write the log {path}: {error.strerror}") from error
+
+
+def launch_of(configured: Configured) -> Launch:
+    """What the flags ask for. Raises `Stop`, `BadBootstrap` or `NotAnAddress`."""
+    flags = configured.flags
+    own = place_of("--advertise", flags.listen, flags.advertise)
+    doors = {}
+    for protocol in ("redis", "memcached"):
+        listen, advertise = getattr(flags, protocol), getattr(flags, f"advertise_{protocol}")
+        if listen:
+            doors[protocol] = place_of(f"--advertise-{protocol}", listen, advertise, own)
+        elif advertise:
+            raise Stop(f"--advertise-{protocol} needs --{protocol}", 2)
+    check_flags(flags)
+    security = security_of(flags, own, doors)
+    me = member_of(flags, own.advertised)
+    return Launch(
+        me=me,
+        listen=own.listen,
+        doors=doors,
+        cluster=flags.cluster,
+        seeds=seeds_of(flags, me),
+        founder=None if flags.join else founder_of(flags, me),
+        unasked=not (flags.bootstrap or flags.join),
+        settings=configured.settings,
+        sources=configured.sources,
+        allow_faults=flags.allow_faults,
+        reports=flags.data / "reports" if flags.data is not None else None,
+        security=security,
+    )
+
+
+def place_of(flag: str, listen: str, advertise: str, node: Place | None = None) -> Place:
+    """Where a socket listens, and where others reach it. A door that listens on all addresses is
+    reached at the host of its `node`, unless `flag` says otherwise. Raises as `launch_of` does.
+    """
+    listen = read_address(listen)
+    host, _, port = listen.rpartition(":")
+    if not advertise and host in ANYWHERE:
+        if node is None:
+            raise Stop(
+                f"{listen!r} means all addresses of this machine, and nobody can dial that: add "
+                f"{flag} HOST:PORT, the address at which the other nodes reach it",
+                2,
+            )
+        advertise = f"{parse_address(node.advertised)[0]}:{port}"
+    return Place(listen, "{}:{}".format(*parse_address(advertise or listen)))
 
 
 def same_cluster(store: Engine, cluster: str) -> None:
@@ -181,92 +199,84 @@ def give_up(log: logging.Logger, why: str) -> NoReturn:
     raise SystemExit(FAILED)
 
 
-def check_flags(name: str, cluster: str, engine: str, durability: str, data: Path | None) -> None:
+def check_flags(flags: argparse.Namespace) -> None:
     """Refuse flags that cannot work. Raises `Stop`."""
-    for what, text in (("node", name), ("cluster", cluster)):
+    for what, text in (("node", flags.name), ("cluster", flags.cluster or DEFAULT_CLUSTER)):
         if not valid_name(text):
             raise Stop(f"{text!r} is no {what} name: letters, digits and ._- only, 64 at most", 2)
-    if engine not in ENGINES:
-        raise Stop(f"engine must be one of {', '.join(ENGINES)}, not {engine!r}", 2)
-    if durability not in DURABILITIES:
-        raise Stop(f"durability must be one of {', '.join(DURABILITIES)}, not {durability!r}", 2)
-    if data is None and engine != "memory":
+    for what, value, known in (
+        ("engine", flags.engine, ENGINES),
+        ("durability", flags.durability, DURABILITIES),
+        ("log level", flags.log_level, LEVELS),
+    ):
+        if value not in known:
+            raise Stop(f"{what} must be one of {', '.join(known)}, not {value!r}", 2)
+    if flags.data is None and flags.engine != "memory":
         raise Stop("--data DIR is needed", 2)
 
 
-def security_of(flags: argparse.Namespace, host: str, doors_at: dict[str, str]) -> Security | None:
-    """The keys of a node that listens on this host, if it has any. Raises `Stop`."""
+def security_of(flags: argparse.Namespace, own: Place, doors: dict[str, Place]) -> Security | None:
+    """The keys of a node that listens at these places, if it has any. Raises `Stop`."""
     files = KeyFiles(flags.key, flags.identities, flags.tls_cert, flags.tls_key)
     if problem := files.usage_problem():
         raise Stop(problem, 2)
-    door_hosts = {protocol: parse_address(at)[0] for protocol, at in doors_at.items()}
-    if problem := files.exposure(host, door_hosts, insecure_listen=flags.insecure_listen):
+    door_hosts = {protocol: door.host for protocol, door in doors.items()}
+    if problem := files.exposure(own.host, door_hosts, insecure_listen=flags.insecure_listen):
         raise Stop(problem, REFUSED)
     if files.key is None:
         return None
     try:
-        security = Security(files)
+        return Security(files)
     except AuthProblem as refusal:
         raise Stop(str(refusal), REFUSED) from None
-    signal.signal(signal.SIGHUP, lambda *_: security.reload_soon())
-    return security
 
 
-def labels_of(flags: argparse.Namespace, host: str) -> Labels:
-    """Where a node that listens on this host stands, and how much it holds. Raises `Stop`."""
+def member_of(flags: argparse.Namespace, address: str) -> Member:
+    """This node as a member: where it stands, and how much it holds. Raises `Stop`."""
     if not 0 <= flags.weight <= WEIGHT_MAX:
         raise Stop(f"--weight must be 0..{WEIGHT_MAX}, not {flags.weight}", 2)
-    return Labels(flags.host_label or ("" if is_loopback(host) else host), flags.rack, flags.weight)
+    for flag, label in (("--host-label", flags.host_label), ("--rack", flags.rack)):
+        if len(label) > TEXT_CHARS_MAX or not label.isprintable():
+            raise Stop(f"{flag} must be printable text of at most {TEXT_CHARS_MAX} characters", 2)
+    host = parse_address(address)[0]
+    return Member(
+        id=NodeId(flags.name),
+        address=address,
+        host=flags.host_label or (flags.name if is_loopback(host) else host),
+        rack=flags.rack,
+        weight=flags.weight,
+    )
 
 
-def first_ring(
-    name: str,
-    address: str,
-    cluster: str,
-    bootstrap: str,
-    join: str,
-    labels: Labels,
-    *,
-    n: int,
-    q: int,
-    key: CurveKey | None = None,
-) -> Callable[[], Ring]:
-    """A function that gives an empty directory its ring, by founding a cluster or by asking one.
-    Raises `Stop`.
-    """
-    if bootstrap and join:
+def seeds_of(flags: argparse.Namespace, me: Member) -> tuple[str, ...]:
+    """The members that a node with an empty directory asks for the ring. Raises `Stop`."""
+    if flags.bootstrap and flags.join:
         raise Stop(
             "--bootstrap founds a cluster, --join joins an existing one: give only one of them", 2
         )
-    host, port = parse_address(address)
-    if not join:
-        if labels.rack or labels.weight != 1 or labels.host not in ("", host):
-            raise Stop("--host-label, --rack and --weight are for a node that joins", 2)
-        ring = found(cluster or DEFAULT_CLUSTER, founders(name, host, port, bootstrap), n, q)
-        return lambda: ring
-    seeds = read_addresses(join)
-    if address in seeds:
-        raise Stop(f"--join names this node itself, {address}: name one that is a member", 2)
-
-    def ask() -> Ring:
-        told = ask_for_ring(seeds, key=key)
-        may_stand_outside(told, name, address, cluster)
-        return told
-
-    return ask
+    seeds = read_addresses(flags.join) if flags.join else ()
+    if me.address in seeds:
+        raise Stop(f"--join names this node itself, {me.address}: name one that is a member", 2)
+    return seeds
 
 
-def founders(name: str, host: str, port: int, bootstrap: str) -> tuple[Member, ...]:
-    """The first members: those that `bootstrap` names, or this node alone. Raises `Stop` or
-    `BadBootstrap`.
+def founder_of(flags: argparse.Namespace, me: Member) -> Founder:
+    """The cluster that an empty directory is to found: of the members that `--bootstrap` names, or
+    of this node alone. Raises `Stop` or `BadBootstrap`.
     """
-    members = parse_members(bootstrap or f"{name}={host}:{port}")
-    me = next((m for m in members if m.id == name), None)
-    if me is None:
-        raise Stop(f"--bootstrap does not name this node, {name}", 2)
-    if me.address != f"{host}:{port}":
-        raise Stop(f"--bootstrap says {name} is at {me.address}, --listen says {host}:{port}", 2)
-    return members
+    members = parse_members(flags.bootstrap or f"{me.id}={me.address}")
+    named = next((m for m in members if m.id == me.id), None)
+    if named is None:
+        raise Stop(f"--bootstrap does not name this node, {me.id}", 2)
+    if named.address != me.address:
+        flag = "--advertise" if flags.advertise else "--listen"
+        problem = f"--bootstrap says {me.id} is at {named.address}, {flag} says {me.address}"
+        # With data it is a member that moves, and `--bootstrap` is not used.
+        if flags.data is None or not any(flags.data.glob("log.db")):
+            raise Stop(problem, 2)
+    cluster = flags.cluster or DEFAULT_CLUSTER
+    found(cluster, members[:1], flags.n, flags.q)  # to refuse n and q now
+    return Founder(member=me, cluster=cluster, n=flags.n, q=flags.q, founders=members)
 
 
 def have_files() -> None:
@@ -280,22 +290,6 @@ def have_files() -> None:
             f"this process may have {least} files open, and a node needs {OPEN_FILES_MIN}: "
             f"raise the limit with `ulimit -n 1024`"
         )
-
-
-def read_settings(path: Path | None) -> Settings:
-    """The settings in a TOML file. Raises `Stop`."""
-    if path is None:
-        return Settings()
-    try:
-        settings = convert(read_toml(path), Settings)
-    except OSError as error:
-        raise Stop(f"cannot read {path}: {error.strerror}") from error
-    except TomlError as error:
-        raise Stop(f"{path}: {error}", 2) from error
-    problems = settings.problems()
-    if problems:
-        raise Stop(f"{path}: {'; '.join(problems)}", 2)
-    return settings
 
 
 def main() -> None:

@@ -7,6 +7,7 @@ exception. `kvctl shell` runs many lines with it, one after the other.
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from typing import Any
 
 from kvctl.cli.commands import wants_json
@@ -34,6 +35,8 @@ def run(argv: list[str], tree: Any = None, shared: Shared | None = None) -> int:
 
         code = invoke(argv, shared, tree)
     except KvError as error:
+        if error.hint and "--name" not in argv:
+            error.hint = fitting(error.hint, shared)
         tell(error, as_json=as_json)
         return error.exit
     except KeyboardInterrupt:
@@ -45,6 +48,22 @@ def run(argv: list[str], tree: Any = None, shared: Shared | None = None) -> int:
         tell(bug(error, argv), as_json=as_json)
         return BUG
     return ending.exit or code  # typer may have caught the interrupt
+
+
+def fitting(advice: str, shared: Shared) -> str:
+    """Advice as it fits the cluster of this command, which may run on other machines."""
+    from kvctl.facts.advice import elsewhere, is_local
+
+    if is_local(advice):
+        from kvctl.cli.nodes.localcluster import local_cluster
+        from kvctl.client.endpoints import resolve
+
+        with suppress(KvError, OSError):
+            addresses = resolve(shared.connect).addresses
+            here = all(at.startswith(("127.", "localhost:", "[::1]")) for at in addresses)
+            if not (here and advice.startswith("kvctl up")) and local_cluster(Ctl(shared)) is None:
+                return elsewhere(advice)
+    return advice
 
 
 def plain_get(argv: list[str]) -> bool:

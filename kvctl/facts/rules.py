@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from kvctl.facts.advice import elsewhere
 from kvctl.facts.conditions import ring_ready
 from kvctl.facts.differences import known
 from kvctl.facts.health import (
@@ -69,7 +70,14 @@ OFF_SHARE = 1.001
 
 MUST_AGREE = ("write_deadline_ms", "grace_ms")
 """Settings on which it depends that deleted keys stay deleted."""
-SHOULD_AGREE = ("max_pair_bytes", "deadline_ms", "durability", "allow_flush", "redis_mode")
+SHOULD_AGREE = (
+    "max_pair_bytes",
+    "deadline_ms",
+    "durability",
+    "allow_flush",
+    "redis_mode",
+    "identities_digest",
+)
 """Settings that make the outcome of a request depend on the node that it reaches."""
 
 NOBODY: Mapping[str, str] = {}
@@ -85,10 +93,12 @@ class Finding(Struct, frozen=True):
     """What helps, or shows more: mostly a command. Empty if all is well."""
 
 
-def findings(cluster: ClusterReport, ended: Mapping[str, str] = NOBODY) -> list[Finding]:
+def findings(
+    cluster: ClusterReport, ended: Mapping[str, str] = NOBODY, *, local: bool = True
+) -> list[Finding]:
     """Apply all rules, in the order in which they are shown.
 
-    `ended` says why nodes of a local cluster have no process.
+    `ended` says why nodes of a local cluster have no process. `local`: whether `kvctl up` started it.
     """
     rules = (
         _ring,
@@ -111,10 +121,17 @@ def findings(cluster: ClusterReport, ended: Mapping[str, str] = NOBODY) -> list[
         _settings,
     )
     found = [rule(cluster) for rule in rules]
-    return [
-        msgspec.structs.replace(f, next=HELP[f.rule]) if f.state != OK and not f.next else f
-        for f in found
-    ]
+    advised = []
+    for finding in found:
+        advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
+        if not local:
+            advice = (
+                "kvctl node ls --matrix"
+                if finding.rule == "network" and advice
+                else elsewhere(advice)
+            )
+        advised.append(msgspec.structs.replace(finding, next=advice))
+    return advised
 
 
 def worst_first(found: Iterable[Finding]) -> list[Finding]:

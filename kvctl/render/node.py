@@ -145,6 +145,23 @@ def info_json(
     return data
 
 
+def config_view(report: NodeReport) -> View:
+    """The view of `node config`: each flag and setting, with its value and its source."""
+    lines: list[Object] = [
+        {"name": one.name, "value": one.value, "source": one.source} for one in report.settings
+    ]
+    rows = tuple(
+        (
+            show(one.name),
+            (show(one.value) or "-") if isinstance(one.value, str) else to_json(one.value),
+            show(one.source),
+        )
+        for one in report.settings
+    )
+    data: Object = {"node": report.id, "version": report.version, "settings": lines}
+    return View("node.config", data, Table(("NAME", "VALUE", "SOURCE"), rows), lines)
+
+
 def stats_view(report: NodeReport) -> View:
     """The view of `node stats`: the counters since the node started."""
     counters = sorted(report.counters.items())

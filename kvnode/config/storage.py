@@ -116,3 +116,7 @@ SCAN_SORT_MAX = 4_096
 
 LOG_FILE_BYTES_MAX, LOG_FILES = 10 * 1024 * 1024, 3
 """Size at which the text log is continued in a new file, and how many older files are kept."""
+
+LOG_LINES_MAX, LOG_FLUSH_S = 4_096, 1.0
+"""Lines that wait while the text log is not read; further ones are dropped and counted. And how long
+a node that ends waits for them."""

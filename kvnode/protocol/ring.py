@@ -97,7 +97,8 @@ class Ring(Struct, frozen=True, array_like=True):
     @property
     def label(self) -> str:
         """The cluster, as people can tell it from another one of its name."""
-        return f"{self.cluster} (id {self.cluster_id:016x})"
+        known = f"id {self.cluster_id:016x}" if self.cluster_id else "not founded yet"
+        return f"{self.cluster} ({known})"
 
     @property
     def former(self) -> set[NodeId]:

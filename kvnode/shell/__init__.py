@@ -9,7 +9,8 @@ security.py    the keys of a node that has some: its files, their reload, who is
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world
-joining.py     how a new node learns of its cluster
+flags.py       the flags of `kvnode run`, also from a file and the environment
+joining.py     how a new node learns of its cluster, or founds it
 vitals.py      the process and the disk in figures
 log.py         the text log
 ending.py      reports of bugs, and an end that does not hang

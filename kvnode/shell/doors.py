@@ -71,11 +71,17 @@ class Door:
     """Where clients of one protocol come in."""
 
     def __init__(
-        self, protocol: str, listener: socket.socket, speaks: Callable[[int], Connection]
+        self,
+        protocol: str,
+        listener: socket.socket,
+        speaks: Callable[[int], Connection],
+        address: str,
     ) -> None:
         """`speaks` makes the protocol machine of a connection from its number."""
         self.protocol = protocol
         self.listener = listener
+        self.address = address
+        """Where its clients reach it."""
         self.speaks = speaks
         self.connections = 0
         self.commands = 0
@@ -95,7 +101,7 @@ class Door:
         """This door, for reports."""
         return DoorView(
             protocol=self.protocol,
-            address=address_text(*self.listener.getsockname()[:2]),
+            address=self.address,
             connections=self.connections,
             commands=self.commands,
             per_s=round(self.per_s, 1),
@@ -176,14 +182,20 @@ class Doors:
         """When the commands of each door were counted last."""
 
     def open(
-        self, protocol: str, host: str, port: int, speaks: Callable[[int], Connection]
+        self,
+        protocol: str,
+        host: str,
+        port: int,
+        speaks: Callable[[int], Connection],
+        advertised: str = "",
     ) -> None:
         """Listen for clients. `speaks` makes the protocol machine of a connection from its number.
 
         Raises `OSError`.
         """
         listener = listener_at(host, port)
-        self._doors[listener.fileno()] = Door(protocol, listener, speaks)
+        address = advertised or address_text(*listener.getsockname()[:2])
+        self._doors[listener.fileno()] = Door(protocol, listener, speaks, address)
         self._selector.register(listener.fileno(), IN)
 
     def descriptors(self) -> list[tuple[int, int]]:

@@ -19,6 +19,7 @@ from pathlib import Path
 import msgspec
 
 from kvnode import __version__, config
+from kvnode.shell.log import Writer
 
 FAILED = 1
 
@@ -73,9 +74,9 @@ def shape_of(message: object) -> str:
 def tell_end(log: logging.Logger, why: str) -> None:
     """Say why this node stops, in one line, in the log and on stderr."""
     log.error("%s", why, extra={"kind": "stop"})
-    if not any(
-        isinstance(h, logging.StreamHandler) and h.stream is sys.stderr for h in log.handlers
-    ):
+    for handler in log.handlers:
+        handler.flush()
+    if not any(isinstance(h, Writer) and h.path is None for h in log.handlers):
         print(f"kvnode: {why}", file=sys.stderr, flush=True)
 
 

@@ -1,19 +1,29 @@
-"""Joining: how a node with an empty directory learns of the cluster that it wants to join.
+"""Joining and founding: how a node with an empty directory gets its first ring.
 
-Promises: if it cannot join, one clear sentence says why. Never: serves, votes or owns anything. It
-asks one question, as a client does, and keeps the ring that it is told.
+Promises: if it cannot, one clear sentence says why. A cluster is founded only when every founder has
+said that it is empty and has the same flags. Never: serves, votes or owns anything.
+
+    --join        asks a member for the ring, as a client does
+    --bootstrap   tells the other founders its flags and labels. The first by name makes the ring once
+                  it has heard all. Every other founder gets it from a member, as does one that has
+                  lost its disk
 """
 
 from __future__ import annotations
 
+import logging
+import secrets
 import time
 
 import zmq
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.auth import handshake
 from kvnode.auth.keyfile import CurveKey
 from kvnode.auth.zap import MONITOR_EVENT
+from kvnode.core.placement.founding import differing_flags, found, founded_alike
+from kvnode.core.placement.soundness import member_problem, ring_problem
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
 from kvnode.protocol.codec import (
@@ -24,8 +34,10 @@ from kvnode.protocol.codec import (
     encode_batches,
     encode_greeting,
 )
-from kvnode.protocol.messages import Hello, Welcome
-from kvnode.protocol.ring import Ring
+from kvnode.protocol.messages import Error, Failed, Founder, Hello, Message, Welcome
+from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.types import Address, NodeId
+from kvnode.shell.transport import Transport
 
 
 class CannotJoin(Exception):
@@ -93,11 +105,6 @@ def may_stand_outside(ring: Ring, name: str, address: str, cluster: str) -> None
         raise CannotJoin(
             f"the nodes named by --join are of cluster {ring.cluster!r}, not {cluster!r}"
         )
-    if any(former.id == name for former in ring.removed):
-        raise CannotJoin(
-            f"{name} was removed from cluster {ring.cluster}, and a removed name never returns: "
-            f"choose another"
-        )
     for member in ring.members:
         if member.id == name and member.address != address:
             raise CannotJoin(
@@ -107,3 +114,123 @@ def may_stand_outside(ring: Ring, name: str, address: str, cluster: str) -> None
             raise CannotJoin(
                 f"{member.id} has the address {address} already: listen on another one"
             )
+
+
+class Founding:
+    """A founder, until it has a ring. Times are seconds of a steady clock."""
+
+    def __init__(self, mine: Founder, transport: Transport, log: logging.Logger) -> None:
+        self._mine = mine
+        self._transport = transport
+        self._log = log
+        self._planned = found(mine.cluster, mine.founders, mine.n, mine.q)
+        """The ring that the flags describe, without labels."""
+        self._others = [member.id for member in mine.founders if member.id != mine.member.id]
+        self._agreed: dict[NodeId, tuple[Member, float]] = {}
+        """Founder with the same flags -> its labels, and when it spoke last."""
+        self._differing: dict[NodeId, tuple[str, float]] = {}
+        """Founder with other flags -> which, and when it spoke last."""
+        self._began = time.monotonic()
+        self.existed = False
+        """Whether the ring came from a member."""
+
+    def run(self) -> Ring:
+        """Wait for the ring, however long that takes. Raises `CannotJoin`."""
+        transport = self._transport
+        transport.join_ring(replace(self._planned, cluster_id=0))
+        tell_at = 0.0
+        while True:
+            now = time.monotonic()
+            if now >= tell_at:
+                tell_at = now + config.FOUNDER_MS / 1000
+                transport.tell({peer: [self._mine] for peer in self._others})
+            transport.tend(now)
+            for _, messages in transport.take_returned():
+                self._hear(None, messages, now)
+            for sender, messages in transport.receive():
+                self._hear(sender, messages, now)
+            if (ring := self._offered(now) or self._made(now)) is not None:
+                return ring
+            self._tell_obstacles(now)
+            transport.router.poll(config.FOUNDER_MS // 5)
+
+    def _hear(self, sender: Address | None, messages: list[Message], now: float) -> None:
+        """Take what a founder or a client says. `sender` is None for an answer."""
+        if isinstance(sender, bytes):
+            who = f"{self._mine.member.id}, a founder that {self._state(now)}"[
+                : config.TEXT_CHARS_MAX
+            ]
+            rids = (getattr(ask, "rid", 0) for ask in messages)
+            self._transport.send([(sender, [Failed(rid, 0, Error.REFUSED, who) for rid in rids])])
+            return
+        for theirs in messages:
+            if not isinstance(theirs, Founder) or member_problem(theirs.member):
+                continue
+            name = theirs.member.id
+            self._agreed.pop(name, None)
+            self._differing.pop(name, None)
+            if problem := differing_flags(self._mine, theirs, name):
+                if len(self._differing) < config.WARNINGS_MAX:
+                    self._differing[name] = problem, now
+                if sender is not None and sender not in self._others:  # else it hears this anyway
+                    self._transport.tell({sender: [self._mine]})
+            elif sender in self._others and sender == name:
+                self._agreed[name] = theirs.member, now
+
+    def _missing(self, now: float) -> list[NodeId]:
+        """The founders that have not said lately that they agree."""
+        since = now - config.FOUNDER_LAPSE_MS / 1000
+        return [n for n in self._others if n not in self._agreed or self._agreed[n][1] < since]
+
+    def _state(self, now: float) -> str:
+        """What this founder waits for, as a predicate."""
+        since = now - config.FOUNDER_LAPSE_MS / 1000
+        self._differing = {n: told for n, told in self._differing.items() if told[1] >= since}
+        if self._differing:
+            return f"finds other flags: {'; '.join(text for _, (text, _) in sorted(self._differing.items()))}"
+        return f"waits for {', '.join(self._missing(now)) or 'the first ring'}"
+
+    def _made(self, now: float) -> Ring | None:
+        """The ring of a new cluster, if this node is the one to make it, and all agree."""
+        me = self._mine.member
+        patient = not self._others and now - self._began < config.LONE_FOUNDER_MS / 1000
+        if patient or me.id != self._mine.founders[0].id or self._missing(now):
+            return None
+        members = (me, *(self._agreed[name][0] for name in self._others))
+        return found(self._mine.cluster, members, self._mine.n, self._mine.q, secrets.randbits(32))
+
+    def _offered(self, now: float) -> Ring | None:
+        """A ring of the cluster that this node belongs to, if a member has sent one. Raises
+        `CannotJoin`.
+        """
+        me = self._mine.member
+        while self._transport.offered:
+            _, ring = self._transport.offered.popitem()
+            if ring_problem(ring) or not (self._others or founded_alike(ring, self._planned)):
+                continue
+            member = ring.member(me.id)
+            former = (
+                member is None and ring.generation(me.id) and ring.cluster == self._mine.cluster
+            )
+            if not former and (member is None or member.address != me.address):
+                text = (
+                    f"a node of cluster {ring.label} answers, which has no {me.id} at {me.address}"
+                )
+                self._transport.strangers.warn(text, now)
+            elif problem := differing_flags(self._mine, ring, f"cluster {ring.label}"):
+                raise CannotJoin(f"the cluster exists, and was founded with other flags: {problem}")
+            else:
+                self.existed = True
+                return ring
+        return None
+
+    def _tell_obstacles(self, now: float) -> None:
+        strangers, security = self._transport.strangers, self._transport.security
+        if security is not None:
+            security.on_turn(now * 1000, None, lambda kind, text: strangers.warn(text, now))
+        state = self._state(now)
+        if self._differing or now - self._began > config.FOUNDER_LAPSE_MS / 1000:
+            strangers.warn(f"the cluster is not founded yet: this node {state}", now)
+        while strangers.warnings:
+            level = logging.ERROR if self._differing else logging.WARNING
+            self._log.log(level, "%s", strangers.warnings.pop(0), extra={"kind": "founding"})

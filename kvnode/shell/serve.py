@@ -19,13 +19,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 import zmq
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.node import Node
 from kvnode.core.placement.founding import is_loopback, parse_address
 from kvnode.core.state.local import Local
-from kvnode.core.topology.heldring import held_ring
+from kvnode.core.topology.heldring import held_ring, removal
 from kvnode.fronts.about import About
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
@@ -34,85 +35,86 @@ from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
 from kvnode.protocol.messages import Event
+from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import MODES, NodeId
+from kvnode.protocol.topology import Founder
+from kvnode.protocol.types import MODES
 from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports, end_soon, tell_end
 from kvnode.shell.faulty import Injector
-from kvnode.shell.joining import CannotJoin
+from kvnode.shell.joining import CannotJoin, Founding, ask_for_ring, may_stand_outside
+from kvnode.shell.log import level_of
 from kvnode.shell.loop import Loop
 from kvnode.shell.security import Security
 from kvnode.shell.store import Engine, StoreFailed
 from kvnode.shell.transport import Transport
 from kvnode.shell.vitals import ProcessVitals
 
-NO_DOORS: Mapping[str, str] = {}
+
+class Place(NamedTuple):
+    """Where a socket listens, and the address at which others reach it."""
+
+    listen: str
+    advertised: str
+
+    @property
+    def host(self) -> str:
+        """The host on which it listens."""
+        return self.listen.rpartition(":")[0]
 
 
-class Labels(NamedTuple):
-    """What a node that joins tells about itself."""
+class Launch(NamedTuple):
+    """What the flags ask of a node."""
 
-    host: str
-    rack: str
-    weight: int
+    me: Member
+    """Its name, advertised address and labels."""
+    listen: str
+    doors: Mapping[str, Place]
+    """Protocol -> where clients of `redis` and `memcached` come in."""
+    cluster: str
+    """The name of the cluster, if one was given."""
+    seeds: tuple[str, ...]
+    """Whom an empty directory asks for the ring; empty for a founder."""
+    founder: Founder | None
+    unasked: bool
+    """Whether it would found a cluster of one without `--bootstrap`."""
+    settings: Settings
+    sources: tuple[Setting, ...]
+    allow_faults: bool
+    """Whether clients may order faults inside this node."""
+    reports: Path | None
+    """The folder for reports of bugs."""
+    security: Security | None
+
+    def in_force(self) -> tuple[Setting, ...]:
+        """What the node runs with now. Its list of identities may have been read again."""
+        if self.security is None:
+            return self.sources
+        digest = self.security.guard.identities.digest
+        return (*self.sources, Setting("identities_digest", digest, "file"))
 
 
 class CannotServe(Exception):
     """Why the node will not start."""
 
 
-def serve(
-    me: NodeId,
-    address: str,
-    founding: Callable[[], Ring],
-    engine: Engine,
-    settings: Settings,
-    log: logging.Logger,
-    *,
-    allow_faults: bool = False,
-    labels: Labels,
-    reports: Path | None = None,
-    doors_at: Mapping[str, str] = NO_DOORS,
-    security: Security | None = None,
-) -> bool:
+def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
     """Serve until SIGTERM or SIGINT. Returns False if the node stopped by itself; it has said why
-    then, and its process ends soon.
-
-    `founding` gives the first ring of an empty directory. `allow_faults` lets clients order faults
-    inside this node. `labels` describe a node that is outside of the cluster. `reports` is the
-    folder for reports of bugs. `doors_at` has the addresses for clients of `redis` and `memcached`.
-    Raises `CannotServe` when the node cannot start.
+    then, and its process ends soon. Raises `CannotServe` when the node cannot start.
     """
-    ring = settle_ring(me, address, founding, engine, log)
-    boot = engine.identity.boot
-    transport = listen(me, boot, address, security)
+    me, address, boot = launch.me.id, launch.me.address, engine.identity.boot
+    if engine.identity.ring is not None:
+        text = "the data directory decides: the ring in it is used, the flags are not"
+        log.info(text, extra={"kind": "start"})
+    elif launch.seeds:
+        save_first_ring(engine, lambda: join(launch))
+    transport = listen(launch, boot, log)
     try:
+        if engine.identity.ring is None:
+            save_first_ring(engine, lambda: found_cluster(launch, transport, log))
+        ring, transport.generation = settle_ring(launch.me, engine, log)
         transport.join_ring(ring)
-        rng = random.Random(secrets.randbits(128))
-        disk_id = engine.identity.disk_id
-        local = Local(me, boot, ring, engine, rng, settings, engine.durability, disk_id)
-        vitals = ProcessVitals(
-            engine, transport.counters, lambda: transport.doors, transport.strangers.views
-        )
-        as_member = Member(
-            id=me,
-            address=address,
-            host=labels.host or me,
-            rack=labels.rack,
-            weight=labels.weight,
-            disk_id=disk_id,
-        )
-        faults = Injector(local, engine, transport, random.Random(secrets.randbits(64)))
-        node = Node(
-            local,
-            vitals,
-            as_member=as_member,
-            breakable=faults if allow_faults else None,
-            on_bug=lambda sender, message, bug: loop.on_bug(sender, message, bug),
-        )
-        doors = open_doors(node, transport, doors_at, allow_faults) if doors_at else None
-        node.membership.redis = told_door(address, doors_at.get("redis", ""))
-        loop = Loop(node, faults, log_event(log), BugReports(reports), doors)
+        loop = assemble(launch, ring, engine, transport, log)
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: loop.stop())
         tune_interpreter()
@@ -120,8 +122,8 @@ def serve(
         log.info("%s", text, extra={"kind": "start"})
         loop.run()
         if loop.failure:
-            tell_end(log, loop.failure)
             end_soon()
+            tell_end(log, loop.failure)
     finally:
         if transport.doors is not None:
             transport.doors.close()
@@ -139,12 +141,59 @@ def tune_interpreter() -> None:
     gc.set_threshold(config.GARBAGE_OBJECTS)
 
 
-def listen(me: NodeId, boot: int, address: str, security: Security | None) -> Transport:
+def assemble(
+    launch: Launch, ring: Ring, engine: Engine, transport: Transport, log: logging.Logger
+) -> Loop:
+    """The node, its doors, and the loop that turns them. Raises `CannotServe`."""
+    identity = engine.identity
+    local = Local(
+        launch.me.id,
+        identity.boot,
+        ring,
+        engine,
+        random.Random(secrets.randbits(128)),
+        launch.settings,
+        engine.durability,
+        identity.disk_id,
+        generation=transport.generation,
+    )
+    vitals = ProcessVitals(
+        engine,
+        transport.counters,
+        lambda: transport.doors,
+        transport.strangers.views,
+        launch.in_force,
+    )
+    faults = Injector(local, engine, transport, random.Random(secrets.randbits(64)))
+    node = Node(
+        local,
+        vitals,
+        as_member=replace(launch.me, disk_id=identity.disk_id),
+        breakable=faults if launch.allow_faults else None,
+        on_bug=lambda sender, message, bug: loop.on_bug(sender, message, bug),
+    )
+    doors = open_doors(node, transport, launch.doors, launch.allow_faults) if launch.doors else None
+    if "redis" in launch.doors:
+        node.membership.redis = told_door(launch.me.address, launch.doors["redis"].advertised)
+    loop = Loop(node, faults, log_event(log), BugReports(launch.reports), doors)
+    return loop
+
+
+def listen(launch: Launch, boot: int, log: logging.Logger) -> Transport:
     """The sockets of a node. Raises `CannotServe`."""
+    me = launch.me
     try:
-        return Transport(me, boot, address, security=security)
+        transport = Transport(me.id, boot, launch.listen, me.address, launch.security)
     except (zmq.ZMQError, OSError) as error:
-        raise CannotServe(f"cannot listen on {address}: {error.strerror}") from error
+        raise CannotServe(f"cannot listen on {launch.listen}: {error.strerror}") from error
+    host, bound = launch.listen.rpartition(":")[0], transport.bound.rpartition(":")[0]
+    if is_loopback(bound) and not is_loopback(host):
+        text = (
+            f"{host} is {bound} on this machine, and no other machine can reach that: use "
+            f"--listen 0.0.0.0:PORT with --advertise {me.address}"
+        )
+        log.warning("%s", text, extra={"kind": "address"})
+    return transport
 
 
 def told_door(listen_at: str, door: str) -> str:
@@ -159,9 +208,9 @@ def told_door(listen_at: str, door: str) -> str:
 
 
 def open_doors(
-    node: Node, transport: Transport, addresses: Mapping[str, str], allow_faults: bool
+    node: Node, transport: Transport, places: Mapping[str, Place], allow_faults: bool
 ) -> Doors:
-    """Let other clients in: protocol -> address. Raises `CannotServe`."""
+    """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
     mode = MODES[node.local.settings.redis_mode]
     tally, security = Tally(), transport.security
@@ -184,9 +233,10 @@ def open_doors(
     rng = random.Random(secrets.randbits(64))
     admit = security.admit if security else None
     doors = Doors(rng, lambda connection, ask: about.tell(ask, connection.number), admit)
-    for protocol, address in addresses.items():
+    for protocol, place in places.items():
+        address, port = place.listen, int(place.listen.rpartition(":")[2])
         try:
-            doors.open(protocol, *parse_address(address), spoken[protocol])
+            doors.open(protocol, place.host, port, spoken[protocol], place.advertised)
         except OSError as error:
             doors.close()
             why = f"cannot listen for clients of {protocol} on {address}: {error.strerror}"
@@ -195,47 +245,70 @@ def open_doors(
     return doors
 
 
-def settle_ring(
-    me: NodeId, address: str, founding: Callable[[], Ring], engine: Engine, log: logging.Logger
-) -> Ring:
-    """The ring that this node serves: the one in its directory, or the founding one where the
-    directory is new. Raises `CannotServe`.
-    """
-    if engine.identity.ring is None:
-        try:
-            engine.save_ring(founding())
-        except StoreFailed as failed:
-            raise CannotServe(str(failed)) from failed
-        except CannotJoin as problem:
-            raise CannotServe(str(problem)) from problem
-    else:
-        log.info(
-            "the data directory decides: the ring in it is used, the flags are not",
-            extra={"kind": "start"},
-        )
-    assert engine.identity.ring is not None
-    ring = held_ring(engine, engine.identity.ring)
-    member = ring.member(me)
-    if member is not None and member.address != address:
-        raise CannotServe(
-            f"the ring says {me} is at {member.address}, --listen says {address}: a member does "
-            f"not move. "
-            "Listen there, or have an empty node under another name take its place (cluster "
-            "replace)"
-        )
-    if member is None and any(former.id == me for former in ring.removed):
-        raise CannotServe(
-            f"{me} was removed from cluster {ring.cluster}: its data is not served, and its name "
-            f"never returns. "
-            "Start with an empty directory and another name"
-        )
+def save_first_ring(engine: Engine, get: Callable[[], Ring]) -> None:
+    """Give an empty directory its ring. Raises `CannotServe`."""
+    try:
+        engine.save_ring(get())
+    except (StoreFailed, CannotJoin) as problem:
+        raise CannotServe(str(problem)) from problem
+
+
+def join(launch: Launch) -> Ring:
+    """The ring of the cluster that this node is to join. Raises `CannotJoin`."""
+    ring = ask_for_ring(launch.seeds, key=launch.security.key if launch.security else None)
+    may_stand_outside(ring, launch.me.id, launch.me.address, launch.cluster)
     return ring
+
+
+def found_cluster(launch: Launch, transport: Transport, log: logging.Logger) -> Ring:
+    """The ring that the founders make, or have made. Raises `CannotJoin`."""
+    assert launch.founder is not None
+    if launch.me.address not in {
+        m.address for m in launch.founder.founders if m.id == launch.me.id
+    }:
+        raise CannotJoin(f"--bootstrap does not say that {launch.me.id} is at {launch.me.address}")
+    founding = Founding(launch.founder, transport, log)
+    ring = founding.run()
+    if (
+        launch.unasked
+        and not founding.existed
+        and not is_loopback(parse_address(launch.me.address)[0])
+    ):
+        text = (
+            f"{launch.me.id} FOUNDS A NEW CLUSTER OF ONE, {ring.label}: its data directory is empty, "
+            "and it has neither --bootstrap nor --join. If it is a member of another cluster, stop "
+            "it, and see whether its disk is mounted"
+        )
+        log.warning("%s", text, extra={"kind": "start"})
+    return ring
+
+
+def settle_ring(me: Member, engine: Engine, log: logging.Logger) -> tuple[Ring, int]:
+    """The ring in the directory, and the generation of its disk. Raises `CannotServe`."""
+    first = engine.identity.ring
+    assert first is not None
+    ring, generation = held_ring(engine, first), first.generation(me.id)
+    if ring.generation(me.id) > generation:
+        raise CannotServe(removal(ring, me.id))
+    member = ring.member(me.id)
+    if member is not None and member.address != me.address:
+        if first.member(me.id) is None and member.disk_id != engine.identity.disk_id:
+            raise CannotServe(
+                f"{me.id} is a member already, at {member.address}, with another disk: start this "
+                "node on an empty directory, under another name"
+            )
+        text = (
+            f"the ring has {me.id} at {member.address}: it asks to move to {me.address}, and "
+            "serves once a majority of the members has agreed"
+        )
+        log.warning("%s", text, extra={"kind": "address"})
+    return ring, generation
 
 
 def log_event(log: logging.Logger) -> Callable[[Event], None]:
     """A function that writes a node's events into its log."""
 
     def tell(event: Event) -> None:
-        log.info("%s", event.text, extra={"kind": event.kind})
+        log.log(level_of(event), "%s", event.text, extra={"kind": event.kind})
 
     return tell

@@ -27,7 +27,7 @@ import zmq.backend
 
 from kvnode import config
 from kvnode.core.state.outbox import Sends
-from kvnode.core.topology.speakers import Speakers
+from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol.codec import (
@@ -38,7 +38,7 @@ from kvnode.protocol.codec import (
     Greeting,
     encode_batches,
 )
-from kvnode.protocol.messages import CONTROL, AskRing, Error, Failed, Hello, Message, Put, RingTold
+from kvnode.protocol.messages import CONTROL, Error, Failed, Hello, Message, Put, RingTold
 from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
@@ -59,9 +59,6 @@ SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 EVENTS, RCVMORE = int(zmq.EVENTS), int(zmq.RCVMORE)
 POLLIN, POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
 
-TO_CALLERS = frozenset({AskRing, RingTold})
-"""What may be said to a node on the connection that it has dialled."""
-
 
 class Transport:
     """This node's sockets."""
@@ -78,6 +75,8 @@ class Transport:
         name that is not known, and `zmq.ZMQError`.
         """
         bound = look_up(listen.replace("*", "0.0.0.0"))[0]  # noqa: S104 -- the operator asked for it
+        self.bound = bound
+        """The numeric address on which it listens."""
         self.address = advertise or listen
         self.generation = 0
         """That of this node's disk. It is set before the first ring of a cluster."""
@@ -96,13 +95,13 @@ class Transport:
         self._callers: dict[NodeId, bytes] = {}
         """A node that is not dialled -> the connection on which it spoke last."""
         self._speakers: Speakers
-        self._greetings: dict[NodeId, bytes] = {}
-        """Peer -> how frames to it begin."""
         self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
         self._tend_at = 0.0
         self.strangers = Strangers()
         self.returned: list[Received] = []
         """What came back on connections that this node has dialled, for the next `receive`."""
+        self.offered: dict[int, Ring] = {}
+        """While this node has no ring: cluster id -> a ring that a member of that cluster has sent."""
         self.unread = Unread()
         """The record of who does not read what this node says."""
         self.sharing = Sharing(self.unread, self._accept)
@@ -134,7 +133,6 @@ class Transport:
         """
         self._speakers = Speakers(ring, self._me, self._boot, self.address, self.generation)
         wanted = {m.id: m.address for m in (*outside, *ring.members) if m.id != self._me}
-        self._greetings = {peer: self._speakers.to(peer) for peer in wanted}
         for peer, (dialer, _) in list(self._dialers.items()):
             if wanted.get(peer) != dialer.resolver.address:
                 self._data.pop(peer).close(0)
@@ -190,12 +188,37 @@ class Transport:
             if greeting.version != MEMBER_PROTOCOL:
                 self._warn_of_protocol(greeting)
             elif isinstance(first, Failed):
-                if greeting.cluster_id:  # else it is about to get its first ring
+                ring = self._speakers.ring
+                if not ring.cluster_id:
+                    self._take_offer(messages)
+                # The right node may have refused what was sent before one of the two had this ring.
+                meant = ring.cluster_id, ring.generation(peer)
+                right = not ring.cluster_id or (greeting.cluster_id, greeting.generation) == meant
+                if greeting.name == peer and not greeting.cluster_id:
+                    self._offer_ring(peer)
+                elif greeting.name != peer or not right:
                     stranger = Stranger(peer, dialer.resolver.address, first.message)
                     self.strangers.found(stranger, now)
             elif not self._speakers.misdirected(greeting):
                 allowed = [message for message in messages if type(message) in TO_CALLERS]
                 self.returned.append((self._speakers.sender(greeting), allowed))
+
+    def take_returned(self) -> list[Received]:
+        """Remove what came back on dialled connections, and return it."""
+        returned, self.returned = self.returned, []
+        return returned
+
+    def _offer_ring(self, peer: NodeId) -> None:
+        """Send the ring to a founder that has none: it is late, or has lost its disk."""
+        if self._speakers.ring.cluster_id:
+            self.tell({peer: [RingTold(self._speakers.ring)]})
+
+    def _take_offer(self, messages: list[Message]) -> bool:
+        """Keep a ring that is among these messages. False if there is none."""
+        told = next((message for message in messages if type(message) is RingTold), None)
+        if told is not None and len(self.offered) < config.WARNINGS_MAX:
+            self.offered[told.ring.cluster_id] = told.ring
+        return told is not None
 
     # ---- hearing ---------------------------------------------------------------------------
 
@@ -204,7 +227,7 @@ class Transport:
         the router is ready.
         """
         data: list[Received] = []
-        control, self.returned = self.returned, []
+        control = self.take_returned() if self.returned else []
         router, unread, waiting = self._router, self.unread, self.sharing.queues
         now = time.monotonic_ns() / 1e6
         size = asked = 0
@@ -315,7 +338,10 @@ class Transport:
         who = f"{self._me} of cluster {ring.label}"
         ours = greeting.cluster_id == ring.cluster_id
         if greeting.role == NODE:
-            self._send_back(connection, [Failed(0, 0, Error.REFUSED, who)])
+            if not ring.cluster_id and self._take_offer(messages):
+                return None
+            offer = [RingTold(ring)] if ring.cluster_id and not greeting.cluster_id else []
+            self._send_back(connection, [Failed(0, 0, Error.REFUSED, who), *offer])
             if greeting.cluster_id and ring.cluster_id:
                 of = "this cluster" if ours else f"another cluster (id {greeting.cluster_id:016x})"
                 text = f"{greeting.name} of {of} looks for its member {greeting.to} at this address"
@@ -354,7 +380,7 @@ class Transport:
                 self._answer_caller(peer, messages)
                 continue
             try:
-                for frame in encode_batches(self._greetings[peer], messages):
+                for frame in encode_batches(self._speakers.to(peer), messages):
                     _send(socket, frame, NOBLOCK)
             except zmq.ZMQError:
                 lost.append(peer)
@@ -387,7 +413,7 @@ class Transport:
         is where the batch begins.
         """
         dealer = self._data.get(peer)
-        greeting = self._greetings.get(peer, b"")
+        greeting = self._speakers.to(peer)
         for frame in encode_batches(greeting, messages) if dealer is not None else ():
             try:
                 _send(dealer, damage(frame, len(greeting)), NOBLOCK)
@@ -412,7 +438,7 @@ class Transport:
         if told.full and told.look():
             self.counters["lost"] += len(messages)
             return False
-        for frame in encode_batches(self._greetings[peer], messages):
+        for frame in encode_batches(self._speakers.to(peer), messages):
             try:
                 _send(dealer, frame, NOBLOCK)
             except zmq.ZMQError:
@@ -427,7 +453,7 @@ class Transport:
         asked for them, so this one must not carry them out later.
         """
         kept = [message for message in messages if type(message) is not Put]
-        for frame in encode_batches(self._greetings[peer], kept) if kept else ():
+        for frame in encode_batches(self._speakers.to(peer), kept) if kept else ():
             self._keep(peer, dealer, frame)
         return False
 

@@ -13,7 +13,7 @@ import psutil
 
 from kvnode import __version__
 from kvnode.protocol.codec import MEMBER_PROTOCOL
-from kvnode.protocol.reports import NodeReport, Stranger
+from kvnode.protocol.reports import NodeReport, Setting, Stranger
 from kvnode.protocol.types import NodeId
 from kvnode.shell.doors import Doors
 from kvnode.shell.store import Engine
@@ -28,11 +28,13 @@ class ProcessVitals:
         counters: Counter[str],
         doors: Callable[[], Doors | None] = lambda: None,
         strangers: Callable[[], tuple[Stranger, ...]] = tuple,
+        settings: Callable[[], tuple[Setting, ...]] = tuple,
     ) -> None:
         self._engine = engine
         self._transport_counters = counters
         self._doors = doors
         self._strangers = strangers
+        self._settings = settings
         self._process = psutil.Process()
 
     def __call__(self) -> NodeReport:
@@ -61,5 +63,6 @@ class ProcessVitals:
             doors=doors.views() if doors is not None else (),
             protocol=MEMBER_PROTOCOL,
             strangers=self._strangers(),
+            settings=self._settings(),
             counters=stats.counters | dict(self._transport_counters),
         )

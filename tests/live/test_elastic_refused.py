@@ -164,7 +164,6 @@ def test_the_same_plan_committed_by_two_operators_at_once_is_done_once(four: Kvc
 @pytest.mark.parametrize(
     ("name", "flags", "says"),
     [
-        ("n4", (), "never returns"),
         ("n1", (), "n1 is a member already"),
         ("n8", ("--cluster", "elsewhere"), "not 'elsewhere'"),
         ("n9", ("--join", "127.0.0.1:1"), "no node of a cluster answers there"),
@@ -173,7 +172,7 @@ def test_the_same_plan_committed_by_two_operators_at_once_is_done_once(four: Kvc
 def test_who_may_not_stand_outside_ends_with_one_clear_line(
     four: Kvctl, tmp_path: Path, name: str, flags: tuple[str, ...], says: str
 ) -> None:
-    """A removed name with an empty disk, a member's name, another cluster's: exit 1, and the
+    """A member's name, another cluster's: exit 1, and the
     cluster unmoved.
     """
     before = members(four)

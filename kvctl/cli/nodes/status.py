@@ -14,10 +14,11 @@ import typer
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import Usage, seconds
-from kvctl.cli.nodes.localcluster import ended_nodes, process_faults
+from kvctl.cli.nodes.localcluster import ended_nodes, local_cluster, process_faults
 from kvctl.client.errors import KvError
 
 if TYPE_CHECKING:
+    from kvctl.facts.rules import Finding
     from kvctl.output import Object
 
 CONDITIONS = ("ring-ready", "hints-drained", "converged")
@@ -45,9 +46,12 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     from kvctl.facts.rules import findings
     from kvctl.render.cluster import check_lines, check_view, exit_of
 
+    def judge() -> list[Finding]:
+        return findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
+
     if watch:
-        return shown(ctl, lambda: check_view(findings(ctl.look(), ended_nodes(ctl))), watch, every)
-    found = findings(ctl.look(), ended_nodes(ctl))
+        return shown(ctl, lambda: check_view(judge()), watch, every)
+    found = judge()
     if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
         print(check_lines(found))

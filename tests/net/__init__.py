@@ -1,0 +1,1 @@
+"""Connections, addresses, founding and flags, on real sockets and processes."""
