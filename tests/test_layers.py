@@ -78,7 +78,7 @@ def test_imports_go_down_the_layers_only() -> None:
     assert not wrong, wrong
 
 
-WIRING = ("node.py", "reception.py", "shaping.py", "rerouting.py", "wiring.py")
+WIRING = ("node.py", "reception.py", "keyspace.py", "shaping.py", "rerouting.py", "wiring.py")
 """The files that hand mechanisms to each other."""
 
 

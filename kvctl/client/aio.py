@@ -83,7 +83,7 @@ class AsyncClient(AsyncOperations):
         self._pool.close()
 
     def typed(
-        self, kind: type[T], *, mode: str = "eventual", join: Callable[[list[T]], T] | None = None
+        self, kind: type[T], *, mode: str | None = None, join: Callable[[list[T]], T] | None = None
     ) -> AsyncTypedKeys[T]:
         """A view of keys whose values are of one type: text, or anything that JSON can say.
 

@@ -86,7 +86,7 @@ class Client(Operations, DeprecatedMembers):
             pass
 
     def typed(
-        self, kind: type[T], *, mode: str = "eventual", join: Callable[[list[T]], T] | None = None
+        self, kind: type[T], *, mode: str | None = None, join: Callable[[list[T]], T] | None = None
     ) -> TypedKeys[T]:
         """A view of keys whose values are of one type: text, or anything that JSON can say.
 

@@ -63,8 +63,8 @@ class Item:
         self.key = key
         self.story = story
         self.register = register
-        """Whether the key was found to belong to mode `strong`. A read or a scan in another mode then
-        shows the value that one owner accepted last."""
+        """Whether the key was found to belong to mode `strong`. A scan, or a read that names another
+        mode, then shows the value that one owner accepted last."""
         self._blob = record
 
     @cached_property
@@ -144,12 +144,21 @@ class Written:
     """A receipt: the write is durable on `acked` replicas, which are at least `w`."""
 
     def __init__(
-        self, key: bytes, acked: int, w: int, past: Past, story: Story | None = None
+        self,
+        key: bytes,
+        acked: int,
+        w: int,
+        past: Past,
+        story: Story | None = None,
+        *,
+        register: bool = False,
     ) -> None:
         self.key = key
         self.acked = acked
         self.w = w
         self.story = story
+        self.register = register
+        """Whether the write was made in mode `strong`."""
         self._past = past
 
     @cached_property

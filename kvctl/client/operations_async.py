@@ -23,6 +23,7 @@ from kvctl.compat import deprecated_options
 from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
+    from kvctl.client.admin.conversion import Converted
     from kvctl.client.merge import Change, Merge
 
 P = ParamSpec("P")
@@ -73,7 +74,7 @@ class AsyncOperations:
         *,
         default: D = RAISE,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         via: str | None = None,
         story: bool = False,
         timeout: float | None = None,
@@ -87,7 +88,7 @@ class AsyncOperations:
 
         default  what to return if the key has no value
         r        how many owners must answer: a number, "one", "quorum" (the default) or "all"
-        mode     "eventual" (the default), "quorum" or "strong", as the key was written
+        mode     "eventual", "quorum" or "strong"; by default that of the key
         via      the name of the node to ask, and no other; by default the key's first owner
         story    have `item.story` tell how the request went
         timeout  seconds until the call ends, answered or not; by default the client's own
@@ -107,7 +108,7 @@ class AsyncOperations:
         key: Key,
         *,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         via: str | None = None,
         story: bool = False,
         timeout: float | None = None,
@@ -126,7 +127,7 @@ class AsyncOperations:
         key: Key,
         *,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         via: str | None = None,
         timeout: float | None = None,
         **misspelt: Never,
@@ -142,7 +143,7 @@ class AsyncOperations:
         value: requests.Value,
         *,
         w: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         ttl: float | None = None,
         context: str | None = None,
         if_absent: bool = False,
@@ -162,7 +163,7 @@ class AsyncOperations:
             kv.put("copy", item.siblings[0])                          with its expiry, kind and flags
 
         w          how many replicas must hold it: a number, "one", "quorum" (the default) or "all"
-        mode       "eventual" (the default), "quorum" or "strong"; a key keeps to one of them
+        mode       "eventual", "quorum" or "strong"; by default that of the key, or "eventual"
         ttl        seconds until the value expires; by default it never does
         via        the name of the node to ask, and no other; by default the key's first owner
         story      have `written.story` tell how the request went
@@ -204,7 +205,7 @@ class AsyncOperations:
         key: Key,
         *,
         w: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         context: str | None = None,
         if_match: str | None = None,
         via: str | None = None,
@@ -244,7 +245,7 @@ class AsyncOperations:
         merge: Merge | None = None,
         *,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         timeout: float | None = None,
         **misspelt: Never,
     ) -> bytes:
@@ -277,7 +278,7 @@ class AsyncOperations:
         change: Change,
         merge: Merge | None = None,
         tries: int = TRIES,
-        mode: str = "eventual",
+        mode: str | None = None,
         *,
         w: Count = None,
         ttl: float | None = None,
@@ -307,7 +308,8 @@ class AsyncOperations:
         while True:
             tries -= 1
             item = await self.fetch(key, mode=mode, timeout=left())
-            if conflict is not None and mode == "strong" and item.context == judged:
+            strong = mode == "strong" or item.register
+            if conflict is not None and strong and item.context == judged:
                 # Nobody has written meanwhile, so the next attempt would fail for the same reason.
                 raise conflict
             value = change(merged(item, merge))
@@ -358,6 +360,37 @@ class AsyncOperations:
         await self.update(key, add, last_write, tries, mode, ttl=ttl, timeout=timeout)
         return add.total
 
+    async def convert(
+        self, key: Key, *, keep: str | None = None, timeout: float | None = None, **misspelt: Never
+    ) -> Converted:
+        """Give a key mode "strong", with its value, kind and expiry. All its owners must answer.
+
+            kv.convert("visits")
+            kv.convert("leader", keep="strong")    drops a value of mode "eventual" beside it
+
+        Different values raise `Conflict`, unless `keep` is "strong", or "eventual" for the last one
+        of that mode. So does a value that is written meanwhile: it is not lost.
+        """
+        from kvctl.client.admin import conversion
+
+        if misspelt:
+            raise no_such_option(AsyncOperations.convert, misspelt)
+        conversion.check_keep(keep)
+        left = Budget(self._timeout if timeout is None else requests.seconds_of(timeout))
+        raw, done = requests.key_bytes(key), None
+        while True:
+            versions = requests.item_of(await self._do(None, left(), conversion.read_versions, raw))
+            register = await self.fetch(raw, mode="strong", timeout=left())
+            if not versions.found:
+                return done or conversion.Converted(raw, register.value, (), changed=False)
+            new, result = conversion.choose(versions, register, None if done else keep)
+            if new is not None:
+                requests.written_of(
+                    await self._do(None, left(), conversion.write_register, register, new)
+                )
+            requests.written_of(await self._do(None, left(), conversion.delete_versions, versions))
+            done = done or result
+
     # ---- many keys -------------------------------------------------------------------------
 
     async def transaction(
@@ -397,7 +430,7 @@ class AsyncOperations:
         keys: Iterable[Key],
         *,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         via: str | None = None,
         story: bool = False,
         timeout: float | None = None,
@@ -426,7 +459,7 @@ class AsyncOperations:
         pairs: requests.Pairs,
         *,
         w: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         ttl: float | None = None,
         if_absent: bool = False,
         siblings: bool = False,
@@ -467,7 +500,7 @@ class AsyncOperations:
         keys: Iterable[Key],
         *,
         w: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         timeout: float | None = None,
         **misspelt: Never,
     ) -> dict[Key, Written | KvError]:
@@ -494,7 +527,7 @@ class AsyncOperations:
         *,
         every: float = 0.5,
         r: Count = None,
-        mode: str = "eventual",
+        mode: str | None = None,
         **misspelt: Never,
     ) -> AsyncIterator[Item]:
         """Iterate over what a key holds: first what is there now, then each change.

@@ -17,12 +17,11 @@ from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
-from kvnode.protocol.authors import judged
 from kvnode.protocol.limits import meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.transactions import Step, Transact, transaction_problem
-from kvnode.protocol.types import ALL, DEFAULT, MAJORITY, MODES, NodeId, Past
+from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MAJORITY, MODES, STRONG, NodeId, Past
 from kvnode.protocol.wire import Condition
 
 Key: TypeAlias = str | bytes
@@ -139,7 +138,7 @@ class GetOptions(TypedDict, total=False):
     r: Count
     """How many owners must answer: a number, `one`, `quorum` (default) or `all`."""
     mode: str
-    """`eventual` (default), `quorum` or `strong`."""
+    """`eventual`, `quorum` or `strong`; by default that of the key."""
     via: str | None
     """The member to ask, and no other, whichever nodes own the key: it coordinates or passes on."""
     story: bool
@@ -152,7 +151,7 @@ class PutOptions(TypedDict, total=False):
     w: Count
     """How many owners must hold it durably: a number, `one`, `quorum` (default) or `all`."""
     mode: str
-    """`eventual` (default), `quorum` or `strong`."""
+    """`eventual`, `quorum` or `strong`; by default that of the key."""
     context: str | None
     """The context of what the writer has read. The write replaces that, and nothing else."""
     if_absent: bool
@@ -199,17 +198,19 @@ def get(
     timeout_ms: int,
     key: Key,
     r: Count = None,
-    mode: str = "eventual",
+    mode: str | None = None,
     story: bool = False,
 ) -> m.Get:
     """The message for a get. Raises `Invalid`."""
+    count = DEFAULT if r is None else count_of(r, "r")
     return m.Get(
         rid=session.next_rid(),
         key=key_bytes(key),
-        r=DEFAULT if r is None else count_of(r, "r"),
-        mode=mode_of(mode),
+        r=count,
+        mode=EVENTUAL if mode is None else mode_of(mode),
         timeout_ms=timeout_ms,
         story=story,
+        follow=mode is None and count in (DEFAULT, MAJORITY),
     )
 
 
@@ -232,7 +233,7 @@ def put(
     key: Key,
     value: Value | None,
     w: Count = None,
-    mode: str = "eventual",
+    mode: str | None = None,
     ttl: float | None = None,
     story: bool = False,
     *,
@@ -253,23 +254,20 @@ def put(
         condition, token = _condition(context, if_match, if_absent=if_absent, siblings=siblings)
     raw = key_bytes(key)
     encoded = token.encode("utf-8", "surrogatepass") if token else b""
-    past = None
+    count = DEFAULT if w is None else count_of(w, "w")
     lasts_ms = 0 if ttl is None else _ttl_ms(ttl)
     if expires_at and not lasts_ms:
         lasts_ms = min(max(1, expires_at - session.wall_ms()), config.TTL_MS_MAX)
+    # A register orders its writes itself, and needs only an id that no other write has.
     strong = mode == "strong"
-    if not strong:
-        # In mode `strong` a context is a condition, and each version follows the one before it.
-        past = {} if if_absent else _past_of(raw, encoded)
-    name = session.name(raw, past, alone=siblings)
-    if strong and condition != Condition.NONE:
-        name = judged(name)
+    past = {} if strong or if_absent or siblings else _past_of(raw, encoded)
+    name = session.name(raw, past, alone=strong)
     ask = m.Put(
         rid=session.next_rid(),
         key=raw,
         value=value if value is None or type(value) is bytes else a_value(value),
-        w=DEFAULT if w is None else count_of(w, "w"),
-        mode=mode_of(mode),
+        w=count,
+        mode=EVENTUAL if mode is None else mode_of(mode),
         timeout_ms=timeout_ms,
         context=encoded,
         condition=condition,
@@ -280,6 +278,7 @@ def put(
         number=name.number,
         meta=meta,
         expires_at=expires_at if ttl is None else 0,
+        follow=mode is None and count in (DEFAULT, MAJORITY) and not siblings,
     )
     problem = session.welcome and pair_problem(ask, session.welcome.max_pair_bytes)
     if problem and meta and problem == meta_problem(ask.value, meta):
@@ -361,7 +360,8 @@ def written_of(call: Call) -> Written:
     past = {**outcome.past, outcome.actor: outcome.time}
     if call.ask.author:
         past[call.ask.author] = call.ask.number
-    return Written(call.ask.key, outcome.acked, outcome.w, past, outcome.story)
+    strong = outcome.register or call.ask.mode == STRONG
+    return Written(call.ask.key, outcome.acked, outcome.w, past, outcome.story, register=strong)
 
 
 def several(keys: Iterable[Key]) -> Iterable[Key]:

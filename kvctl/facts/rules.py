@@ -6,7 +6,7 @@ rule, whether it is new or has been at rest for long. The thresholds are in `thr
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -40,7 +40,7 @@ from kvctl.facts.thresholds import (
     clocks_differ,
     disk_is_short,
 )
-from kvctl.output import suggest, tally
+from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
 from kvnode.protocol.requests import ClusterReport
 
@@ -65,6 +65,7 @@ HELP = {
     "versions": "run the same release on all members",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
+STRAYS_NAMED = 10
 OFF_SHARE = 1.001
 """How far the partitions of a member may be from its share, because partitions cannot be cut."""
 
@@ -132,6 +133,18 @@ def findings(
             )
         advised.append(msgspec.structs.replace(finding, next=advice))
     return advised
+
+
+def modes(strays: Sequence[bytes], unseen: str = "") -> Finding:
+    """The rule that no strong key has a value of mode `eventual` beside it. This alone is judged by
+    a scan. unseen: which keys that scan has left out.
+    """
+    rest = f" (not looked at: {unseen})" if unseen else ""
+    if not strays:
+        return Finding("modes", OK, f"no strong key has a value of mode eventual beside it{rest}")
+    names = ", ".join(map(show, strays[:STRAYS_NAMED])) + ", ..." * (len(strays) > STRAYS_NAMED)
+    text = f"values of mode eventual stand beside {tally(len(strays), 'strong key')}: {names}{rest}"
+    return Finding("modes", WARN, text, suggest("kvctl convert {}", strays[0]))
 
 
 def worst_first(found: Iterable[Finding]) -> list[Finding]:

@@ -8,6 +8,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     driver.py      runs one turn after another, on real and on simulated disks and wires
     judge.py       drops messages that cannot be true, before any mechanism sees them
     reception.py   hands each get and put to the mechanism that serves it
+    keyspace.py    what becomes of a request whose mode is not that of its key
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
 

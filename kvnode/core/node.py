@@ -125,6 +125,7 @@ class Node:
             self.hints,
             settled=lambda partition: self._reaper.settled(partition),
             settle_rows=lambda *page: self._reception.transactions.send_settled(*page),
+            to_strong=lambda *request: self._reception.keyspace.to_strong(*request),
         )
         self._reader, self._writer = requesting.reader, requesting.writer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
@@ -167,9 +168,9 @@ class Node:
             silent=self.membership.silent,
             missed=self.differing.missed,
             unsettled=self.membership.unsettled,
-            hints_since=self.membership.hints_since,
             left_over=self.membership.left_over,
             settle=lambda key, intent: self._reception.transactions.settle(key, intent),
+            to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
         )
         self._proposer = self._registering.proposer
         self._reception: Reception = Reception(self._local, self._requesting, self._registering)

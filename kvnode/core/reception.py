@@ -6,7 +6,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
     a key of other owners   `requests/forwarder.py`
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
-    a register, otherwise   `registers/worlds.py`
+    a register, otherwise   `keyspace.py`
     all others              `requests/reader.py`, `requests/writer.py`
 """
 
@@ -15,6 +15,7 @@ from __future__ import annotations
 from functools import partial
 
 from kvnode import config
+from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
@@ -34,7 +35,8 @@ class Reception:
         self._outbox = local.outbox
         self._reader, self._writer = requesting.reader, requesting.writer
         self._forwarder = requesting.forwarder
-        self._intake, self._worlds = registering.intake, registering.worlds
+        self._intake = registering.intake
+        self.keyspace = Keyspace(local, self._on_request)
         self.glances = Glances(local, self._after_glance)
         self.transactions = Transactions(
             local, self.on_own, settled=partial(registering.proposer.wake, settled=True)
@@ -54,7 +56,9 @@ class Reception:
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
         if peers is None:
             return self._forwarder.on_request(sender, ask)
-        if mode != STRONG and self._outbox.any_registers and self._worlds.takes_get(sender, ask):
+        if ask.force:
+            glance = False  # the full read tells whether other owners have a register
+        elif mode != STRONG and self._outbox.any_registers and self.keyspace.takes(sender, ask):
             return None
         if glance and partition not in routes.pending and self.glances.takes(sender, ask, peers):
             return None
@@ -80,14 +84,17 @@ class Reception:
             self._forwarder.on_request(sender, ask)
         elif ask.mode == STRONG:
             self._intake.on_request(sender, ask, peers)
-        elif not (self._outbox.any_registers and self._worlds.takes_put(sender, ask)):
+        elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
 
     def on_own(self, ask: Get | Put) -> None:
         """A get or put that this node needs for a transaction."""
+        self._on_request(self._local.me, ask)
+
+    def _on_request(self, sender: Address, ask: Get | Put) -> None:
         if isinstance(ask, Get):
-            return self.on_get(self._local.me, ask)
-        return self.on_put(self._local.me, ask)
+            return self.on_get(sender, ask)
+        return self.on_put(sender, ask)
 
     def on_answer(self, sender: NodeId, answer: Got | Written | Failed) -> None:
         """The answer to a request of this node's own, or to one that it has forwarded."""

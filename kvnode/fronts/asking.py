@@ -15,11 +15,14 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 
 from kvnode.core.functions import Problem, Reply
+from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import STRONG
 
 NOT_SURE = "UNSURE"
 """The first word of an error that leaves open whether the command was carried out. It is no word of
 Redis, because its clients would repeat the command by themselves."""
+NEEDS_CONVERSION = f"ERR {EVENTUAL_KEY}"
+"""How the error begins for a command that has to be atomic, on a key of mode `eventual`."""
 
 
 class Run(Struct, frozen=True, gc=False):

@@ -10,10 +10,8 @@ clock.
     Walk         ─► Scan                  ─► Scanned  ─► a cursor and some keys
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
-A key that was never written in mode `strong` may have a value of another mode. So a read that finds
-nothing is followed by a second one, which sees those values, too. If it finds one, the client is
-told of the value and not given it: nobody could say which of several siblings it should be. If it finds
-only a register, that is being written just now, and the first answer stands.
+Reads and plain writes follow the mode of their key (`core/keyspace.py`). Of siblings a client is shown
+the one that was written last.
 """
 
 from __future__ import annotations
@@ -21,18 +19,19 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.functions import READS, Content, Problem, Reply, apply, matches
+from kvnode.core.functions import READS, Content, Problem, Reply, apply, blind_outcome, matches
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.stored import content_of
 from kvnode.fronts import stories
-from kvnode.fronts.asking import NOT_SURE, Ask, Question, Run, Together, Walk
+from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
+from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import Step
 from kvnode.protocol.types import (
     DEFAULT,
@@ -46,12 +45,6 @@ from kvnode.protocol.types import (
 )
 
 EMPTY = Content(None)
-OTHER_MODE = Problem(
-    "ERR this key has a value that was written in another mode. "
-    "kvctl get shows it, and so does GET after KV.MODE eventual"
-)
-ABOUT_KEYS = frozenset(b"EXISTS TOUCH TYPE OBJECT TTL PTTL EXPIRETIME PEXPIRETIME".split())
-"""Functions that say something of a key and nothing of its value. They are true in every mode."""
 
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
@@ -97,12 +90,6 @@ class Errand(Struct, frozen=True, gc=False):
     closes: bool
 
 
-class SecondLook(NamedTuple):
-    """A read that found nothing in mode `strong`, and is repeated in mode `eventual`."""
-
-    run: Run
-
-
 class Desk:
     """The questions of one connection to the node."""
 
@@ -110,10 +97,8 @@ class Desk:
         self.connection = connection
         self._cursors = cursors
         self._tell = tell
-        self._asked: dict[int, tuple[Question | SecondLook, Reply]] = {}
+        self._asked: dict[int, tuple[Question, Reply]] = {}
         """Request id -> the question, and its reply if that is known already."""
-        self._looks: list[tuple[int, SecondLook]] = []
-        """Reads that are to be followed by another look, each with its request id."""
         self._held: deque[m.Message] = deque()
         """Messages of `_asked` that have not gone to the node yet."""
         self._remembers = False
@@ -129,32 +114,24 @@ class Desk:
             if asked is None:
                 continue
             question, reply = asked
-            if (
-                self._remembers
-                and isinstance(message, m.Got | m.Written | m.Failed)
-                and not isinstance(question, SecondLook)
-            ):
+            if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
                 self._story = message.story
             if type(message) is m.Written:
                 if message.reply:
                     reply = unpack_reply(message.reply)
+                elif type(question) is Run and question.mode == STRONG:  # its key is eventual
+                    reply = blind_outcome(question.function, question.args, wall).reply
             elif type(question) is not Run or type(message) is not m.Got:
                 reply = self._reply(message, question, wall)
-            elif question.mode != STRONG:
-                reply = as_newest(question, message.record, wall)
-            elif message.record:
+            elif question.mode == STRONG and message.register:
                 reply = as_given(question, message.record, wall)
             else:
-                self._looks.append((rid, SecondLook(question)))
-                continue
+                reply = as_newest(question, message.record, wall)
             self.connection.answer(rid - 1, reply)
 
     def take(self, wall: WallMillis) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
         messages: list[m.Message] = []
-        if self._looks:
-            messages += [self._look_again(*each) for each in self._looks]
-            self._looks.clear()
         output = b""
         while True:
             due = self.connection.take()
@@ -224,6 +201,7 @@ class Desk:
                 mode=run.mode,
                 timeout_ms=config.FRONT_TIMEOUT_MS,
                 story=self._remembers,
+                follow=run.mode == STRONG,
             )
         elif run.mode == STRONG:
             message = self._put(rid, run)
@@ -258,12 +236,6 @@ class Desk:
         room = config.ASKED_MAX - (len(self._asked) - len(held))
         return [held.popleft() for _ in range(min(room, len(held)))]
 
-    def _look_again(self, rid: int, look: SecondLook) -> m.Get:
-        self._asked[rid] = (look, None)
-        return m.Get(
-            rid=rid, key=look.run.key, r=DEFAULT, mode=EVENTUAL, timeout_ms=config.FRONT_TIMEOUT_MS
-        )
-
     def _put(
         self, rid: int, run: Run, content: Content | None = None, wall: WallMillis = 0
     ) -> m.Put:
@@ -278,6 +250,7 @@ class Desk:
                 function=run.function,
                 args=tuple(run.args),
                 story=self._remembers,
+                follow=True,
             )
         return m.Put(
             rid=rid,
@@ -297,9 +270,7 @@ class Desk:
 
     # ---- what came back --------------------------------------------------------------------
 
-    def _reply(
-        self, message: m.Message, question: Question | SecondLook, wall: WallMillis
-    ) -> Reply:
+    def _reply(self, message: m.Message, question: Question, wall: WallMillis) -> Reply:
         match message, question:
             case m.Failed(), Run(_, function):
                 return problem_of(message, reads=function in READS)
@@ -309,8 +280,6 @@ class Desk:
                 return problem_of(message, reads=True)
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
-            case m.Got(), SecondLook(run):
-                return at_second_look(run, message, wall)
             case m.Got(), Ask():
                 return tuple(version.value for version in alive_in(message.record, wall))
             case m.Scanned(), Walk():
@@ -358,17 +327,6 @@ def as_newest(run: Run, record: bytes, wall: WallMillis) -> Reply:
     return apply(run.function, run.args, newest(record, wall), wall).reply
 
 
-def at_second_look(run: Run, got: m.Got, wall: WallMillis) -> Reply:
-    """The reply to a read that found nothing in mode `strong`, and this in mode `eventual`."""
-    there = newest(got.record, wall)
-    # Of a register that mode shows what one owner has accepted, which may never be chosen.
-    if there.value is None or (got.register and len(decode_record(got.record)) == 1):
-        there = EMPTY
-    elif run.function not in ABOUT_KEYS:
-        return OTHER_MODE
-    return apply(run.function, run.args, there, wall).reply
-
-
 def alive_in(record: bytes, wall: WallMillis) -> list[Version]:
     """The versions that have a value."""
     versions: Record = decode_record(record) if record else ()
@@ -405,5 +363,7 @@ def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
             return Problem(f"CLUSTERDOWN {text}")
         case m.Error.OVERLOADED | m.Error.INDETERMINATE | m.Error.REFUSED:
             return Problem(f"TRYAGAIN {text}")
+        case m.Error.CONFLICT if failed.message == EVENTUAL_KEY:
+            return Problem(f"{NEEDS_CONVERSION}: {failed.hint}")
         case _:
             return Problem(f"ERR {text}")

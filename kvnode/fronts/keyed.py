@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from kvnode import config
-from kvnode.core.functions import READS, Problem, Reply
+from kvnode.core.functions import READS, Problem, Reply, is_blind
 from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.lcs import lcs
 from kvnode.core.functions.numbers import cursor_in, integer
@@ -28,7 +28,7 @@ from kvnode.fronts.asking import (
 )
 from kvnode.fronts.commands import Spec
 from kvnode.protocol.ring import SLOTS, hash_slot
-from kvnode.protocol.types import EVENTUAL, STRONG
+from kvnode.protocol.types import STRONG
 
 Args = Sequence[bytes]
 
@@ -244,7 +244,7 @@ def _flush_from(cursor: int) -> Request:
             case (int(following), tuple(found)):
                 keys = [key for key in found if isinstance(key, bytes)]
                 rest = _flush_from(following) if following else Known(OK)
-                return _delete_all(keys, STRONG, rest) if keys else rest
+                return _delete_all(keys, rest) if keys else rest
             case Problem() if cursor:
                 return Known(in_part(page))
             case _:
@@ -253,20 +253,13 @@ def _flush_from(cursor: int) -> Request:
     return Then(Walk(cursor, most=config.FLUSH_KEYS), delete)
 
 
-def _delete_all(keys: Sequence[bytes], mode: int, rest: Request) -> Request:
-    """Deletes these keys, then goes on with the rest. Those that were written in mode `eventual` refuse
-    to be deleted in mode `strong`, so they are asked again in their own.
-    """
+def _delete_all(keys: Sequence[bytes], rest: Request) -> Request:
+    """Deletes these keys, each in its own mode, then goes on with the rest."""
 
-    def check(replies: Reply) -> Request:
-        assert isinstance(replies, tuple)
-        left = [key for key, reply in zip(keys, replies, strict=True) if isinstance(reply, Problem)]
-        if left and mode == STRONG:
-            return _delete_all(left, EVENTUAL, rest)
-        problem = first_problem(replies)
-        return rest if problem is None else Known(in_part(problem))
+    def check(problem: Reply) -> Request:
+        return Known(in_part(problem)) if isinstance(problem, Problem) else rest
 
-    return Then(Fan(tuple(Run(key, b"DEL", (), mode) for key in keys), tuple), check)
+    return Then(Fan(tuple(Run(key, b"DEL") for key in keys), first_problem), check)
 
 
 def randomkey(args: Args) -> Request:
@@ -314,16 +307,6 @@ SPECIAL: dict[bytes, Callable[[Args], Request]] = {
 
 # ---- weaker modes ------------------------------------------------------------------------------
 
-BLIND = {b"SET", b"SETEX", b"PSETEX", b"DEL", b"UNLINK"}
-"""Functions that change a key whatever it holds. Only these can be done without consensus."""
-NEEDS_VALUE = {b"NX", b"XX", b"GET", b"KEEPTTL"}
-"""Options that make SET depend on the old value."""
-
-
-def depends(function: bytes, args: Args) -> bool:
-    """Whether an option makes what this function writes depend on the old value."""
-    return function == b"SET" and not NEEDS_VALUE.isdisjoint([word.upper() for word in args[1:]])
-
 
 def in_mode(request: Request, mode: int, *, reads: bool) -> Request:
     """The same request in mode `eventual` or `quorum`, if it can be exact there."""
@@ -331,7 +314,7 @@ def in_mode(request: Request, mode: int, *, reads: bool) -> Request:
         case Run() | Fan() if mode == STRONG:
             return request
         case Run(key, function, args):
-            if reads or (function in BLIND and not depends(function, args)):
+            if reads or is_blind(function, args):
                 return Run(key, function, args, mode)
             return Known(_needs_strong(function))
         case Fan(runs):

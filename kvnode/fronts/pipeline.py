@@ -27,7 +27,18 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import READS, STEPS, Problem, Reply
-from kvnode.fronts.asking import NOT_SURE, Fan, Known, Order, Question, Request, Run, Then, Together
+from kvnode.fronts.asking import (
+    NEEDS_CONVERSION,
+    NOT_SURE,
+    Fan,
+    Known,
+    Order,
+    Question,
+    Request,
+    Run,
+    Then,
+    Together,
+)
 from kvnode.protocol.types import STRONG
 
 Packer = Callable[[Reply], bytes]
@@ -103,6 +114,9 @@ class Pipeline:
             if entry.missing:
                 return None
             reply = tuple(entry.replies.values())
+        if type(request) is Fan and _deletes_eventual_keys(request, reply):
+            entry.request = request._replace(order=Order.ANY)
+            return self._going_on.append(entry)
         joins = isinstance(request, Fan) and isinstance(reply, tuple)
         entry.request = Known(request.join(reply) if joins else reply)  # type: ignore[union-attr, arg-type]
         return self._going_on.append(entry)
@@ -224,6 +238,12 @@ def _together(waiting: deque[Entry]) -> int:
     key = commands[0][0].key if commands else b""
     alike = takewhile(lambda runs: runs[0].key == key and not (runs[1:] or runs[0].more), commands)
     return max(reads, sum(1 for _ in alike))
+
+
+def _deletes_eventual_keys(fan: Fan, reply: Reply) -> bool:
+    """Whether a DEL of several keys cannot be atomic. It is then done key by key."""
+    refused = isinstance(reply, Problem) and reply.text.startswith(NEEDS_CONVERSION)
+    return refused and fan.runs[0].function in (b"DEL", b"UNLINK")
 
 
 def _fails_all(entries: list[Entry], problem: Problem) -> bool:

@@ -15,8 +15,7 @@ its own, and the name tells replicas that both are one write: see `core/values/e
                      of the key; else (a one-off, number)
     --if-absent,     as with an empty context                if something was there, it must not be lost
     --siblings
-    mode `strong`    (this author, next number); for a       a register that shows a later blind write counts an
-                     conditional write (its twin, number)    earlier one as made: see `judged`
+    mode `strong`    (a new author, number)                  a register orders its writes itself
 
 The *editor* and the *one-off* authors of a client are derived from its own id, so that a replica can
 tell whose they are (`parents`). A blind write replaces their earlier writes, too. They replace only
@@ -37,10 +36,6 @@ from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, Time
 GROUPS = 4096
 """An author remembers the numbers of its last writes by group, not by key. Two keys in one group
 cost an author more, and nothing else."""
-
-FORGOTTEN: Actor = AUTHOR_BIT
-"""In the past of a register this id stands for all authors that were dropped from it, with the
-highest of their numbers. It is no author."""
 
 STRIDE = 0x4F1B_BCDC_BFA5_3E0B
 """An odd number near 2**63 divided by the golden ratio. Its multiples spread derived authors."""
@@ -64,29 +59,6 @@ def derived(author: Actor, number: Time = 0) -> Actor:
 def parents(author: Actor, number: Time) -> tuple[Actor, Actor]:
     """The two clients from which the author of this write may be derived."""
     return derived(author, -2), derived(author, -2 - number)
-
-
-def judged(name: Name) -> Name:
-    """The name of a conditional write in mode `strong`, made from the name that a blind write would
-    have.
-
-    If a later blind write of the same author was made, an earlier blind write counts as made just
-    before it. A conditional write may not count so: its condition might have failed. So it has an
-    author of its own.
-    """
-    return Name(name.author ^ 1, name.number)
-
-
-def latest(authors: Past, most: int) -> Past:
-    """The `most` authors who wrote last. One entry, `FORGOTTEN`, keeps the highest number of the
-    others.
-    """
-    surplus = len(authors) - (FORGOTTEN in authors) - most
-    if surplus <= 0:
-        return authors
-    order = sorted((number, author) for author, number in authors.items() if author != FORGOTTEN)
-    highest = max(order[surplus - 1][0], authors.get(FORGOTTEN, 0))
-    return {FORGOTTEN: highest} | {author: number for number, author in order[surplus:]}
 
 
 class Author:

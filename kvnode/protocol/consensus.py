@@ -44,6 +44,8 @@ class Promised(Wire, frozen=True, tag=67):
     record: Blob
     earlier: Time = 0
     """If nothing was accepted: the time of the ballot that was promised before, or 0."""
+    newest: Time = 0
+    """If the register has no value: the time of the key's newest live version here, or 0."""
 
 
 class Accept(Wire, frozen=True, tag=68):
@@ -89,6 +91,8 @@ class RegisterRead(Wire, frozen=True, tag=72):
     promised: Ballot
     accepted: Ballot
     record: Blob
+    newest: Time = 0
+    """As in `Promised`."""
 
 
 class CopyRegisters(Wire, frozen=True, tag=73):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Meta
+from msgspec import Meta, field
 
 from kvnode import config
 from kvnode.protocol.consensus import Partitions, RegisterRow
@@ -21,6 +21,8 @@ UNREADABLE = "unreadable"
 """Reason of a refusal: the copy here is damaged."""
 RECOVERING = "recovering"
 """Reason of a refusal: the copy here may lack writes that this node once acknowledged."""
+STRONG_KEY = "the key has mode strong"
+"""Reason of a refusal: the write follows the mode of its key, and is to be made in the register."""
 BUSY = "busy"
 """Reason of a refusal: another exchange of the partition is under way here. It may be asked again
 in a moment."""
@@ -43,6 +45,10 @@ class Glance(Wire, frozen=True, tag=101):
         Meta(max_length=config.GLANCE_KEYS_MAX),
     ]
     """For each key the digest of its record, or in mode `strong` the beginning of its register."""
+    vacant: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)] = field(
+        default_factory=list
+    )
+    """Places of registers without a value. These differ where the receiver has a live version."""
 
 
 class Glanced(Wire, frozen=True, tag=102):
@@ -75,6 +81,8 @@ class ReplicaRead(Wire, frozen=True, tag=42):
 
     rid: Rid
     record: Blob
+    register: bool = False
+    """Whether the key is strong here. Then this is the answer even if the records are equal."""
 
 
 class WriteReplica(Wire, frozen=True, tag=43):
@@ -85,6 +93,8 @@ class WriteReplica(Wire, frozen=True, tag=43):
     key: WireKey
     record: Blob
     deadline: int
+    follow: bool = False
+    """Refuse it if the key is strong there."""
 
 
 class ReplicaWritten(Wire, frozen=True, tag=44):
@@ -108,6 +118,7 @@ class ScanReplica(Wire, frozen=True, tag=46):
     after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
     prefix: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
     limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
+    strays: bool = False
 
 
 class ReplicaScanned(Wire, frozen=True, tag=47):
@@ -126,6 +137,8 @@ class ReplicaScanned(Wire, frozen=True, tag=47):
     answer."""
     damaged: Annotated[tuple[WireKey, ...], Meta(max_length=config.SCAN_PAGE_MAX)] = ()
     """Keys in the page whose registers this node cannot read."""
+    strays: Annotated[tuple[WireKey, ...], Meta(max_length=config.SCAN_PAGE_MAX)] = ()
+    """The answer to `Scan.strays`."""
 
 
 class Report(Wire, frozen=True, tag=48):

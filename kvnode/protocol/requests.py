@@ -20,6 +20,9 @@ from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
+EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
+"""The message of the refusal that `kvctl convert` ends."""
+
 # ---- client -> node ------------------------------------------------------------------------
 
 
@@ -41,6 +44,10 @@ class Get(Wire, frozen=True, tag=2):
     forwarded: bool = False
     epoch: Count = 0
     """For a forwarded request: the epoch of its partition, as the forwarding node knows it."""
+    follow: bool = False
+    """Use the mode of the key. `mode` is then for a key that has none yet (`core/keyspace.py`)."""
+    force: bool = False
+    """Act on the versions, or in mode `strong` on the register, whatever mode the key has."""
 
 
 class Put(Wire, frozen=True, tag=3):
@@ -82,6 +89,9 @@ class Put(Wire, frozen=True, tag=3):
     expires_at: Annotated[int, Meta(ge=0, le=(1 << 63) - 1)] = 0
     """Wall ms at which a copied value expires. It goes before `ttl_ms`, which a sender also gives
     for nodes that do not know this field."""
+    follow: bool = False
+    force: bool = False
+    """These two are as in `Get`."""
 
     def expiry(self, wall: int) -> int:
         """When the value expires if it is written at this wall time; 0 for never."""
@@ -97,6 +107,8 @@ class Scan(Wire, frozen=True, tag=4):
     limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
     r: int
     timeout_ms: Count
+    strays: bool = False
+    """Ask for no rows, but for the strong keys that have values of mode `eventual`, too."""
 
 
 class Explain(Wire, frozen=True, tag=5):
@@ -356,6 +368,8 @@ class Written(Wire, frozen=True, tag=22):
     story: Story | None = None
     reply: Blob = b""
     """What a function answered, packed."""
+    register: bool = False
+    """Whether the write was made in mode `strong`."""
 
 
 class Failed(Wire, frozen=True, tag=23):
@@ -389,6 +403,8 @@ class Scanned(Wire, frozen=True, tag=24):
     registers: tuple[WireKey, ...] = ()
     """Keys in the page that are registers. Their record is what was accepted last, and versions
     that slipped in beside it."""
+    strays: tuple[WireKey, ...] = ()
+    """The answer to `Scan.strays`."""
 
 
 class RegisterState(Struct, frozen=True, array_like=True, gc=False):

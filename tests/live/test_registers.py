@@ -167,7 +167,7 @@ def test_strong_from_python(tmp_path: Path) -> None:
         with pytest.raises(Conflict):
             kv.put("k", b"three", mode="strong", if_match=item.context)
         with pytest.raises(Conflict):
-            kv.put("k", b"eventual")
+            kv.put("k", b"eventual", mode="eventual")
         assert kv.get("k").value == b"two"
         kv.delete("k", mode="strong", if_match=second.context)
         with pytest.raises(NotFound):

@@ -6,6 +6,7 @@ said on stderr, with the key.
     values.py        get, put, delete, exists, cp and explain
     get.py           what `get` does. It needs no typer, so that `kvctl get KEY` starts quickly
     change.py        incr, ttl, expire and edit, which read a value and write it again
+    convert.py       convert, which gives keys mode `strong`
     scan.py          scan and watch
     why.py           why
     transfer.py      export and import

@@ -18,9 +18,9 @@ import msgspec
 import typer
 
 from kvctl.cli.keys.options import KeyArg, KeyMode
-from kvctl.cli.keys.values import only_value, show_receipt, to_change
+from kvctl.cli.keys.values import only_value, show_receipt
 from kvctl.cli.line.command import Ctl, command, key_bytes
-from kvctl.cli.line.words import Usage, mode_word, seconds
+from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.output import suggest
 from kvnode.protocol.limits import hash_fields
@@ -83,13 +83,11 @@ def expire(
 ) -> None:
     """Set when a key expires, counted from now. Its value stays as it is."""
     lifetime = None if after == "never" else seconds(after)
-    item, mode = to_change(ctl, key, None)
+    item = ctl.client().fetch(key_bytes(key))
     (value,) = only_value(ctl, item).siblings
     lasting = msgspec.structs.replace(value, expires_at=0)
-    written = ctl.writer().put(
-        item.key, lasting, if_match=item.context, mode=mode, ttl=lifetime, story=True
-    )
-    show_receipt(ctl, "put", written, mode, judged=True)
+    written = ctl.writer().put(item.key, lasting, if_match=item.context, ttl=lifetime, story=True)
+    show_receipt(ctl, "put", written, judged=True)
 
 
 def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
@@ -98,7 +96,7 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     Nothing is written if the text is unchanged. If somebody else has written the key meanwhile, your
     text is kept in a file. A hash of a Redis client is edited as a JSON object.
     """
-    item, mode = to_change(ctl, key, None if mode is None else mode_word(mode))
+    item = ctl.client().fetch(key_bytes(key), mode=key_mode(mode))
     as_json = hash_as_json(item)
     before = as_json or editable(item.siblings)
     draft = Path(tempfile.mkdtemp(prefix="kvctl-edit-")) / "value"
@@ -118,7 +116,7 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
             error.hint += "; " + suggest("kvctl put {} --file {} --mode {}", key, draft, mode)
         raise
     discard(draft)
-    return show_receipt(ctl, "put", written, mode, judged=True)
+    return show_receipt(ctl, "put", written, judged=True)
 
 
 def hash_as_json(item: Item) -> bytes:

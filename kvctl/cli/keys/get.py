@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.cli.line.running import Ctl, key_bytes
@@ -25,7 +26,7 @@ class Reading(NamedTuple):
     """How to read, as the options of `get` say."""
 
     r: str | None = None
-    mode: str = "eventual"
+    mode: str | None = None
     siblings: bool = False
     raw: bool = False
     via: str | None = None
@@ -49,6 +50,8 @@ def show_value(ctl: Ctl, key: str, how: Reading) -> None:
     story = ctl.asks_story or how.explain
     item = client.fetch(key_bytes(key), r=how.r, mode=how.mode, via=how.via, story=story)
     ctl.heard(item.story, explain=how.explain)
+    if item.register and how.mode is None and how.r is None:
+        note_strays(ctl, item, how)
     if ctl.wants_story:
         from kvctl.render.keys import get_view
 
@@ -69,6 +72,15 @@ def show_value(ctl: Ctl, key: str, how: Reading) -> None:
         print_values([sibling.value for sibling in item.siblings], raw=how.raw)
 
 
+def note_strays(ctl: Ctl, item: Item, how: Reading) -> None:
+    """Say so if a strong key has values of mode `eventual` beside it, which a plain get leaves out."""
+    with suppress(KvError):
+        local = ctl.client().fetch(item.key, r=1, mode="eventual", via=how.via)
+        if item.record[0] in local.record and local.siblings != item.siblings:
+            text = "a value of mode eventual stands beside this strong key: kvctl convert {}"
+            ctl.note(suggest(text, item.key))
+
+
 def absent(ctl: Ctl, item: Item, how: Reading) -> NotFound:
     """The error for a key without a value. It tells of a value of the other kind."""
     from kvctl.output import show
@@ -76,7 +88,7 @@ def absent(ctl: Ctl, item: Item, how: Reading) -> NotFound:
     error = NotFound(f"no value under '{show(item.key)}'", item)
     if how.mode == "strong" and ctl.client().fetch(item.key).found:
         error.message += " in mode strong: the key was written in another mode"
-        error.hint = suggest("kvctl get {}", item.key)
+        error.hint = suggest("kvctl get {}", item.key) + suggest(", or kvctl convert {}", item.key)
     else:
         from kvctl.cli.line.aliases import NO_KEYS
 

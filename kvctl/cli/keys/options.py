@@ -50,7 +50,7 @@ IfMatch = Annotated[
 KeyMode = Annotated[
     str | None,
     typer.Option(
-        metavar="MODE", help="eventual, quorum or strong.", show_default="as the key was written"
+        metavar="MODE", help="eventual, quorum or strong.", show_default="that of the key"
     ),
 ]
 Via = Annotated[

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from kvctl.cli.keys.options import Mode, Prefix
+from kvctl.cli.keys.options import KeyMode, Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
-from kvctl.cli.line.words import Usage, mode_word, seconds
+from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
 from kvctl.output import suggest
 
@@ -122,7 +122,7 @@ def watch(
             "--for", metavar="TIME", help="How long to watch.", show_default="until Ctrl-C"
         ),
     ] = None,
-    mode: Mode = "eventual",
+    mode: KeyMode = None,
 ) -> None:
     """Print what keys hold now, and then each change. Of several changes between two looks, only
     the last one is seen.
@@ -131,7 +131,7 @@ def watch(
 
     if (key is None) == (prefix is None):
         raise Usage("watch takes a KEY, or --prefix P", "kvctl watch KEY")
-    pause, mode = seconds(every), mode_word(mode)
+    pause, mode = seconds(every), key_mode(mode)
     end = None if for_ is None else time.monotonic() + seconds(for_)
     before: dict[bytes, Item] | None = None
     while True:
@@ -148,7 +148,7 @@ def watch(
 
 
 def look(
-    ctl: Ctl, key: str | None, prefix: str | None, mode: str, *, first: bool
+    ctl: Ctl, key: str | None, prefix: str | None, mode: str | None, *, first: bool
 ) -> dict[bytes, Item] | None:
     """What the watched keys hold. None if that cannot be read at the moment."""
     try:

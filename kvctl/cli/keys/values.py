@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kvctl.cli.keys.get import Reading, show_values, undecided
-from kvctl.cli.keys.options import Context, Explain, IfMatch, KeyArg, KeyMode, Keys, Mode, R, Via, W
+from kvctl.cli.keys.options import Context, Explain, IfMatch, KeyArg, KeyMode, Keys, R, Via, W
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
-from kvctl.cli.line.words import Usage, count, mode_word, some_seconds
+from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.output import suggest
@@ -43,7 +43,7 @@ def get(
     ctl: Ctl,
     keys: Keys,
     r: R = None,
-    mode: Mode = "eventual",
+    mode: KeyMode = None,
     siblings: Annotated[
         bool, typer.Option("--siblings", help="Print each sibling on its own line.")
     ] = False,
@@ -56,7 +56,7 @@ def get(
     Siblings are values of several people, none of whom had seen the others'. Exit 5 if a key has no
     value, and 7 if it has siblings and --siblings is not given.
     """
-    how = Reading(count(r, "r"), mode_word(mode), siblings, raw, via, explain)
+    how = Reading(count(r, "r"), key_mode(mode), siblings, raw, via, explain)
     show_values(ctl, keys, how)
 
 
@@ -74,7 +74,7 @@ def put(
         ),
     ] = None,
     w: W = None,
-    mode: Mode = "eventual",
+    mode: KeyMode = None,
     context: Context = None,
     if_absent: Annotated[
         bool,
@@ -95,7 +95,7 @@ def put(
     Without --context it replaces what the node that takes it knows, and all that you wrote to the key
     before, also on the other side of a split. You are whoever uses this KVCTL_HOME.
     """
-    mode, w, lifetime = mode_word(mode), count(w, "w"), some_seconds(ttl)
+    mode, w, lifetime = key_mode(mode), count(w, "w"), some_seconds(ttl)
     refuse_contradiction(context=context, if_absent=if_absent, if_match=if_match, siblings=siblings)
     written = ctl.writer().put(
         key_bytes(key),
@@ -110,7 +110,7 @@ def put(
         via=via,
         story=True,
     )
-    show_receipt(ctl, "put", written, mode, explain, judged=if_absent or if_match is not None)
+    show_receipt(ctl, "put", written, explain, judged=if_absent or if_match is not None)
 
 
 def refuse_contradiction(**options: str | bool | None) -> None:
@@ -140,12 +140,12 @@ def given_value(value: str | None, file: str | None) -> bytes:
 
 
 def show_receipt(
-    ctl: Ctl, name: str, written: Written, mode: str, explain: bool = False, judged: bool = False
+    ctl: Ctl, name: str, written: Written, explain: bool = False, judged: bool = False
 ) -> None:
     """Print who has a write, and who keeps it for whom."""
     from kvctl.render.keys import written_view
 
-    ctl.show(written_view(name, written, best_effort=judged and mode != "strong"))
+    ctl.show(written_view(name, written, best_effort=judged and not written.register))
     ctl.heard(written.story, explain=explain)
 
 
@@ -167,7 +167,7 @@ def delete(
     dry_run: DryRun = False,
 ) -> None:
     """Delete keys. Without --context, that covers every version that R owners hold."""
-    mode, w = None if mode is None else mode_word(mode), count(w, "w")
+    mode, w = key_mode(mode), count(w, "w")
     refuse_contradiction(context=context, if_match=if_match)
     if bool(keys) == (prefix is not None):
         raise Usage("delete takes keys, or --prefix P", "kvctl delete KEY")
@@ -177,33 +177,18 @@ def delete(
         if prefix is not None:
             return delete_prefix(ctl, prefix, w, yes=yes, dry_run=dry_run)
         refuse_nodes(keys or (), yes=yes)
-        return delete_all(ctl, modes_of(ctl, keys or (), mode), w, blind=True)
-    ((key, mode),) = modes_of(ctl, keys, mode)
+        return delete_all(ctl, [key_bytes(key) for key in keys or ()], w, mode, blind=True)
     written = ctl.writer().delete(
-        key, w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
+        key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
     )
-    return show_receipt(ctl, "delete", written, mode, explain, judged=if_match is not None)
-
-
-def modes_of(ctl: Ctl, keys: Sequence[str], mode: str | None) -> list[tuple[bytes, str]]:
-    """Each key with the mode it is to be written in: this one, or else the one that it belongs to.
-
-    A key that cannot be read now is left to the write itself, which tells why.
-    """
-    raw = [key_bytes(key) for key in keys]
-    if mode is not None:
-        return [(key, mode) for key in raw]
-    told = ctl.client().get_many(raw, r="one")
-    strong = {key for key, item in told.items() if isinstance(item, Item) and item.register}
-    return [(key, "strong" if key in strong else "eventual") for key in raw]
+    return show_receipt(ctl, "delete", written, explain, judged=if_match is not None)
 
 
 def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: bool) -> None:
     """Delete every key that begins with the prefix, each in the mode in which it was written."""
     from kvctl.output import Table, View, show, tally
 
-    items = ctl.client().scan(key_bytes(prefix))
-    found = [(item.key, "strong" if item.register else "eventual") for item in items]
+    found = [item.key for item in ctl.client().scan(key_bytes(prefix))]
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:
@@ -211,7 +196,7 @@ def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: b
         return ctl.show(View("delete.many", data, Table(("WOULD",), ((what,),))))
     if found:
         ctl.confirm(what, yes=yes)
-    return delete_all(ctl, found, w)
+    return delete_all(ctl, found, w, None)
 
 
 def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
@@ -226,9 +211,9 @@ def refuse_nodes(keys: Sequence[str], *, yes: bool) -> None:
 
 
 def delete_all(
-    ctl: Ctl, found: list[tuple[bytes, str]], w: str | None, *, blind: bool = False
+    ctl: Ctl, found: list[bytes], w: str | None, mode: str | None, *, blind: bool = False
 ) -> None:
-    """Delete keys of these modes in batches.
+    """Delete keys in batches.
 
     If this is done `blind`, nobody has read the keys: they may have had no value. Raises the first
     error after all of them were tried.
@@ -237,11 +222,9 @@ def delete_all(
 
     client, begun = ctl.writer(), time.monotonic()
     errors: list[tuple[str | bytes, KvError]] = []
-    for mode in ("eventual", "quorum", "strong"):
-        keys = [key for key, of in found if of == mode]
-        for batch in (keys[i : i + CHUNK] for i in range(0, len(keys), CHUNK)):
-            told = client.delete_many(batch, w=w, mode=mode)
-            errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
+    for batch in (found[i : i + CHUNK] for i in range(0, len(found), CHUNK)):
+        told = client.delete_many(batch, w=w, mode=mode)
+        errors += [(k, error) for k, error in told.items() if isinstance(error, KvError)]
     figures: Object = {
         "deleted": len(found) - len(errors),
         "failed": len(errors),
@@ -258,11 +241,11 @@ def delete_all(
         raise error
 
 
-def exists(ctl: Ctl, keys: Keys, r: R = None, mode: Mode = "eventual") -> None:
+def exists(ctl: Ctl, keys: Keys, r: R = None, mode: KeyMode = None) -> None:
     """Say for each key whether it has a value. Exit 5 if one has none."""
     from kvctl.output import Table, View, key_fields, show
 
-    found = dict(each(ctl, keys, count(r, "r"), mode_word(mode)))
+    found = dict(each(ctl, keys, count(r, "r"), key_mode(mode)))
     lines = [{**key_fields(key), "exists": there} for key, there in found.items()]
     rows = tuple((show(key), "yes" if there else "no") for key, there in found.items())
     there = sum(found.values())
@@ -272,7 +255,9 @@ def exists(ctl: Ctl, keys: Keys, r: R = None, mode: Mode = "eventual") -> None:
         raise typer.Exit(NotFound.exit)
 
 
-def each(ctl: Ctl, keys: list[str], r: str | None, mode: str) -> Iterable[tuple[bytes, bool]]:
+def each(
+    ctl: Ctl, keys: list[str], r: str | None, mode: str | None
+) -> Iterable[tuple[bytes, bool]]:
     """Whether each of these keys has a value. Raises the error of the first that cannot be read."""
     for key, item in ctl.client().get_many(map(key_bytes, keys), r=r, mode=mode).items():
         if isinstance(item, KvError):
@@ -299,7 +284,7 @@ def cp(
     ] = None,
 ) -> None:
     """Copy a value to another key, with its expiry. A hash stays a hash, and flags are kept."""
-    client, given = ctl.writer(), None if mode is None else mode_word(mode)
+    client, given = ctl.writer(), key_mode(mode)
     item, mode = to_change(ctl, source, given)
     (only,) = only_value(ctl, item).siblings
     if given is None:
@@ -310,7 +295,7 @@ def cp(
     written = client.put(
         key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True
     )
-    show_receipt(ctl, "put", written, mode, judged=if_absent)
+    show_receipt(ctl, "put", written, judged=if_absent)
 
 
 def to_change(ctl: Ctl, key: str, mode: str | None) -> tuple[Item, str]:

@@ -47,6 +47,11 @@ EXAMPLES = {
         kvctl edit cart:1
         kvctl edit settings --mode strong
     """,
+    "convert": """
+        kvctl convert visits
+        kvctl convert --prefix counter:
+        kvctl convert leader --keep strong
+    """,
     "cp": """
         kvctl cp cart:1 backup:cart:1
         kvctl cp template cart:9 --if-absent

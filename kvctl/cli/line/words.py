@@ -45,6 +45,11 @@ def form(text: str) -> str:
     return text
 
 
+def key_mode(text: str | None) -> str | None:
+    """Read a mode that may be left to the key. Raises `Usage`."""
+    return None if text is None else mode_word(text)
+
+
 def mode_word(text: str) -> str:
     """Read a mode. Raises `Usage`."""
     if text not in MODES:

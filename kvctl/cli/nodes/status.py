@@ -43,15 +43,11 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 
 def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Check the cluster, failures first. Exit 0, 10 (degraded) or 11 (critical)."""
-    from kvctl.facts.rules import findings
     from kvctl.render.cluster import check_lines, check_view, exit_of
 
-    def judge() -> list[Finding]:
-        return findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
-
     if watch:
-        return shown(ctl, lambda: check_view(judge()), watch, every)
-    found = judge()
+        return shown(ctl, lambda: check_view(_findings(ctl)), watch, every)
+    found = _findings(ctl)
     if ctl.piped_by_default:
         # Scripts read these lines: there is one for each rule.
         print(check_lines(found))
@@ -60,6 +56,18 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     if exit_of(found):
         raise typer.Exit(exit_of(found))
     return None
+
+
+def _findings(ctl: Ctl) -> list[Finding]:
+    from kvctl.facts.rules import findings, modes
+    from kvctl.output import show
+
+    found = findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
+    try:
+        strays, end = ctl.client().admin.strays()
+    except KvError as error:
+        return [*found, modes((), f"any key, because {error.message}")]
+    return [*found, modes(strays, f"keys after {show(end)}" if end else "")]
 
 
 def wait(

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
-CLIENTS = ("native", "redis", "transactions")
+CLIENTS = ("native", "redis", "transactions", "mixed")
 MINUTES, RATE = 10, 20
 TRANSACTIONS_SECONDS, TRANSACTIONS_RATE = 4, 32
 """Defaults for `--clients transactions`, whose runs are short and dense."""
@@ -52,7 +52,7 @@ def simulate(
         typer.Option("--mode", metavar="MODE", help="eventual (default), quorum or strong."),
     ] = None,
     clients: Annotated[
-        str, typer.Option(metavar="C", help="native; redis or transactions in mode strong.")
+        str, typer.Option(metavar="C", help="native, redis, transactions or mixed.")
     ] = "native",
     rate: Annotated[
         int | None, typer.Option(metavar="N", help="Operations a second (20; transactions: 32).")
@@ -221,7 +221,7 @@ def _mode(mode: str | None, clients: str) -> str:
     if clients not in CLIENTS[1:]:
         return _word("mode", "eventual" if mode is None else mode, tuple(MODES))
     if mode not in (None, "strong"):
-        raise Usage(f"--clients {clients} are judged in mode strong: leave --mode out")
+        raise Usage(f"--clients {clients} name no mode: leave --mode out")
     return "strong"
 
 

@@ -13,14 +13,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 from kvctl.client import requests
-from kvctl.client.call import Call, Outcome
+from kvctl.client.call import Budget, Call, Outcome
 from kvctl.client.errors import Conflict, KvError
 from kvctl.client.pool import Lent, Pool
 from kvctl.client.pump import POLL_MS
 from kvctl.client.requests import Key, Times
+from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
 from kvnode.protocol.ring import Member, Ring
@@ -48,6 +50,20 @@ class Admin:
         """Ask which nodes own a key, and what each of them holds."""
         raw = requests.key_bytes(key)
         return self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms))
+
+    def strays(self, timeout: float = 2.0) -> tuple[list[bytes], bytes]:
+        """Find the strong keys that have values of mode `eventual`, too (`convert` resolves them).
+
+        Also returns the key up to which there was time to look; empty if all were looked at.
+        """
+        keys: list[bytes] = []
+        left, after = Budget(timeout), b""
+        while True:
+            page = self._ask(m.Scanned, partial(_ask_for_strays, after), 2 * EACH_S)
+            keys += page.strays
+            after = page.after if page.more and not page.rows else b""  # an old node sends rows
+            if not after or left.over:
+                return keys, after
 
     def status(self, timeout: float = 1.0, *, roots: bool = False) -> m.ClusterReport:
         """Ask for a report of every node. It is None for a node that does not answer in time."""
@@ -194,3 +210,7 @@ class Admin:
             raise call.outcome
         assert isinstance(call.outcome, kind)
         return call.outcome
+
+
+def _ask_for_strays(after: bytes, rid: int, ms: int) -> m.Scan:
+    return m.Scan(rid, after, b"", config.SCAN_PAGE_MAX, 1, ms, strays=True)

@@ -19,7 +19,7 @@ T = TypeVar("T")
 class AsyncTypedKeys(Generic[T]):
     """Reads and writes values of one type."""
 
-    def __init__(self, client: AsyncOperations, codec: Codec[T], mode: str) -> None:
+    def __init__(self, client: AsyncOperations, codec: Codec[T], mode: str | None) -> None:
         """`mode` is that of every read and write."""
         self._client = client
         self._codec = codec

@@ -183,13 +183,12 @@ class Keys(Page):
         fields = [
             ("key", "", "as text"),
             ("value", "", "as text"),
-            ("mode", "eventual", "eventual, quorum or strong"),
+            ("mode", "", "eventual, quorum or strong; empty for that of the key"),
         ]
         form = await self.app.push_screen_wait(Form("Put", fields, "Put"))
         if form and form["key"]:
-            self.board.act(
-                Action(("put", "--mode", form["mode"], "--", form["key"], form["value"]))
-            )
+            mode = ("--mode", form["mode"]) if form["mode"] else ()
+            self.board.act(Action(("put", *mode, "--", form["key"], form["value"])))
 
 
 def value_lines(item: Item, width: int) -> list[Line]:

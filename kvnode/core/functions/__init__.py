@@ -61,6 +61,8 @@ __all__ = [
     "Reply",
     "Simple",
     "apply",
+    "blind_outcome",
+    "is_blind",
     "matches",
     "pack_step",
     "size_problem",
@@ -98,6 +100,20 @@ READS = frozenset(
 
 UNKNOWN = Outcome(Problem("ERR this node does not know that function"))
 """Another node may be newer, and ask for a function that came later."""
+
+
+def is_blind(name: bytes, args: Sequence[bytes]) -> bool:
+    """Whether a function changes a key whatever it holds. Only these can do without consensus."""
+    if name == b"SET":
+        return {b"NX", b"XX", b"GET", b"KEEPTTL"}.isdisjoint([word.upper() for word in args[1:]])
+    if name in (b"mc:set", b"mc:delete"):
+        return not any(args[3:] if name == b"mc:set" else args)  # without a cas
+    return name in (b"SETEX", b"PSETEX", b"DEL", b"UNLINK")
+
+
+def blind_outcome(name: bytes, args: Sequence[bytes], now: int) -> Outcome:
+    """What a blind function answers and writes if the key has some value; nothing for the others."""
+    return apply(name, args, Content(b""), now) if is_blind(name, args) else Outcome(None)
 
 
 def apply(name: bytes, args: Sequence[bytes], content: Content, now: int, cas: int = 0) -> Outcome:

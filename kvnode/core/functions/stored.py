@@ -1,12 +1,13 @@
 """Between a version, as nodes keep it, and a content, as functions see it.
 
-Promises: what a function has written is what the next one is given. Never: chooses between siblings.
+Promises: what a function has written is what the next one is given. Never: chooses between siblings,
+except in `newest_of`.
 """
 
 from __future__ import annotations
 
 from kvnode.core.functions.content import Content
-from kvnode.protocol.types import Version, pack_meta, unpack_meta
+from kvnode.protocol.types import Record, Version, pack_meta, unpack_meta
 
 
 def content_of(version: Version) -> Content:
@@ -20,6 +21,15 @@ def content_of(version: Version) -> Content:
         cas=version.time,
         lease=lease,
     )
+
+
+def newest_of(record: Record) -> Version:
+    """What a client with one value a key is shown of siblings: the value that was written last, or
+    else the last tombstone, which a transaction compares with what WATCH was told.
+    """
+    if len(record) == 1:
+        return record[0]
+    return max(record, key=lambda version: (version.value is not None, version.time))
 
 
 def meta_of(content: Content) -> int:

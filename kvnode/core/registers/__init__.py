@@ -14,7 +14,6 @@ lanes.py        lets this node write one key only once at a time
 waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition
 intents.py      the writes by which a transaction locks, commits and frees a register
-worlds.py       keeps a key in one world: it is a register, or it has versions
 stragglers.py   owners that had not accepted when the client was answered
 repair.py       brings owners to one value, by a round
 reaper.py       drops deleted registers

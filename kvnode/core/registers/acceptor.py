@@ -16,6 +16,7 @@ from kvnode import config
 from kvnode.core.registers.waiting import OpenPrepares
 from kvnode.core.state.floors import floor_of, for_ballots
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import newest_version, vacant
 from kvnode.core.values.consensus import (
     Register,
     accept,
@@ -39,7 +40,7 @@ from kvnode.protocol.consensus import (
     RegistersCopied,
 )
 from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
-from kvnode.protocol.types import NO_BALLOT, NodeId
+from kvnode.protocol.types import NO_BALLOT, NodeId, Time, decode_record
 
 
 class Acceptor:
@@ -68,7 +69,8 @@ class Acceptor:
             if register.value and sender != self._local.me:  # without a value no Accept need follow
                 self._prepares.since[ask.key] = self._local.now
         earlier = 0 if register.value or promised == register else register.promised.time
-        told = Promised(ask.rid, register.accepted, register.value, earlier)
+        newest = self._newest(ask.key, register)
+        told = Promised(ask.rid, register.accepted, register.value, earlier, newest)
         return self._outbox.ack(sender, told)
 
     def on_accept(self, sender: NodeId, ask: Accept) -> None:
@@ -93,8 +95,16 @@ class Acceptor:
         """Say what was promised and accepted, once that is durable."""
         register = self._readable(sender, ask.rid, ask.key, ballot=ask.floor)
         if register is not None:
-            told = RegisterRead(ask.rid, register.promised, register.accepted, register.value)
+            newest = self._newest(ask.key, register)
+            told = RegisterRead(
+                ask.rid, register.promised, register.accepted, register.value, newest
+            )
             self._outbox.ack(sender, told)
+
+    def _newest(self, key: bytes, register: Register) -> Time:
+        """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
+        record = decode_record(register.value) if register.value else ()
+        return newest_version(self._local, key) if vacant(record) else 0
 
     def _register(self, sender: NodeId, ask: Prepare | Accept) -> Register | None:
         """The register of a ballot that may be acted on. None: the sender has been told why not."""

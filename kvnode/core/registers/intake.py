@@ -11,6 +11,8 @@ from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.round import Round, no_majority, poll_for, refuse
 from kvnode.core.registers.rules import name_problem, strong_problem
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import eventual_here
+from kvnode.core.state.ports import Redirect
 from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.types import Address, NodeId
 
@@ -18,9 +20,10 @@ from kvnode.protocol.types import Address, NodeId
 class Intake:
     """Lets requests in."""
 
-    def __init__(self, local: Local, proposer: Proposer) -> None:
+    def __init__(self, local: Local, proposer: Proposer, to_eventual: Redirect) -> None:
         self._local = local
         self._proposer = proposer
+        self._to_eventual = to_eventual
         self._named_ms_max = max(local.settings.write_deadline_ms, 2 * config.BALLOT_LIFE_MS)
         """How old the name of a write may be."""
 
@@ -37,6 +40,9 @@ class Intake:
         if not local.standing.votes(partition):
             out.append(local.me)
         if out and not poll.suffice([node for node in poll.members if node not in out]):
+            if ask.follow and eventual_here(local, ask.key):
+                deadline = local.now + local.settings.lasts(ask.timeout_ms)
+                return self._to_eventual(client, ask, deadline)
             text = no_majority(poll.need, poll.members, out)
             hint = "kvctl check" if local.me in out else "kvctl status"
             return refuse(local, client, ask, Error.UNAVAILABLE, text, hint)

@@ -18,12 +18,12 @@ from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import Choice, choose
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.registers.intents import MISSING, blocks, intent_effect
-from kvnode.core.registers.round import Round, versions_here
+from kvnode.core.registers.round import Round
 from kvnode.core.registers.rules import strong_condition_problem, young
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Put
-from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
+from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import Record
 
 Refusal = tuple[Error, str, str]
@@ -49,10 +49,6 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     if ask.condition and (problem := strong_condition_problem(ask, current)):
         one.problem = problem
         return current or (Error.CONFLICT, problem, "kvctl status")
-    gone = not current or current[0].value is None
-    if gone and ask.function not in ENDINGS and versions_here(local, ask.key):
-        text = "this key has a value that was written in another mode"
-        return Error.CONFLICT, text, "kvctl delete KEY, then kvctl put KEY VALUE --mode strong"
     return _next(local, one, ask, current, writes)
 
 

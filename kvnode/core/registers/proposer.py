@@ -52,6 +52,8 @@ from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import eventual_here, is_eventual
+from kvnode.core.state.ports import Redirect
 from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, Register, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.consensus import (
@@ -64,6 +66,7 @@ from kvnode.protocol.consensus import (
     RegisterRead,
 )
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, ReplicaRefused, Written
+from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import (
     MAJORITY,
     NO_BALLOT,
@@ -92,12 +95,20 @@ class Proposer:
     """The rounds that this node proposes."""
 
     def __init__(
-        self, local: Local, ballots: Ballots, *, silent: Silent, missed: Missed, settle: Settle
+        self,
+        local: Local,
+        ballots: Ballots,
+        *,
+        silent: Silent,
+        missed: Missed,
+        settle: Settle,
+        to_eventual: Redirect,
     ) -> None:
         """`silent`: whether a member has missed heartbeats. `missed` is explained by `Stragglers`.
         `settle` ends the transaction that has locked a key, and then calls `wake`.
         """
         self._settle_intent = settle
+        self._to_eventual = to_eventual
         self._local = local
         self._silent = silent
         self._outbox = local.outbox
@@ -291,6 +302,7 @@ class Proposer:
             return None
         one.tell(self._local.now, sender, "accepted" if told.record else "absent")
         one.told[sender] = told
+        one.newest = max(one.newest, told.newest)
         one.highest = max(one.highest, told.promised)
         if one.certain(told.accepted):
             if why := self._local.standing.refusal:  # it could not tell whether a value has expired
@@ -319,6 +331,7 @@ class Proposer:
         if not one.poll.agree(sender):
             return None
         one.tell(self._local.now, sender, "promised")
+        one.newest = max(one.newest, told.newest)
         if told.earlier and time_to_wall(one.ballot.time - told.earlier) < config.BALLOTS_DEAD_MS:
             one.follows_another = True
         if told.accepted > one.accepted:
@@ -342,6 +355,9 @@ class Proposer:
         if isinstance(ask, Get):
             # This majority accepted nothing, and no lower ballot can succeed any more.
             return self._accept(rid, one, current) if current else self._got(rid, one, ())
+        exempt = one.maybe_applied or ask.force or ask.function in ENDINGS
+        if one.newest and not exempt and is_eventual(current, one.newest):
+            return self._redirect(rid, one)
         match proposal_for(local, one, current):
             case (Error() as error, str(text), str(hint)):
                 return self._fail(rid, one, error, text, hint)
@@ -422,8 +438,18 @@ class Proposer:
             one.again_at = self._local.now
         if one.again_at or not (poll.lost or poll.outbid) or not poll.hopeless:
             return
+        if one.ask.follow and not one.maybe_applied and eventual_here(self._local, one.ask.key):
+            self._redirect(rid, one)
+            return
         out = [node for node in poll.members if node in poll.lost]
         self._fail(rid, one, Error.UNAVAILABLE, no_majority(poll.need, poll.members, out))
+
+    def _redirect(self, rid: int, one: Round) -> None:
+        """End a round whose key has mode `eventual`."""
+        del self._rounds[rid]
+        for each in (one, *one.riders):
+            self._to_eventual(each.client, each.ask, each.deadline)
+        self._over(one)
 
     def _over(self, one: Round) -> None:
         """A request has its answer: the next write of the key may begin."""
@@ -449,6 +475,8 @@ class Proposer:
                 one.reads = 0
                 return self._wait(one, intent, seen)
             record = (replace(record[0], intent=None),)
+        if one.newest and one.ask.follow and is_eventual(record, one.newest):
+            return self._redirect(rid, one)
         self._end(rid, one)
         blob = encode_record(record) if record else b""
         epoch, story = self._local.routes.epoch, one.story(self._local)

@@ -21,9 +21,7 @@ came before the tombstone, so the wait needs no wall clock. Why a floor? After t
 have dropped the tombstone, a new value must be above the one that the third still has.
 `tests/sim/registers/test_register_reaping.py` breaks each of the three.
 
-Versions that slipped in beside the register (`worlds.py`) may be covered by the tombstone. So an
-owner that has any, or may get any from a hint, makes the tombstone one of them before it drops the
-register. There `healing/reaper.py` takes care of it.
+A tombstone stays while it hides a stray (`state/modes.py`), which would undo the delete.
 
 See Rystsov, "CASPaxos" (2018) §3.1, and docs/cases.md 19.
 """
@@ -34,12 +32,12 @@ from collections import OrderedDict
 from collections.abc import Callable, Collection
 from enum import Enum, auto
 
-import msgspec
 from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import has_stray
 from kvnode.core.state.sweep import NOT_DUE, Sweep
 from kvnode.core.values.consensus import EMPTY, Register, decode_register
 from kvnode.core.values.store import Unreadable, is_hole
@@ -102,16 +100,14 @@ class RegisterReaper:
         local: Local,
         *,
         unsettled: Callable[[int], str],
-        hints_since: Callable[[], WallMillis],
         left_over: Callable[[], bool],
         expire: Callable[[bytes], None],
     ) -> None:
         """`unsettled`: why nothing may be forgotten in this partition now; empty where its owners
-        are settled. `hints_since`: no member keeps a hint that is older than this. `left_over`:
+        are settled. `left_over`:
         whether any member may still have a copy of a partition that it does not own any more.
         `expire` has the deletion of an expired value decided.
         """
-        self._hints_since = hints_since
         self._left_over = left_over
         self._expire = expire
         self._local = local
@@ -268,7 +264,9 @@ class RegisterReaper:
 
     def _ask(self, burial: RegisterBurial) -> None:
         local = self._local
-        if not self._may_lead(burial.key) or not self._may_go(self._own(burial.key), burial.ballot):
+        if not self._may_lead(burial.key) or not self._may_go(
+            burial.key, self._own(burial.key), burial.ballot
+        ):
             return None
         burial.waiting = set(local.routes.peers[local.routes.partition(burial.key)] or ())
         burial.due = local.now + config.EXCHANGE_STEP_MS
@@ -308,7 +306,7 @@ class RegisterReaper:
         """All other owners hold exactly it. If this one still does, all drop it."""
         del self._asked[rid]
         own = self._own(burial.key)
-        if self._may_go(own, burial.ballot) and not self._left_over():
+        if self._may_go(burial.key, own, burial.ballot) and not self._left_over():
             self._tell(rid, burial, drop=True)
             self._drop(burial.key, own)
 
@@ -322,7 +320,7 @@ class RegisterReaper:
             return local.ignore("reap_register")
         own = self._own(ask.key)
         sure = ask.deadline >= local.steady and local.standing.votes(partition)
-        same = sure and self._may_go(own, ask.ballot)
+        same = sure and self._may_go(ask.key, own, ask.ballot)
         if not ask.drop:
             # An ack, because the tombstone may not be durable here yet.
             self._outbox.ack(sender, RegisterReapAnswer(ask.rid, same))
@@ -330,7 +328,7 @@ class RegisterReaper:
             self._drop(ask.key, own)
         return None
 
-    def _may_go(self, register: Register, ballot: Ballot) -> bool:
+    def _may_go(self, key: bytes, register: Register, ballot: Ballot) -> bool:
         """Whether the register is exactly that tombstone, and old enough by this node's clock. So
         must be a later promise, such as a refused write leaves.
         """
@@ -339,22 +337,13 @@ class RegisterReaper:
         due, chore = due_at(register, self._local.settings.grace_ms)
         if register.promised != ballot:
             due = max(due, _dead_at(register.promised))
-        return chore is Chore.REAP and due <= self._local.proven_wall
+        over = chore is Chore.REAP and due <= self._local.proven_wall
+        return over and not has_stray(self._local, key)
 
     def _drop(self, key: bytes, tombstone: Register) -> None:
-        """Drop a tombstone, or leave it for another time if it may cover versions here that cannot
-        be read.
-        """
+        """Drop a tombstone. The floor keeps its promise."""
         ballot = tombstone.accepted
         assert ballot != NO_BALLOT, f"{key!r} would be dropped, and no floor would stand for it"
-        version = decode_record(tombstone.value)[0]
-        recent = self._hints_since() <= time_to_wall(ballot.time) + config.CLOCK_AHEAD_MAX_MS
-        hinted = recent and bool(version.past or version.author)  # else it covers nothing
-        try:
-            if hinted or self._outbox.read(key) is not None:
-                self._outbox.merge(key, tombstone.value)
-        except (Unreadable, msgspec.ValidationError):
-            return
         partition = self._local.routes.partition(key)
         raise_floor(self._outbox, partition, tombstone.promised)
         note_reaped(self._outbox, partition, ballot)

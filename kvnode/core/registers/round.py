@@ -12,8 +12,6 @@ from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll, poll_of
-from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import live
 from kvnode.protocol.consensus import RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.ring import majority
@@ -26,6 +24,7 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     Record,
+    Time,
     decode_record,
 )
 
@@ -64,6 +63,8 @@ class Round(Struct, gc=False):
     """The latest ballot under which a promising owner had accepted a value."""
     record: Record = ()
     """That value. A new one is made from it."""
+    newest: Time = 0
+    """The time of the newest live version that an owner has told of (`state/modes.py`)."""
     told: dict[NodeId, RegisterRead] = {}
     """What the owners answered to a read."""
     maybe_applied: bool = False
@@ -149,6 +150,7 @@ class Round(Struct, gc=False):
             {},
             self.story(local),
             self.reply[0] if self.reply else b"",
+            register=True,
         )
 
     def failed(self, local: Local, error: Error, text: str, hint: str) -> Failed:
@@ -216,15 +218,6 @@ def no_majority(need: int, owners: tuple[NodeId, ...], out: list[NodeId]) -> str
         f"mode strong needs {need} of the {len(owners)} owners: {who} cannot be reached or may not "
         f"vote"
     )
-
-
-def versions_here(local: Local, key: bytes) -> bool:
-    """Whether this node holds live versions of a key, so that the key cannot be a register."""
-    try:
-        held = local.outbox.read(key)
-    except Unreadable:
-        return True
-    return held is not None and bool(live(held.record(), local.cluster_wall))
 
 
 def repeated(ask: Get | Put) -> bool:

@@ -15,12 +15,12 @@ from kvnode.core.registers.proposer import Proposer, Settle
 from kvnode.core.registers.reaper import RegisterReaper
 from kvnode.core.registers.rejoin import Rejoin
 from kvnode.core.registers.repair import RegisterRepair
-from kvnode.core.registers.worlds import Worlds
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.ports import Redirect
 from kvnode.protocol import messages as m
-from kvnode.protocol.types import Millis, NodeId, WallMillis
+from kvnode.protocol.types import Millis, NodeId
 
 
 class Registering:
@@ -37,9 +37,9 @@ class Registering:
         silent: Callable[[NodeId], bool],
         missed: Callable[[int, NodeId], None],
         unsettled: Callable[[int], str],
-        hints_since: Callable[[], WallMillis],
         left_over: Callable[[], bool],
         settle: Settle,
+        to_eventual: Redirect,
     ) -> None:
         """What these do is told where they are used: by `Rejoin`, `Proposer` and `RegisterReaper`."""
         self._questions = local.questions
@@ -51,18 +51,18 @@ class Registering:
             give_up_holes=self.holes.give_up,
             waive_more=waive_more,
         )
-        self.proposer = Proposer(local, ballots, silent=silent, missed=missed, settle=settle)
+        self.proposer = Proposer(
+            local, ballots, silent=silent, missed=missed, settle=settle, to_eventual=to_eventual
+        )
         self.acceptor = Acceptor(local, self.proposer.open_prepares, self.proposer.wake)
-        self.intake = Intake(local, self.proposer)
+        self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,
             unsettled=unsettled,
-            hints_since=hints_since,
             left_over=left_over,
             expire=self.proposer.expire,
         )
         self.repair = RegisterRepair(local, ballots)
-        self.worlds = Worlds(local)
 
     def rows(self) -> tuple[Handled, ...]:
         """Which mechanism acts on which message about registers."""

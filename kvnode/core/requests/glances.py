@@ -13,7 +13,7 @@ quorum, deadline and message for each get:
 
 The full read is `reader.py`, or in mode `strong` `registers/proposer.py`. It also gets whatever is
 unusual from the start: a story that was asked for, a short deadline, a moving partition, a write
-under way, an intent, a damaged copy, a node that is recovering.
+under way, an intent, a damaged copy, a node that is recovering, a key of the other mode.
 
     mode                how many owners must hold the same, this node among them
     eventual, quorum    R
@@ -32,6 +32,7 @@ from kvnode import config
 from kvnode.core.requests.rules import needed_r, with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import newest_version, strong_here, vacant
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
@@ -95,16 +96,21 @@ class Glances:
         local, key, mode, r = self._local, ask.key, ask.mode, ask.r
         if ask.story or 0 < ask.timeout_ms <= config.HURRIED_MS:
             return False
+        may_be_eventual = False
         if mode == STRONG:
             kept = self._outbox.durable_register(key)
             if kept is None or r not in (DEFAULT, MAJORITY):
                 return False
             register = decode_register(kept)
             blob, digest = register.value, kept[:BALLOTS_BYTES]
-            if blob:
-                record = decode_record(blob)
-                if len(record) != 1 or record[0].intent or expired(record[0], local.cluster_wall):
-                    return False
+            record = decode_record(blob) if blob else ()
+            if blob and (
+                len(record) != 1 or record[0].intent or expired(record[0], local.cluster_wall)
+            ):
+                return False
+            may_be_eventual = ask.follow and vacant(record)
+            if may_be_eventual and newest_version(local, key):
+                return False
             r = MAJORITY if register.promised == register.accepted else ALL
             got = Got(ask.rid, local.routes.epoch, blob, register=blob != ABSENT)
         else:
@@ -121,6 +127,8 @@ class Glances:
             one = self._begin(peers, mode, r)
             if one is None:
                 return False
+        if may_be_eventual:
+            one.question.vacant.append(len(one.gets))
         one.gets[len(one.gets)] = (client, ask, got)
         one.question.keys.append(key)
         one.question.digests.append(digest)
@@ -175,6 +183,8 @@ class Glances:
             mine = list(map(self._ballots if ask.mode == STRONG else self._digest, ask.keys))
             pairs = () if mine == ask.digests else enumerate(zip(mine, ask.digests, strict=True))
             differing = [place for place, (ours, theirs) in pairs if ours != theirs]
+            asked = (place for place in ask.vacant if place < len(ask.keys))
+            differing += [place for place in asked if newest_version(self._local, ask.keys[place])]
         self._outbox.send(sender, Glanced(ask.rid, differing))
 
     def _ballots(self, key: bytes) -> bytes | None:
@@ -186,7 +196,7 @@ class Glances:
             held = self._outbox.read(key)
         except Unreadable:
             return None
-        if self._outbox.volatile:
+        if self._outbox.volatile or (self._outbox.any_registers and strong_here(self._local, key)):
             return None
         return ABSENT if held is None else held.digest
 

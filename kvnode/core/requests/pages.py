@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import has_stray
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import is_hole
@@ -30,6 +31,8 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
         p for p, peers in enumerate(local.routes.peers) if peers is not None
     ):
         return None
+    if ask.strays:
+        return _strays(local, ask), False
     page = page_of(local.outbox, ask.after, ask.prefix, ask.limit)
     rows, registers = page.rows, page.registers
     if lost:
@@ -46,6 +49,17 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
         damaged=page.damaged,
     )
     return told, page.volatile
+
+
+def _strays(local: Local, ask: ScanReplica) -> ReplicaScanned:
+    """The strong keys with live versions, among one page of registers. Raises `Unreadable`."""
+    outbox = local.outbox
+    rows = outbox.scan(ask.after, ask.prefix, 1)[0] if outbox.any_registers else ()
+    # Registers before the next record have none beside them. Mostly that skips nearly all.
+    page = outbox.registers(max(ask.after, rows[0].key[:-1]), ask.prefix, ask.limit) if rows else []
+    end = page[-1][0] if len(page) == ask.limit else b""
+    strays = tuple(key for key, _ in page if has_stray(local, key))
+    return ReplicaScanned(rid=ask.rid, rows=(), more=bool(end), end=end, strays=strays)
 
 
 class Page(NamedTuple):

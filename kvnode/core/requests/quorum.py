@@ -305,6 +305,8 @@ class GetQuorum(Quorum, kw_only=True, gc=False):
     """By when the client must have its answer."""
     seen: list[tuple[NodeId, bytes]] | None = None
     """Owners that answered with a record that differs from ours, and its digest."""
+    register: bool = False
+    """Whether an owner has told that the key is strong."""
     passed: tuple[NodeId, ...] = ()
     """Owners that are lost only because they have missed heartbeats."""
 

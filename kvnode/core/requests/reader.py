@@ -37,6 +37,8 @@ from kvnode.core.requests.rules import anew, needed_r
 from kvnode.core.requests.sides import needed_by, needed_in_each, set_sides
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import strong_here
+from kvnode.core.state.ports import Redirect
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, as_read, merge_held
 from kvnode.protocol.messages import (
@@ -67,6 +69,7 @@ class Reader:
         write_back: Callable[[GetQuorum], bool],
         mend: Callable[[GetQuorum], None],
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
+        to_strong: Redirect,
     ) -> None:
         """`hinted`: what is kept of a key that this node does not own. `then` goes on with a put
         once the read that it needed is in. `write_back` has a majority hold what a `quorum` read
@@ -81,6 +84,7 @@ class Reader:
         self._write_back = write_back
         self._mend = mend
         self._heal = heal
+        self._to_strong = to_strong
         self.ledger: Ledger[GetQuorum] = Ledger(
             local,
             "r",
@@ -290,6 +294,7 @@ class Reader:
         else:
             return self._local.ignore("replica_read")
         quorum.held = merged
+        quorum.register |= read.register
         return self._step(read.rid, quorum)
 
     def _step(self, rid: int, quorum: GetQuorum) -> None:
@@ -310,11 +315,23 @@ class Reader:
     def _enough(self, quorum: GetQuorum) -> None:
         assert not quorum.done
         quorum.done = True
+        ask = quorum.request
+        if ask is not None and ask.follow and self._is_strong(quorum, ask):
+            deadline = self.ledger.deadline(ask.timeout_ms, quorum.started)
+            return self._to_strong(quorum.client, ask, deadline)
         if quorum.then is not None:
             return self._then(quorum, quorum.then)
         if quorum.mode == QUORUM and quorum.seen is not None and self._write_back(quorum):
             return None
         return self.answer(quorum, quorum.held)
+
+    def _is_strong(self, quorum: GetQuorum, ask: Get | Put) -> bool:
+        """Whether a request that follows the mode of its key has to go to the register."""
+        if ask.force and (quorum.then is not None or (quorum.held and quorum.held.live_bytes)):
+            return (
+                False  # it comes from there; only a get that finds no value may meet a conversion
+            )
+        return quorum.register or strong_here(self._local, ask.key)
 
     def answer(self, quorum: GetQuorum, held: Held | None) -> None:
         """Tell a client what was read."""

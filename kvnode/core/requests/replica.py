@@ -13,6 +13,7 @@ import msgspec
 
 from kvnode.core.requests.pages import part_of
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import strong_here
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, merge_held
 from kvnode.protocol.messages import (
@@ -23,7 +24,7 @@ from kvnode.protocol.messages import (
     ScanReplica,
     WriteReplica,
 )
-from kvnode.protocol.replication import RECOVERING, UNREADABLE
+from kvnode.protocol.replication import RECOVERING, STRONG_KEY, UNREADABLE
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import NodeId
 
@@ -57,12 +58,13 @@ class Replica:
         if ask.strict and self._recovering(ask.key):
             return outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
         volatile = outbox.volatile
-        if (held.digest if held is not None else ABSENT) == ask.digest:
+        strong = strong_here(self._local, ask.key)
+        if (held.digest if held is not None else ABSENT) == ask.digest and not strong:
             return outbox.reply(sender, ReplicaSame(ask.rid), volatile=volatile)
         if held is not None and self._may_be_too_old():
             return outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
         blob = held.blob if held is not None else ABSENT
-        return outbox.reply(sender, ReplicaRead(ask.rid, blob), volatile=volatile)
+        return outbox.reply(sender, ReplicaRead(ask.rid, blob, strong), volatile=volatile)
 
     def on_write_replica(self, sender: NodeId, order: WriteReplica) -> None:
         """Merge a record; acknowledge when it is durable."""
@@ -75,6 +77,9 @@ class Replica:
             return outbox.send(
                 sender, ReplicaRefused(order.rid, f"not an owner at epoch {routes.epoch}")
             )
+        strong = outbox.any_registers and strong_here(local, order.key)
+        if strong and order.follow:
+            return outbox.send(sender, ReplicaRefused(order.rid, STRONG_KEY))
         try:
             held = outbox.read(order.key)
         except Unreadable:
@@ -89,18 +94,12 @@ class Replica:
             return outbox.send(sender, ReplicaRefused(order.rid, "malformed record"))
         if merged is not held:
             outbox.write(order.key, merged)
-            if outbox.any_registers and self._is_register(order.key):
+            if strong and merged.live_bytes:
                 # Acknowledged somewhere that knew no better: kept, for other modes to read.
                 local.counters["versions_beside_registers"] += 1
         if order.rid:
             outbox.confirm(sender, order.rid)
         return None
-
-    def _is_register(self, key: bytes) -> bool:
-        try:
-            return bool(self._outbox.register(key))
-        except Unreadable:
-            return True
 
     def _may_be_too_old(self) -> bool:
         """Whether this disk may be a copy with values that were deleted and reaped since."""

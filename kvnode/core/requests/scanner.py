@@ -84,7 +84,12 @@ class Scanner:
         )
         rid = self._rids.next()
         question = ScanReplica(
-            rid=rid, epoch=local.routes.epoch, after=ask.after, prefix=ask.prefix, limit=ask.limit
+            rid=rid,
+            epoch=local.routes.epoch,
+            after=ask.after,
+            prefix=ask.prefix,
+            limit=ask.limit,
+            strays=ask.strays,
         )
         self._read_own(question, page)
         self._pages[rid] = page
@@ -189,6 +194,8 @@ class Scanner:
                 hint="kvctl status",
             )
             return outbox.send(page.client, failed)
+        if page.ask.strays:
+            return outbox.send(page.client, _strays(page))
         try:
             reply, locked = self._merge(page)
         except msgspec.MsgspecError:
@@ -266,6 +273,13 @@ class Scanner:
             rid=page.ask.rid, rows=rows, after=after, more=cut or bool(bound), registers=marked
         )
         return scanned, {key: locked[key] for key in kept if key in locked}
+
+
+def _strays(page: ScanPage) -> Scanned:
+    """The keys of which some member holds a stray."""
+    bound = _bound(page)
+    keys = {key for part in page.told.values() for key in part.strays if not bound or key <= bound}
+    return Scanned(page.ask.rid, (), bound, bool(bound), strays=tuple(sorted(keys)))
 
 
 def _bound(page: ScanPage) -> bytes:

@@ -20,7 +20,7 @@ from kvnode.core.requests.scanner import Scanner, SettleRows
 from kvnode.core.requests.writeback import WriteBack
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
-from kvnode.core.state.ports import Keeper
+from kvnode.core.state.ports import Keeper, Redirect
 from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Address, NodeId, WallMillis
@@ -36,6 +36,7 @@ class Requesting:
         *,
         settled: Callable[[Partition], WallMillis],
         settle_rows: SettleRows,
+        to_strong: Redirect,
     ) -> None:
         """`keeper` keeps hints. `settled` is explained by `Writer`."""
         self._local = local
@@ -51,9 +52,15 @@ class Requesting:
             write_back=lambda read: self.write_back.begin(read),
             mend=lambda read: self.read_repair.mend(read),
             heal=self.healer.heal,
+            to_strong=to_strong,
         )
         self.writer = Writer(
-            local, self.reader, keeper, settled=settled, heal_for=self.healer.heal_for
+            local,
+            self.reader,
+            keeper,
+            settled=settled,
+            heal_for=self.healer.heal_for,
+            to_strong=to_strong,
         )
         self.write_back = WriteBack(local, self.reader)
         self.read_repair = ReadRepair(local, self.reader)

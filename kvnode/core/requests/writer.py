@@ -25,6 +25,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from functools import partial
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.requests.contexts import past_named
 from kvnode.core.requests.ledger import ME, Ledger
@@ -40,7 +42,7 @@ from kvnode.core.requests.sides import needed_in_each, set_sides
 from kvnode.core.requests.standins import StandIns
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.state.ports import Keeper, Reads
+from kvnode.core.state.ports import Keeper, Reads, Redirect
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
 from kvnode.protocol.context import decode_context, join
@@ -54,6 +56,7 @@ from kvnode.protocol.messages import (
     WriteReplica,
     Written,
 )
+from kvnode.protocol.replication import STRONG_KEY
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import (
     EVENTUAL,
@@ -77,6 +80,7 @@ class Writer:
         *,
         settled: Callable[[Partition], WallMillis],
         heal_for: Callable[[Address, Put, tuple[NodeId, ...]], None],
+        to_strong: Redirect,
     ) -> None:
         """`settled`: everything of a partition that was written before this is with all its
         owners.
@@ -88,6 +92,7 @@ class Writer:
         self._minter = Minter(local.clock, local.rng, local.settings.grace_ms // 2)
         self._settled_in = settled
         self._heal_for = heal_for
+        self._to_strong = to_strong
         self.ledger: Ledger[PutQuorum] = Ledger(
             local,
             "w",
@@ -231,7 +236,9 @@ class Writer:
             if not mint.repeated:
                 outbox.write(ask.key, mint.held)
             outbox.when_durable(self._on_own_written, rid)
-            return self._send(rid, quorum, None)
+            # Only a version that has replaced no value can be taken back.
+            first = held is None or not (held.live_bytes or ask.context or mint.repeated)
+            return self._send(rid, quorum, None, follow=first and ask.follow and not ask.force)
         quorum.lose(ME)
         self._keeper.forget_actor(ask.key)
         self._send(rid, quorum, mint.held)
@@ -269,10 +276,13 @@ class Writer:
             return None
         return mint
 
-    def _send(self, rid: int, quorum: PutQuorum, unowned: Held | None) -> None:
+    def _send(
+        self, rid: int, quorum: PutQuorum, unowned: Held | None, *, follow: bool = False
+    ) -> None:
         """Send the record to every other owner, and a hint for each that is avoided.
 
         unowned: the record, if this node owns none of the key and keeps it for others only.
+        follow: whether an owner that has the key in mode `strong` is to refuse it.
         """
         local, outbox = self._local, self._outbox
         epoch = local.routes.epoch_of(quorum.key)
@@ -284,6 +294,7 @@ class Writer:
                 key=quorum.key,
                 record=quorum.record,
                 deadline=local.steady + local.settings.write_deadline_ms,
+                follow=follow,
             )
             for peer in quorum.peers:
                 outbox.send(peer, order)
@@ -296,6 +307,7 @@ class Writer:
                     key=quorum.key,
                     record=quorum.record,
                     deadline=local.until(peer),
+                    follow=follow,
                 )
                 outbox.send(peer, order)
             if peer in out:
@@ -430,7 +442,34 @@ class Writer:
         quorum = self._quorums.get(refused.rid)
         if quorum is None:
             return self._local.ignore("replica_refused")
+        if refused.reason == STRONG_KEY and not quorum.done and self._retract(quorum):
+            del self._quorums[refused.rid]
+            ask = quorum.request
+            assert isinstance(ask, Put)
+            deadline = self.ledger.deadline(ask.timeout_ms, quorum.started)
+            return self._to_strong(quorum.client, replace(ask, retry=True), deadline)
         return self._out(refused.rid, quorum, sender, refused.reason)
+
+    def _retract(self, quorum: PutQuorum) -> bool:
+        """Delete a put's own version, and nothing else. The tombstone does not carry the name of
+        the write, so another attempt at it is still made. False if that cannot be done here.
+        """
+        local, key, version, ask = self._local, quorum.key, quorum.version, quorum.request
+        if not isinstance(ask, Put) or local.routes.peers[local.routes.partition(key)] is None:
+            return False
+        try:
+            held = self._outbox.read(key)
+        except Unreadable:
+            return False
+        past = ({} if ask.context else version.past) | {version.actor: version.time}
+        mint = self._minter.mint(held, past, None)
+        if mint_problem(mint)[0]:
+            return False
+        self._outbox.write(key, mint.held)
+        epoch = local.routes.epoch_of(key)
+        for peer in quorum.peers:
+            self._outbox.send(peer, WriteReplica(0, epoch, key, mint.held.blob, local.until(peer)))
+        return True
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """A peer cannot be reached: what was meant for it is kept elsewhere."""

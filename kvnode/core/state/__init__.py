@@ -8,6 +8,7 @@ standing.py    what this node may be relied on for: which partitions it counts a
 routes.py      the ring in use, turned into the questions that requests ask of it
 peers.py       which peers are worth waiting for
 ballots.py     fresh ballots for proposers
+modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 floors.py      below which ballot a partition takes nothing for a register that is not there
 sweep.py       finds the rows that are due to expire or to be reaped
 deadlines.py   the deadlines of requests

@@ -6,12 +6,15 @@ Promises: types. Never: behaviour.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import Change, Error, Get, Put
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, Millis, NodeId
+
+Redirect: TypeAlias = Callable[[Address, Get | Put, Millis], None]
+"""Begins a client's request anew in the other mode, with its deadline (`core/keyspace.py`)."""
 
 
 class Reads(Protocol):

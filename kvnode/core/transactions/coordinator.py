@@ -76,7 +76,7 @@ class Transactions:
         elif len(keys) == 1 and functions.isdisjoint(several.FUNCTIONS):
             args = tuple(commands_by_key(ask, keys)[keys[0]])
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
-            (answer,) = yield [replace(put, function=b"kv:exec", args=args)]
+            (answer,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
             return self._answer(client, ask.rid, reply_of(answer))
         return (yield from self._locked(client, ask, keys, deadline))
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply, apply
 from kvnode.core.functions.content import version_of
-from kvnode.core.functions.stored import content_of
+from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.transactions.tasks import Steps
@@ -36,9 +36,9 @@ class Snapshots:
         self._rids = rids
         self._deadline = deadline
 
-    def _read(self, keys: Iterable[bytes]) -> Steps[Reading | Failed]:
+    def _read(self, keys: Iterable[bytes], *, follow: bool = True) -> Steps[Reading | Failed]:
         left = max(1, int(self._deadline - self._local.now))
-        asks = [Get(self._rids.next(), key, DEFAULT, STRONG, left) for key in keys]
+        asks = [Get(self._rids.next(), key, DEFAULT, STRONG, left, follow=follow) for key in keys]
         reading: Reading = {}
         for ask, answer in zip(asks, (yield asks), strict=True):
             if isinstance(answer, Failed):
@@ -98,7 +98,7 @@ class Snapshots:
 
         locked: key -> the versions of other modes beside its register.
         """
-        reading = yield from self._read(locked)
+        reading = yield from self._read(locked, follow=False)
         if isinstance(reading, Failed):
             return reading
         fresh = {key: decode_record(blob) if blob else () for key, blob in reading.items()}
@@ -114,7 +114,7 @@ class Snapshots:
 
 
 def _content(record: bytes) -> Content:
-    return content_of(decode_record(record)[0]) if record else GONE
+    return content_of(newest_of(decode_record(record))) if record else GONE
 
 
 def _same(earlier: bytes, later: bytes) -> bool:

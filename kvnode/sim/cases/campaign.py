@@ -16,16 +16,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.protocol.authors import Name, judged
+from kvnode.protocol.authors import Name
 from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_to_retry
 from kvnode.protocol.types import ALL, Record
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.case import AN_OWNER, REDIS, TRANSACTIONS, Case, Kind, PlannedOp
-from kvnode.sim.cases.redis import RedisClients, judge_commands
+from kvnode.sim.cases.case import AN_OWNER, MIXED, REDIS, TRANSACTIONS, Case, Kind, PlannedOp
+from kvnode.sim.cases.modes import ModeClients
+from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
-from kvnode.sim.cases.transactions import TransactionClients, judge_transactions
+from kvnode.sim.cases.transactions import TransactionClients
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.story import Replicas
@@ -161,7 +162,6 @@ class Clients:
             condition, expects = Condition.ABSENT, None
         elif op.condition == "match" and there is not None:
             condition, context, expects = Condition.MATCH, last, there
-        name = self._ground.name(op.key, op.client)
         call = self._ground.put(
             op.key,
             value,
@@ -171,7 +171,7 @@ class Clients:
             context=context,
             client=op.client,
             timeout_ms=self._case.load.timeout_ms,
-            name=name if condition == Condition.NONE else judged(name),
+            name=self._ground.author(op.client).name(op.key, self._ground.wall_ms, alone=True),
         )
         call.expects = expects
         return call
@@ -260,17 +260,13 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         broken += watch.found
     report = conclude(
         case,
-        world.clients.calls,
+        world.clients.calls if isinstance(clients, Clients) else (),
         Ending(final, last_reads, broken),
         clients.outcomes,
         breaker.counts,
     )
     if not isinstance(clients, Clients):
-        judgement = (
-            judge_commands(clients.history, case.faults)
-            if isinstance(clients, RedisClients)
-            else judge_transactions(clients.histories)
-        )
+        judgement = clients.judgement()
         judgement.violations[:0] = broken
         report = replace(report, judgement=judgement, sides=[])
     return replace(
@@ -283,7 +279,9 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     )
 
 
-def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients:
+def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients | ModeClients:
+    if case.load.speaks == MIXED:
+        return ModeClients(world, case)
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)

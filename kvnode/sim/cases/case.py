@@ -16,7 +16,7 @@ from kvnode.protocol import faults as inside
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER = "any", "owner"
-NATIVE, REDIS, TRANSACTIONS = "native", "redis", "transactions"
+NATIVE, REDIS, TRANSACTIONS, MIXED = "native", "redis", "transactions", "mixed"
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):
@@ -119,7 +119,8 @@ class Load(Struct, frozen=True, kw_only=True):
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library would send them."""
     speaks: str = NATIVE
-    """The clients: `native`, `redis` on single keys, or Redis clients with `transactions`."""
+    """The clients: `native`, `redis` on single keys, Redis clients with `transactions`, or
+    `mixed` ones that name no mode."""
 
 
 class Reshape(Struct, frozen=True, kw_only=True):

@@ -17,6 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.sim.cases.case import (
+    MIXED,
     NATIVE,
     REDIS,
     TRANSACTIONS,
@@ -26,6 +27,7 @@ from kvnode.sim.cases.case import (
     Reshape,
     plan,
 )
+from kvnode.sim.cases.modes import plan_modes
 from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
 from kvnode.sim.world.clock import derive
@@ -79,7 +81,7 @@ PROFILES = {
         skews_ms=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000),
     ),
 }
-PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions}
+PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions, MIXED: plan_modes}
 """Clients -> how their operations are drawn."""
 DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""

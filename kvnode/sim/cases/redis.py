@@ -112,6 +112,10 @@ class RedisClients:
                     text = f"once all is mended {owner} says {told.text}"
                     broken.append(Violation("heals", key, text))
 
+    def judgement(self) -> Judgement:
+        """The verdict on all replies."""
+        return judge_commands(self.history, self._case.faults)
+
     def _next(self, client: str) -> None:
         if queue := self._queues[client]:
             timeline = self._world.timeline

@@ -63,6 +63,10 @@ class TransactionClients:
                 text = f"once all is mended {node} says {told.text}"
                 broken.append(Violation("heals", group, text))
 
+    def judgement(self) -> Judgement:
+        """The verdict on all replies."""
+        return judge_transactions(self.histories)
+
     def _act(self, op: PlannedOp) -> None:
         world = self._world
         self._planned -= 1

@@ -70,8 +70,8 @@ def plan_strikes(rng: Random, ops: tuple[PlannedOp, ...], nodes: int) -> list[Pl
     kinds = ["pause", *rng.sample(list(STRIKES), rng.randint(0, len(STRIKES)))]
     return [
         PlannedFault(
-            at_ms=op.at_ms + rng.randint(1, 25),
-            lasts_ms=rng.choice((10, 30, 60, 100, 250)),
+            at_ms=op.at_ms + rng.randint(1, rng.choice((25, 25, 80))),
+            lasts_ms=rng.choice((10, 30, 30, 60, 60, 100, 100, 250, 700)),
             kind=rng.choices(kinds, [STRIKES[kind] for kind in kinds])[0],
             nodes=(f"n{op.via % nodes + 1}",),
             amount=50,
@@ -154,6 +154,7 @@ def _mixed(
         some,
         [MULTI, *some, EXEC],
         [MULTI, write(a), write(b), EXEC],
+        [MULTI, write(a), write(b), EXEC, (b"GET", max(a, b))],
         [MULTI, (b"GET", a), write(b), EXEC],
         [MULTI, (b"GET", a), write(b), write(c), EXEC, command(a)],
         _watching(keys[: rng.randint(1, 2)], [write(b)]),

@@ -33,6 +33,7 @@ RUNS = {
     "expire": "a:1 1h",
     "edit": "a:2",
     "cp": "a:1 c",
+    "convert": "n",
     "watch": "--prefix a: --for 1ms",
     "export": "a:",
     "import": "{home}/pairs.csv",

@@ -603,17 +603,12 @@ def test_an_if_absent_put_follows_no_other_write_of_its_client() -> None:
     assert first.author != again.author
 
 
-def test_conditional_writes_in_mode_strong_have_an_author_of_their_own() -> None:
-    """One for all of them, or a lock that is taken again and again would make a register's past
-    long.
-    """
+def test_each_write_in_mode_strong_has_an_author_of_its_own() -> None:
+    """No two share an id, not even on hosts that were made from one image."""
     s = session()
-    blind, *judged = (
-        requests.put(s, 2000, "k", b"v", mode="strong", **more)
-        for more in ({}, {"if_absent": True}, {"if_match": "c1.x"})
-    )
-    assert blind.author != judged[0].author == judged[1].author
-    assert blind.number < judged[0].number < judged[1].number
+    options = ({}, {}, {"if_absent": True}, {"if_match": "c1.x"})
+    puts = [requests.put(s, 2000, "k", b"v", mode="strong", **more) for more in options]
+    assert len({s.author.id, *(one.author for one in puts)}) == 5
 
 
 def test_the_first_request_after_an_idle_time_is_sent_once() -> None:

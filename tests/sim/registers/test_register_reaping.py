@@ -99,38 +99,6 @@ def test_a_deleted_register_goes_from_every_disk_and_the_key_is_as_new(world: Wo
     assert isinstance(world.wait(world.put("k", "version", "n3")).result, Written)
 
 
-@pytest.mark.parametrize("hinted", [False, True], ids=["on an owner", "in a hint"])
-def test_what_a_deletion_covered_in_the_other_world_stays_deleted(hinted: bool) -> None:
-    """One author writes a key on one side of a split, then in mode strong on the other side, and
-    deletes it there. The first write stands beside the register, or comes as a hint when that is
-    gone. It was covered, and stays so.
-    """
-    world = World(seed=1, nodes=5, settings=SOON)
-    key = next(k for k in map(str, range(99)) if set(world.owners(k)) == {"n3", "n4", "n5"})
-    via = "n1" if hinted else "n3"
-    world.run(1_000)  # until all have heard of each other
-    near, far = {"n1", "n2", "n3"}, {"n4", "n5"}
-    world.partition(near - {"n3"} if hinted else near, far | {"n3"} if hinted else far)
-    world.run(2_500)
-    early = world.put(key, "early", via, w=1, name=world.name(key, "ann"))
-    assert isinstance(world.wait(early).result, Written)
-    for value in ("late", None):
-        assert isinstance(
-            put(world, value, "n4", key, name=world.name(key, "ann"), timeout_ms=5_000).result,
-            Written,
-        )
-    if not hinted:
-        world.heal()
-        world.converge()
-        assert world.wait(world.get(key, "n3")).values == []
-    world.run(LONG)
-    assert gone(world, key)
-
-    world.heal()
-    world.converge()
-    assert world.wait(world.get(key, "n3")).values == []
-
-
 def test_a_register_with_a_value_stays(world: World) -> None:
     """However often its grave is looked for."""
     put(world, "v")

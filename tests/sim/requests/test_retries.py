@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.protocol.authors import Name, judged
+from kvnode.protocol.authors import Name
 from kvnode.protocol.messages import Condition, Error, Put, Written
 from kvnode.protocol.types import ALL, DEFAULT, STRONG, NodeId
 from kvnode.sim.cases.registers import judge_registers
@@ -305,7 +305,7 @@ def test_a_blind_write_does_not_count_as_made_before_a_conditional_one(world: Wo
         "n2",
         mode="strong",
         client="ann-2",
-        name=judged(world.name("k", "ann")),
+        name=world.name("k", "ann"),
         condition=Condition.MATCH,
         context=start,
     )

@@ -1,0 +1,96 @@
+"""`kvctl convert`: gives a key mode `strong`, and resolves values of mode `eventual` beside one.
+
+Promises: every value that is dropped is printed. Never: chooses between values unless `--keep` says how.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from kvctl.cli.line.command import Ctl, command, key_bytes
+from kvctl.cli.line.words import Usage
+from kvctl.client.admin.conversion import KEEPS, Converted
+from kvctl.client.errors import Conflict, KvError
+from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    command(app)(convert)
+
+
+def convert(
+    ctl: Ctl,
+    keys: Annotated[
+        list[str] | None, typer.Argument(metavar="[KEY...]", show_default=False)
+    ] = None,
+    prefix: Annotated[
+        str | None, typer.Option(metavar="P", help="Convert every key that begins with P.")
+    ] = None,
+    keep: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SIDE",
+            help="Of different values keep that of mode strong, or the last one of mode eventual.",
+        ),
+    ] = None,
+) -> None:
+    """Give keys mode strong, which INCR, locks and transactions need. All owners must be up.
+
+    The same command resolves a value of mode eventual that stands beside a strong key, which `check`
+    names. Exit 7 if a key has different values and --keep does not say which one stays.
+    """
+    if bool(keys) == (prefix is not None):
+        raise Usage("convert takes keys, or --prefix P", "kvctl convert KEY")
+    if keep is not None and keep not in KEEPS:
+        raise Usage(f"--keep must be {' or '.join(KEEPS)}, not {keep!r}")
+    client = ctl.writer()
+    wanted = [key_bytes(key) for key in keys or ()]
+    if prefix is not None:
+        found = client.scan(key_bytes(prefix))
+        wanted = [item.key for item in found if not item.register or len(item.record) > 1]
+    done: list[Converted] = []
+    errors: list[KvError] = []
+    for key in wanted:
+        try:
+            done.append(client.convert(key, keep=keep))
+        except KvError as error:
+            errors.append(error)
+            if not isinstance(error, Conflict):
+                break
+    if done or not errors:
+        ctl.show(_view(done))
+    for other in errors[1:]:
+        ctl.note(f"{show(other.key or b'')}: {other.message}")
+    if errors:
+        if len(wanted) > 1:
+            errors[0].message = f"{show(errors[0].key or b'')}: {errors[0].message}"
+        raise errors[0]
+
+
+def _view(done: list[Converted]) -> View:
+    lines: list[Object] = [
+        {
+            **key_fields(one.key),
+            "converted": one.changed,
+            "dropped": [_fields(value) for value in one.dropped],
+        }
+        for one in done
+    ]
+    rows = tuple(
+        (show(one.key), _result(one), ", ".join(map(show, one.dropped)) or "-") for one in done
+    )
+    data: Object = {"items": lines, "count": sum(one.changed for one in done)}
+    return View("convert", data, Table(("KEY", "RESULT", "DROPPED"), rows), lines=lines)
+
+
+def _fields(value: bytes) -> Object:
+    return dict(zip(("value", "encoding"), text_or_base64(value), strict=True))
+
+
+def _result(one: Converted) -> str:
+    if one.changed:
+        return "converted"
+    return "no value" if one.value is None else "strong already"

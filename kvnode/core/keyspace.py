@@ -1,0 +1,135 @@
+"""One keyspace: what becomes of a request whose mode is not that of its key (`state/modes.py`).
+
+Promises: a request with `follow` is served in the key's mode, if an owner that it asks knows that.
+It changes its mode at most three times. Never: shows versions to a request that names mode `strong`,
+or writes a version of a key that is strong here, unless the request has `force`.
+
+    request                  the key is strong                      the key is eventual
+    names a weaker mode      a get shows what this node accepted,   served
+                             and the strays; a put is refused
+    names mode strong        served                                 a get finds nothing; a put is refused
+    follows                  served in mode strong                  served in mode eventual; refused if
+                                                                    it is a function of the old value
+
+A native request begins in mode `eventual`, and any owner that has the register turns it. A request of
+a front door begins in mode `strong`, and turns only once a majority has shown that there is no
+register. So no weaker read overrules a strong one while a majority is in reach.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from kvnode.core.functions import Problem, blind_outcome
+from kvnode.core.functions.stored import meta_of
+from kvnode.core.registers.round import refuse
+from kvnode.core.requests.rules import anew
+from kvnode.core.state.local import Local
+from kvnode.core.state.modes import strong_value
+from kvnode.core.values.store import Unreadable
+from kvnode.core.values.versions import as_read, held_of, merge
+from kvnode.protocol.messages import Condition, Error, Failed, Get, Got, Put
+from kvnode.protocol.requests import EVENTUAL_KEY
+from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Address, Millis, Record
+
+
+class Keyspace:
+    """The requests of one node that meet a key of the other mode."""
+
+    def __init__(self, local: Local, begin: Callable[[Address, Get | Put], None]) -> None:
+        """`begin` acts on a request as if its client had just sent it."""
+        self._local = local
+        self._begin = begin
+
+    def takes(self, client: Address, ask: Get | Put) -> bool:
+        """Act on a request in a weaker mode, if its key is strong here. False if it is not."""
+        local = self._local
+        try:
+            register = strong_value(local, ask.key)
+            if not register or local.standing.refusal:
+                return False  # the reader or the writer refuses it, as any other key
+            locked = isinstance(ask, Get) and register[0].intent is not None
+            if ask.follow or locked:
+                self._begin(client, _in_strong(ask))
+            elif isinstance(ask, Get):
+                self._show(client, ask, register)
+            else:
+                self._refuse_put(client, ask)
+        except Unreadable:
+            # A guess would hide the register, or write beside it.
+            text = (
+                "this owner's copy of the key is damaged: whether it is a register cannot be told"
+            )
+            refuse(local, client, ask, Error.UNAVAILABLE, text, "kvctl explain KEY")
+        return True
+
+    def _show(self, client: Address, ask: Get, register: Record) -> None:
+        """Answer with what this node has accepted, chosen or not, and with the strays."""
+        local = self._local
+        held = local.outbox.read(ask.key)
+        record = merge(register, held.record()) if held is not None else register
+        blob = as_read(held_of(record), local.expires_by)
+        local.counters["registers_read_elsewise"] += 1
+        local.outbox.ack(client, Got(ask.rid, local.routes.epoch, blob, register=True))
+
+    def _refuse_put(self, client: Address, ask: Put) -> None:
+        local = self._local
+        local.counters["refused_conflict"] += 1
+        what = "delete KEY" if ask.value is None else "put KEY VALUE"
+        failed = Failed(
+            rid=ask.rid,
+            epoch=local.routes.epoch,
+            error=Error.CONFLICT,
+            message="this key belongs to mode strong, in which it was first written",
+            hint=f"kvctl {what} --mode strong",
+            maybe_applied=ask.retry,
+        )
+        local.outbox.ack(client, failed)  # the register may not be durable yet
+
+    def to_strong(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
+        """Another owner has told that the key of a request with `follow` is strong."""
+        self._again(client, _in_strong(ask), deadline)
+
+    def to_eventual(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
+        """A request in mode `strong` has met a key of mode `eventual`, and has proposed nothing."""
+        local = self._local
+        if ask.follow and isinstance(ask, Put) and ask.function:
+            match blind_outcome(ask.function, ask.args, local.cluster_wall):
+                case (Problem(text), _):
+                    return refuse(local, client, ask, Error.INVALID, text.removeprefix("ERR "))
+                case (_, content) if content is not None:
+                    value, ends, meta = content.value, content.expires_at, meta_of(content)
+                    ask = replace(
+                        ask, function=b"", args=(), value=value, expires_at=ends, meta=meta
+                    )
+        if ask.follow and not (isinstance(ask, Put) and ask.function):
+            return self._again(client, replace(ask, mode=EVENTUAL, force=True), deadline)
+        return refuse(local, client, ask, Error.CONFLICT, EVENTUAL_KEY, _convert(ask.key))
+
+    def _again(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
+        local = self._local
+        if deadline - local.now < 1:
+            text = "the deadline passed before the mode of the key was known"
+            return refuse(local, client, ask, Error.UNAVAILABLE, text, "kvctl status")
+        local.counters["mode_followed"] += 1
+        return self._begin(client, anew(ask, deadline - local.now, local.steady, local.wall))
+
+
+def _in_strong(ask: Get | Put) -> Get | Put:
+    """A request in mode `strong`. One that comes from there does not go back a second time."""
+    follow = ask.follow and not ask.force
+    if isinstance(ask, Get):
+        return replace(ask, mode=STRONG, r=DEFAULT, follow=follow, force=False)
+    condition = ask.condition or (Condition.MATCH if ask.context else Condition.NONE)
+    return replace(ask, mode=STRONG, condition=condition, follow=follow, force=False)
+
+
+def _convert(key: bytes) -> str:
+    """The command that converts a key. A transaction has several keys, so it names this one."""
+    text = key.decode("utf-8", "surrogateescape")
+    if not text.isprintable() or "KEY" in text:
+        return "kvctl convert KEY"
+    return f"kvctl convert {'-- ' * text.startswith('-')}{shlex.quote(text)}"

@@ -1,0 +1,130 @@
+"""One keyspace on real nodes: commands follow the mode of a key, and `kvctl convert` changes it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterator
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl import AsyncClient, Client, Conflict, Invalid
+from kvctl.client import requests
+from kvctl.client.admin import conversion
+from kvctl.client.items import Sibling
+from tests.conftest import Kvctl
+
+
+def addresses(three: Kvctl) -> str:
+    """Where the nodes listen."""
+    nodes = json.loads(three("status", "-o", "json").out)["nodes"]
+    return ",".join(node["address"] for node in nodes)
+
+
+@pytest.fixture(scope="module")
+def kv(three: Kvctl) -> Iterator[Client]:
+    """A client of the three nodes."""
+    with Client(addresses(three), timeout=20) as client:
+        yield client
+
+
+def put_stray(kv: Client, key: str, value: bytes) -> None:
+    """Write as a node does that is cut off, and does not know that the key is strong."""
+
+    def make(session: requests.Session, ms: int) -> object:
+        return replace(requests.put(session, ms, key, value, "all", "eventual"), force=True)
+
+    requests.written_of(kv._do(None, None, make))
+
+
+def test_a_counter_that_was_put_counts_after_the_command_that_the_refusal_names(
+    three: Kvctl,
+) -> None:
+    """Plain commands work before and after."""
+    assert three("put", "my visits", "41").code == 0
+    refused = three("incr", "my visits")
+    assert (refused.code, "next: kvctl convert 'my visits'" in refused.errors) == (7, True)
+    assert three("convert", "my visits").code == 0
+    assert three("put", "my visits", "50").code == 0
+    assert three("incr", "my visits").out.split() == [b"51"]
+
+
+def test_a_stray_is_named_by_check_and_resolved_by_one_command(three: Kvctl, kv: Client) -> None:
+    """Nothing is dropped unless --keep says so, and what is dropped is printed."""
+    kv.put("leader", b"ann", mode="strong")
+    put_stray(kv, "leader", b"ben")
+    read = three("get", "leader")
+    assert (read.out, "kvctl convert leader" in read.errors) == (b"ann\n", True)
+    rules = json.loads(three("check", "-o", "json").out)["rules"]
+    (rule,) = (rule for rule in rules if rule["rule"] == "modes")
+    assert (rule["state"], rule["next"]) == ("WARN", "kvctl convert leader")
+
+    undecided = three("convert", "leader")
+    assert (undecided.code, "'ann'" in undecided.errors, "'ben'" in undecided.errors) == (7, 1, 1)
+    done = json.loads(three("convert", "--prefix", "lead", "--keep", "strong", "-o", "json").out)
+    assert [value["value"] for value in done["items"][0]["dropped"]] == ["ben"]
+    assert (kv.get("leader").value, kv.admin.strays()) == (b"ann", ([], b""))
+
+
+def test_a_conversion_keeps_flags_and_expiry(kv: Client) -> None:
+    """A second one changes nothing, and neither does one of a missing key."""
+    kv.put("page", Sibling(b"html", 0, 0, meta=7 << 8), ttl=3_600)
+    (before,) = kv.get("page").siblings
+    assert kv.convert("page") == (b"page", b"html", (), True)
+    item = kv.get("page")
+    assert (item.register, item.expires_at, item.siblings[0].meta) == (1, before.expires_at, 7 << 8)
+    assert [kv.convert(key).changed for key in ("page", "no page")] == [False, False]
+
+
+def test_siblings_and_deletions_need_a_choice(kv: Client) -> None:
+    """A side that has nothing cannot be kept."""
+    kv.put("cart", b"milk")
+    kv.put("cart", b"eggs", siblings=True)
+    for keep, error in (None, Conflict), ("strong", Conflict), ("both", Invalid):
+        with pytest.raises(error):
+            kv.convert("cart", keep=keep)
+    assert kv.convert("cart", keep="eventual").dropped == (b"milk",)
+
+    put_stray(kv, "cart", b"tea")
+    assert kv.delete("cart").register
+    with pytest.raises(Conflict, match="is deleted"):
+        kv.convert("cart")
+    assert kv.convert("cart", keep="strong") == (b"cart", None, (b"tea",), True)
+    assert not kv.exists("cart", mode="eventual")
+
+
+def test_a_put_in_the_middle_of_a_conversion_is_not_lost(
+    kv: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Not even where the caller has said which side to keep: it has not seen that value."""
+    kv.put("race", b"first")
+    choose = conversion.choose
+
+    def put_then_choose(*args: object) -> object:
+        monkeypatch.undo()
+        kv.put("race", b"second")
+        return choose(*args)
+
+    monkeypatch.setattr(conversion, "choose", put_then_choose)
+    with pytest.raises(Conflict, match="'second' in mode eventual"):
+        kv.convert("race", keep="eventual")
+    assert kv.convert("race", keep="eventual").value == b"second"
+
+
+def test_every_method_follows_the_key_unless_it_names_a_mode(three: Kvctl, kv: Client) -> None:
+    """A number of copies names the weaker modes, too. The asynchronous client is the same."""
+    kv.put("n", b"1", mode="strong")
+    assert kv.update("n", lambda old: old + b"2").register
+    assert kv.put_many({"n": b"3", "m": b"3"})["n"].register
+    assert kv.typed(int).get("n") == 3
+    for options in {"mode": "eventual"}, {"w": 1}, {"siblings": True}:
+        with pytest.raises(Conflict, match="mode strong"):
+            kv.put("n", b"4", **options)
+
+    async def convert() -> bool:
+        async with AsyncClient(addresses(three), timeout=20) as client:
+            return (await client.convert("m")).changed
+
+    assert asyncio.run(convert())
+    assert kv.incr("m") == 4
