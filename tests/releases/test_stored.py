@@ -194,6 +194,15 @@ def opened(frame: bytes) -> tuple[list[Any], list[list[Any]]]:
     return msgspec.msgpack.decode(frame[1:start]), msgspec.msgpack.decode(frame[start:])
 
 
+def addressed(frame: bytes, cluster_id: int) -> bytes:
+    """The frame for another cluster, if it names one: each new cluster draws its id."""
+    greeting = opened(frame)[0]
+    if not greeting[1]:
+        return frame
+    head = msgspec.msgpack.encode([greeting[0], cluster_id, *greeting[2:]])
+    return bytes([len(head)]) + head + frame[frame[0] + 1 :]
+
+
 def gist(reply: list[Any]) -> Any:
     """What of an answer is the same on every node: its tag, and an error or the values read."""
     tag = reply[0]
@@ -221,8 +230,10 @@ def test_a_node_serves_the_frames_of_a_release(release: Path, tmp_path: Path) ->
         cluster.wait_up(sure=True)
         link.linger, link.rcvtimeo = 0, 30_000
         link.connect(f"tcp://{cluster.endpoints}")
+        with cluster.client(20) as kv:
+            cluster_id = kv.admin.ring().cluster_id
         for frame in frames.sent:
-            link.send(frame)
+            link.send(addressed(frame, cluster_id))
             version, waiting = opened(frame)[0][0], {ask[1] for ask in opened(frame)[1]}
             while waiting:
                 greeting, replies = opened(link.recv())
