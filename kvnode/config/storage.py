@@ -69,7 +69,7 @@ FORGET_PAUSE_S = 0.001
 # ---- the sweep for rows that are due to expire or to be reaped -----------------------------------
 
 SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
-"""Rows that a pass reads in a second, and in addition for each written row that will be due."""
+"""Rows that a pass reads in a second; or for each written row that will be due, if that is more."""
 
 SWEEP_ROW_BYTES = 1_024
 """A row counts once more for each so many bytes."""

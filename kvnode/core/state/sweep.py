@@ -54,16 +54,19 @@ class Sweep(Generic[Row]):
         self._ticked: Millis = 0.0
         self._credit = 0.0
         """Rows that may be read now. Invariant: none are saved up between ticks."""
+        self._earned = 0
+        """Rows that the writes since the last tick have paid for."""
 
     def note(self, row: Row, due: WallMillis) -> None:
         """A row was written. Call `on_tick` after the rows of one tick."""
         if due != NOT_DUE:
             self._due = min(self._due, due)
-            self._credit += config.SWEEP_ROWS_PER_WRITE * self._cost(row)
+            self._earned += config.SWEEP_ROWS_PER_WRITE * self._cost(row)
 
     def is_due(self, due: WallMillis) -> bool:
         """Whether a due time has come. Whoever acts on the row checks by the clock that counts."""
-        return due <= max(self._local.wall, self._local.cluster_wall)
+        local = self._local
+        return due <= local.clock.wall or due <= local.clock.wall + local.median_ahead
 
     def _cost(self, row: Row | None) -> int:
         return 1 if row is None else 1 + self._size(row) // config.SWEEP_ROW_BYTES
@@ -73,7 +76,8 @@ class Sweep(Generic[Row]):
         passed, self._ticked = min(now - self._ticked, config.POLL_MS_MAX), now
         if self._after is None and now >= self._next_pass and self.is_due(self._due):
             self._after, self._due, self._next_pass = b"", NOT_DUE, now + config.SWEEP_MS_MIN
-        self._credit += passed * config.SWEEP_ROWS_PER_S / 1_000
+        self._credit += max(self._earned, passed * config.SWEEP_ROWS_PER_S / 1_000)
+        self._earned = 0
         while self._after is not None and self._credit > 0 and self._step(self._after):
             pass
         self._credit = min(self._credit, 0)
