@@ -11,6 +11,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.state.floors import for_ballots
 from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.order import KeyOrder
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
@@ -154,8 +155,10 @@ def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyP
     world = started(Settings())
     ask(world, "n1", "SET stays v", "SET long v EX 3600", "SET gone v", "DEL gone")
     world.run(config.BALLOTS_DEAD_MS + 2_000)
-    monkeypatch.setattr("kvnode.core.values.order.KeyOrder.page", pytest.fail)
+    pages: list[object] = []
+    monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
     world.run(3_000)
+    assert not pages
 
 
 @pytest.mark.slow
