@@ -17,7 +17,7 @@ from kvnode.protocol.messages import Event
 from kvnode.protocol.types import NodeId
 from kvnode.shell import log as logs
 from kvnode.shell.flags import FLAGS, BadFlag, Configured, command_line, configure, option
-from tests.conftest import eventually
+from tests.conftest import Kvctl, eventually
 from tests.harness.live.nodes import Nodes
 
 NEEDED = {"KVNODE_NAME": "n1", "KVNODE_LISTEN": "127.0.0.1:1"}
@@ -102,6 +102,8 @@ def test_a_node_tells_what_it_runs_with_keeps_its_files_private_and_reopens_its_
     (tmp_path / "n1" / "log.db").touch(0o644)
     node = nodes.start("n1", "--log-file", str(log))
     nodes.wait_whole(1)
+    shown = Kvctl(tmp_path)("node", "config", "n1", "--connect", nodes.at["n1"], "-o", "json")
+    assert {"name": "hints_per_s", "value": 77, "source": "env"} in shown.json["settings"]
     assert {file.stat().st_mode & 0o777 for file in (tmp_path / "n1").iterdir()} == {0o600}
 
     old = log.rename(tmp_path / "text.old")

@@ -109,6 +109,10 @@ EXAMPLES = {
         kvctl node info n1
         kvctl node info n1 -o json
     """,
+    "node config": """
+        kvctl node config n1
+        kvctl node config n1 -o json
+    """,
     "node stats": """
         kvctl node stats n1
         kvctl node stats n1 -o json

@@ -125,6 +125,19 @@ def stats(ctl: Ctl, node: NodeArg) -> None:
     ctl.show(stats_view(report))
 
 
+@command(app)
+def config(ctl: Ctl, node: NodeArg) -> None:
+    """Show the flags and settings that a node runs with, and where each comes from."""
+    from kvctl.render.node import config_view
+
+    _, _, report = _one(ctl, node)
+    if report is None:
+        raise Unavailable(f"{node} does not answer", suggest("kvctl node logs {}", node))
+    if not report.settings:
+        raise Unavailable(f"{node} is of a release that does not tell its settings", "upgrade it")
+    ctl.show(config_view(report))
+
+
 def _one(ctl: Ctl, node: str) -> tuple[ClusterReport, Member, NodeReport | None]:
     """A member and its report. Raises `NoSuchObject`."""
     from kvctl.client.errors import NoSuchObject

@@ -50,6 +50,7 @@ RUNS = {
     "node ls": "",
     "node info": "n1",
     "node stats": "n1",
+    "node config": "n1",
     "node start": "n1",
     "node stop": "n3 --dry-run",
     "node logs": "n1",
