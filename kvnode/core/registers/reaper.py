@@ -197,10 +197,14 @@ class RegisterReaper:
             self._outbox.keep_register(key, b"")
 
     def _is_first_in_reach(self, key: bytes) -> bool:
+        """Whether this node is to propose for a key. Rounds without a majority would only hold up
+        the sweep of other partitions.
+        """
         local = self._local
         partition = local.routes.partition(key)
-        up = (node for node in local.routes.owners[partition] if node not in local.peers.suspected)
-        return next(up, None) == local.me and local.standing.votes(partition)
+        owners = local.routes.owners[partition]
+        up = [node for node in owners if node not in local.peers.suspected]
+        return 2 * len(up) > len(owners) and up[0] == local.me and local.standing.votes(partition)
 
     def on_tick(self, now: Millis) -> None:
         """Go on with the sweep, ask about tombstones that have waited, and give up those whose

@@ -127,6 +127,26 @@ def test_keys_expire_after_a_restart_and_while_their_first_owner_is_down(mode: s
     world.run_until(lambda: counted(world) == [0, 0, 0])
 
 
+def test_keys_without_a_majority_do_not_hold_up_the_expiry_of_others() -> None:
+    """The sweep of n1 meets many keys whose two other owners are down before the one that can go."""
+    world = World(1, nodes=5)
+    world.run(1_000)
+    names = [f"a{number}" for number in range(1_000)]
+    _, *down = owners = world.owners(next(k for k in names if world.owners(k)[0] == "n1"))
+    stuck = [key for key in names if set(world.owners(key)) == set(owners)][:50]
+    free = next(
+        key
+        for key in (f"z{number}" for number in range(1_000))
+        if world.owners(key)[0] == "n1" and not set(down) <= set(world.owners(key))
+    )
+    assert len(stuck) == 50
+    for key in (*stuck, free):
+        world.wait(world.put(key, "v", "n1", mode="strong", ttl_ms=4_000))
+    world.crash(*down)
+    world.run(6_000)
+    assert world.disk("n1").live_keys == len(stuck)
+
+
 def test_an_expired_sibling_goes_and_the_other_one_stays() -> None:
     world = started()
     world.wait(world.put("k", "brief", "n1", ttl_ms=1_000, siblings=True))
