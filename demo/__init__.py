@@ -6,7 +6,19 @@ from types import ModuleType
 
 from kvnode.sim.judge.check import DIVERGED, LOST, RESURRECTED
 
-from . import conflict, crash, grow, hints, merkle, partition, quorum, redis, register, replace
+from . import (
+    conflict,
+    crash,
+    grow,
+    hints,
+    merkle,
+    partition,
+    quorum,
+    redis,
+    register,
+    replace,
+    transfer,
+)
 from .stage import Stage
 
 STORIES: dict[str, ModuleType] = {
@@ -14,6 +26,7 @@ STORIES: dict[str, ModuleType] = {
     "conflict": conflict,
     "partition": partition,
     "register": register,
+    "transfer": transfer,
     "redis": redis,
     "hints": hints,
     "merkle": merkle,
