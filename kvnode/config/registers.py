@@ -60,8 +60,8 @@ Then it takes a ballot of its own, which outbids a write under way."""
 REREADS_MAX = 6
 """The same while this node writes the key itself, which mostly brings the answer."""
 
-YIELD_MS, YIELDS_MAX = 250, 40
-"""How long a proposer lets another node's round of the key finish before it outbids it, and for how
+YIELD_MS, YIELDS_MAX = 250, 100
+"""How long a proposer lets another node's older request for the key finish before it outbids it, and for how
 many ticks one request does so in all."""
 
 # ---- transactions ------------------------------------------------------------------------------

@@ -34,6 +34,8 @@ class Prepare(Wire, frozen=True, tag=66):
     ballot: Ballot
     deadline: Count
     """Wall ms of the receiver's steady clock, after which it must not act on this."""
+    began: Count = 0
+    """When the request began. The receiver's own later requests let this round go first."""
 
 
 class Promised(Wire, frozen=True, tag=67):

@@ -60,14 +60,14 @@ class Acceptor:
         register = self._register(sender, ask)
         if register is None:
             return None
+        if register.value and sender != self._local.me:  # without a value no Accept need follow
+            self._prepares.note(ask.key, sender, ask.began)
         promised = promise(register, ask.ballot)
         if promised is None:
             return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
         assert promised.promised >= register.promised, f"a promise for {ask.key!r} is taken back"
         if promised != register:
             self._outbox.keep_register(ask.key, encode_register(promised))
-            if register.value and sender != self._local.me:  # without a value no Accept need follow
-                self._prepares.since[ask.key] = self._local.now
         earlier = 0 if register.value or promised == register else register.promised.time
         newest = self._newest(ask.key, register)
         told = Promised(ask.rid, register.accepted, register.value, earlier, newest)
@@ -87,7 +87,7 @@ class Acceptor:
         assert accepted.accepted >= register.accepted, f"{ask.key!r} goes back to an older value"
         if accepted != register:
             self._outbox.keep_register(ask.key, encode_register(accepted))
-            self._prepares.since.pop(ask.key, None)
+            self._prepares.close(ask.key, sender)
             self._wake(ask.key)
         return self._outbox.ack(sender, Accepted(ask.rid))
 

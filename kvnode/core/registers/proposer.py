@@ -56,15 +56,7 @@ from kvnode.core.state.modes import eventual_here, is_eventual
 from kvnode.core.state.ports import Redirect
 from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, Register, decode_register
 from kvnode.core.values.store import Unreadable
-from kvnode.protocol.consensus import (
-    Accept,
-    Accepted,
-    Outbid,
-    Prepare,
-    Promised,
-    ReadRegister,
-    RegisterRead,
-)
+from kvnode.protocol.consensus import Accepted, Outbid, Promised, ReadRegister, RegisterRead
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, ReplicaRefused, Written
 from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import (
@@ -134,6 +126,7 @@ class Proposer:
 
     def begin(self, one: Round) -> None:
         """Begin a round, or let it wait until an earlier write of its key is over."""
+        one.began = one.began or self._local.cluster_wall
         if isinstance(one.ask, Get):
             self._read(one)
         elif self._lanes.enter(one):
@@ -207,6 +200,8 @@ class Proposer:
         # If this node has promised a higher ballot itself, the others will have, too.
         if prepared is None or own is None or own.promised > prepared.ballot:
             return self._prepare(one)
+        if self.open_prepares.older(one.ask.key, one.began):
+            return self._prepare(one)
         heard = list(filterfalse(self._silent, one.poll.members))
         if one.deadline <= self._local.now or not one.poll.suffice(heard):
             return self._prepare(one)
@@ -235,7 +230,7 @@ class Proposer:
 
     def _prepare(self, one: Round) -> None:
         local = self._local
-        if self.open_prepares.open(one.ask.key) and one.yields < config.YIELDS_MAX:
+        if self.open_prepares.older(one.ask.key, one.began) and one.yields < config.YIELDS_MAX:
             self._open(one, PREPARE)
             one.again_at, one.yields = local.now + 1, one.yields + 1
             return None
@@ -246,18 +241,7 @@ class Proposer:
         rid = self._open(one, PREPARE)
         if one.ballot.time > TIME_MAX:
             return self._fail(rid, one, Error.CONFLICT, "the register is at the end of the clock")
-        epoch, left = local.routes.epoch_of(one.ask.key), max(0, one.deadline - local.now)
-        for node in one.poll.waiting:
-            self._outbox.send(
-                node,
-                Prepare(
-                    rid=rid,
-                    epoch=epoch,
-                    key=one.ask.key,
-                    ballot=one.ballot,
-                    deadline=self._local.until(node, left),
-                ),
-            )
+        one.send_prepare(local, rid)
         return self._settle(rid, one)
 
     def _accept(self, rid: int, one: Round, record: Record) -> None:
@@ -270,19 +254,7 @@ class Proposer:
         ahead = isinstance(one.ask, Put) and lives and one.tries <= 1 and one.blocked is None
         one.next = self._ballots.above(one.ballot) if ahead else NO_BALLOT
         rid = self._open(one, ACCEPT)
-        epoch = self._local.routes.epoch_of(one.ask.key)
-        left = max(0, one.deadline - self._local.now)
-        for node in one.poll.waiting:
-            order = Accept(
-                rid=rid,
-                epoch=epoch,
-                key=one.ask.key,
-                ballot=one.ballot,
-                record=blob,
-                deadline=self._local.until(node, left),
-                next=one.next,
-            )
-            self._outbox.send(node, order)
+        one.send_accept(self._local, rid, blob)
         self._settle(rid, one)
 
     # ---- answers ---------------------------------------------------------------------------
@@ -421,12 +393,7 @@ class Proposer:
         if sender not in one.poll.agreed:
             one.poll.outbid.add(sender)
         if not one.again_at:
-            # Two proposers could outbid each other for ever. Each waits a random while, which is
-            # longer each time.
-            longest = min(
-                config.REGISTER_BACKOFF_MS << min(one.tries, 8), config.REGISTER_BACKOFF_MS_MAX
-            )
-            one.again_at = self._local.now + 1 + self._local.rng.random() * longest
+            one.back_off(self._local)
         return self._settle(told.rid, one)
 
     # ---- the end ---------------------------------------------------------------------------
@@ -558,13 +525,7 @@ class Proposer:
         rounds = self._rounds.values()
         self._lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
         for one in rounds:
-            key, phase, poll = one.ask.key, one.phase, one.poll
-            assert self._local.now < one.deadline + config.TICK_MS, f"nothing ends {phase} {key!r}"
-            assert one.again_at or not poll.enough, f"a majority agreed to {phase} {key!r}: go on"
-            # A read hears this node's own answer first, which cannot be long.
-            assert one.again_at or phase == READ or not poll.hopeless, (
-                f"no majority can {phase} {key!r} any more, and its client is not told"
-            )
+            one.check(self._local.now)
 
     @property
     def clients(self) -> list[Address]:
@@ -610,7 +571,9 @@ class Proposer:
                 self._read(one) if reads else self._prepare(one)
             elif self._local.peers.suspected or now - one.asked > config.SILENT_AGAIN_MS:
                 for node in one.poll.waiting:
-                    if rid in self._rounds and (why := self._missing(one, node)):
+                    if rid in self._rounds and (
+                        why := one.gives_up(self._local, node, self._silent)
+                    ):
                         self._miss(node, rid, why)
 
     def _tick_waiters(self, now: Millis) -> None:
@@ -621,20 +584,7 @@ class Proposer:
         for key, intent in self.waiters.impatient(now).items():
             self._settle_intent(key, intent)
 
-    def _missing(self, one: Round, node: NodeId) -> str:
-        """Why an owner is not waited for any more; empty while it is."""
-        if node in self._local.peers.suspected:
-            return "suspected"
-        # What was sent to be accepted may have been: then every answer counts, however late.
-        unanswered = one.phase != ACCEPT and self._local.now - one.asked > config.SILENT_AGAIN_MS
-        return "silent" if unanswered and self._silent(node) else ""
-
     def _expire(self, rid: int, one: Round) -> None:
-        local = self._local
-        # An owner that was asked only just now, or not at all, is not to blame.
-        late = not one.again_at and local.now - one.asked > (one.deadline - one.started) / 4
-        for node in one.poll.waiting if late else ():
-            if node != local.me and local.peers.timed_out(node, one.asked, local.now):
-                local.event("avoided", f"{node} did not answer in time")
+        one.avoid_late_owners(self._local)
         error = Error.INDETERMINATE if isinstance(one.ask, Get) else Error.UNAVAILABLE
         self._fail(rid, one, error, "the deadline passed before a majority of the owners answered")

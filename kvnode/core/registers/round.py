@@ -1,18 +1,21 @@
 """Rounds: one `strong` operation, from its request to its reply.
 
-Promises: a write that may have left a trace says so. Never: sends anything, or looks at a clock.
+Promises: a write that may have left a trace says so. Never: decides what is proposed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec import MsgspecError, Struct
 from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll, poll_of
-from kvnode.protocol.consensus import RegisterRead
+from kvnode.protocol.consensus import Accept, Prepare, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
@@ -25,6 +28,7 @@ from kvnode.protocol.types import (
     NodeId,
     Record,
     Time,
+    WallMillis,
     decode_record,
 )
 
@@ -52,6 +56,8 @@ class Round(Struct, gc=False):
     """How many ballots it has used."""
     reads: int = 0
     """How often the owners were asked what they hold."""
+    began: WallMillis = 0
+    """`started` by the cluster's clock. Of two nodes that write a key, the later request waits."""
     yields: int = 0
     """For how many ticks it has let rounds of other nodes finish."""
     ballot: Ballot = NO_BALLOT
@@ -108,6 +114,69 @@ class Round(Struct, gc=False):
         if sides and sides[1][0] < sides[0][0]:
             return self.poll.suffice(quiet)
         return self.poll.suffice(quiet) or len(alike) == len(self.poll.members)
+
+    def send_prepare(self, local: Local, rid: int) -> None:
+        """Ask the owners to promise this round's ballot."""
+        key, left = self.ask.key, max(0, self.deadline - local.now)
+        epoch = local.routes.epoch_of(key)
+        for node in self.poll.waiting:
+            order = Prepare(
+                rid=rid,
+                epoch=epoch,
+                key=key,
+                ballot=self.ballot,
+                deadline=local.until(node, left),
+                began=self.began,
+            )
+            local.outbox.send(node, order)
+
+    def send_accept(self, local: Local, rid: int, record: bytes) -> None:
+        """Ask the owners to accept a value under this round's ballot."""
+        key, left = self.ask.key, max(0, self.deadline - local.now)
+        epoch = local.routes.epoch_of(key)
+        for node in self.poll.waiting:
+            order = Accept(
+                rid=rid,
+                epoch=epoch,
+                key=key,
+                ballot=self.ballot,
+                record=record,
+                deadline=local.until(node, left),
+                next=self.next,
+            )
+            local.outbox.send(node, order)
+
+    def back_off(self, local: Local) -> None:
+        """Wait a random while, longer each time: two proposers could outbid each other for ever."""
+        longest = config.REGISTER_BACKOFF_MS << min(self.tries, 8)
+        longest = min(longest, config.REGISTER_BACKOFF_MS_MAX)
+        self.again_at = local.now + 1 + local.rng.random() * longest
+
+    def gives_up(self, local: Local, node: NodeId, silent: Callable[[NodeId], bool]) -> str:
+        """Why an owner is not waited for any more; empty while it is."""
+        if node in local.peers.suspected:
+            return "suspected"
+        # What was sent to be accepted may have been: then every answer counts, however late.
+        unanswered = self.phase != ACCEPT and local.now - self.asked > config.SILENT_AGAIN_MS
+        return "silent" if unanswered and silent(node) else ""
+
+    def avoid_late_owners(self, local: Local) -> None:
+        """The deadline has passed. An owner that was asked only just now is not to blame for that."""
+        if self.again_at or local.now - self.asked <= (self.deadline - self.started) / 4:
+            return
+        for node in self.poll.waiting:
+            if node != local.me and local.peers.timed_out(node, self.asked, local.now):
+                local.event("avoided", f"{node} did not answer in time")
+
+    def check(self, now: Millis) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        key, phase, poll = self.ask.key, self.phase, self.poll
+        assert now < self.deadline + config.TICK_MS, f"nothing ends {phase} {key!r}"
+        assert self.again_at or not poll.enough, f"a majority agreed to {phase} {key!r}: go on"
+        # A read hears this node's own answer first, which cannot be long.
+        assert self.again_at or phase == READ or not poll.hopeless, (
+            f"no majority can {phase} {key!r} any more, and its client is not told"
+        )
 
     def tell(self, now: Millis, node: NodeId, told: str, *, ok: bool = True) -> None:
         """Add an owner's answer to the story, if the client asked for one."""

@@ -11,7 +11,7 @@ from kvnode.core.registers.intents import intent_of
 from kvnode.core.registers.round import Round
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Put
-from kvnode.protocol.types import Intent, Millis, WallMillis
+from kvnode.protocol.types import Intent, Millis, NodeId, WallMillis
 
 
 class Waiters:
@@ -75,26 +75,41 @@ def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
 
 
 class OpenPrepares:
-    """Keys for which this node has promised another node's ballot, whose Accept has not come yet.
+    """Rounds of other nodes that have asked this node for a promise, and not brought their value yet.
 
-    A proposer that lets such a round finish does not outbid it. Otherwise the node that writes a key
-    most often would keep the others out until their deadlines.
+    A proposer waits for those whose requests are older than its own. Otherwise the node that writes a
+    key most often would keep the others out until their deadlines.
     """
 
     def __init__(self, local: Local) -> None:
         self._local = local
-        self.since: dict[bytes, Millis] = {}
-        """Invariant: no time is to come."""
+        self._rounds: dict[bytes, dict[NodeId, tuple[WallMillis, Millis]]] = {}
+        """Key -> node -> when its request began, and when it asked last. Invariant: none is empty."""
 
-    def open(self, key: bytes) -> bool:
-        """Whether another node's round of this key is worth waiting for."""
-        return key in self.since and self._local.now - self.since[key] < config.YIELD_MS
+    def note(self, key: bytes, node: NodeId, began: WallMillis) -> None:
+        """Another node has asked for a promise. If it is outbid, it will ask again."""
+        self._rounds.setdefault(key, {})[node] = began, self._local.now
+
+    def close(self, key: bytes, node: NodeId) -> None:
+        """That node's value is accepted here."""
+        if key in self._rounds:
+            self._rounds[key].pop(node, None)
+            if not self._rounds[key]:
+                del self._rounds[key]
+
+    def older(self, key: bytes, began: WallMillis) -> bool:
+        """Whether a round of this key is under way whose request began earlier."""
+        if key not in self._rounds:
+            return False
+        since = self._local.now - config.YIELD_MS
+        return any(theirs < began and at > since for theirs, at in self._rounds[key].values())
 
     def on_tick(self, now: Millis) -> None:
         """Forget the rounds that were given up."""
-        if self.since:
-            self.since = {key: at for key, at in self.since.items() if self.open(key)}
+        for key, rounds in list(self._rounds.items()):
+            for node in [node for node, (_, at) in rounds.items() if now - at >= config.YIELD_MS]:
+                self.close(key, node)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert all(at <= self._local.now for at in self.since.values()), "a wait would not end"
+        assert all(self._rounds.values()), "a key would be remembered for ever"
