@@ -21,7 +21,6 @@ import pty
 import re
 import select
 import shutil
-import socket
 import subprocess
 import sys
 import tarfile
@@ -67,11 +66,9 @@ def kvctl(line: str) -> bytes:
 @contextmanager
 def cluster(nodes: int, flags: str = "") -> Iterator[tuple[Path, int]]:
     """A cluster in a new home; the home and its first port."""
-    with tempfile.TemporaryDirectory() as home, socket.socket() as probe:
+    with tempfile.TemporaryDirectory() as home:
         os.environ["KVCTL_HOME"] = home
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
-        probe.close()
+        port = int(os.environ["FIRST_PORT"])
         Path(home, "settings.toml").write_text(SETTINGS)
         try:
             kvctl(
@@ -270,6 +267,8 @@ def record(folder: Path) -> None:
 
 def main(name: str, source: str = ".") -> None:
     """Record the release in `source`, in a process that imports its packages and has its clock."""
+    from tests.harness.live.procs import free_ports
+
     folder = HERE / "stored" / name
     folder.mkdir(parents=True)  # what a release wrote is never replaced
     with tempfile.TemporaryDirectory() as packages:
@@ -278,6 +277,7 @@ def main(name: str, source: str = ".") -> None:
         Path(packages, "sitecustomize.py").write_text(A_YEAR_BEHIND)
         env = {key: value for key, value in os.environ.items() if not key.startswith("KVCTL_")}
         env["PYTHONPATH"] = os.pathsep.join((packages, str(HERE.parents[1])))
+        env["FIRST_PORT"] = str(free_ports(4, in_a_row=True, beside=(1_000, 2_000))[0])
         code = "import sys, tests.releases.record as r; r.record(r.Path(sys.argv[1]))"
         command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", code, str(folder)]
         if subprocess.run(command, cwd=packages, env=env, check=False).returncode:
