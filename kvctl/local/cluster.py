@@ -499,8 +499,14 @@ class Cluster:
                     del started[each]
             if name not in started:
                 return
-            with suppress(KvError), self.client([self.node(name).address]) as client:
-                told = client.admin.status(0.5)
+            try:
+                with self.client([self.node(name).address]) as client:
+                    told = client.admin.status(0.5)
+            except KvError as error:
+                # An empty founder can do no more while the nodes that it waits for are stopped.
+                if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
+                    return
+            else:
                 reports = {str(r.id): r.epoch for _, r in known(told) if r is not None}
                 gone = told.ring.former - {name}
                 if wanted <= reports.keys() | gone and len(set(reports.values())) == 1:

@@ -24,6 +24,7 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.running import Kept, Shared
 from kvctl.cli.line.signals import ending
 from kvctl.cli.line.tree import tree_of
+from kvctl.client.errors import NoEndpoint, Unavailable
 
 if TYPE_CHECKING:
     from kvctl.cli.programs.prompt import ShellPrompt
@@ -113,6 +114,8 @@ class Lines:
         shared = copy.copy(self._given)
         begun = time.monotonic()
         code = run(words, self.tree, shared)
+        if words[0] == "up" or code in (NoEndpoint.exit, Unavailable.exit):
+            self.close()  # a client stays with its cluster, and this may be a new one
         return Done(code, time.monotonic() - begun, shared.coordinator)
 
     def run_all(self, source: Iterable[str]) -> int:

@@ -133,7 +133,12 @@ class Addresses:
         member = local.routes.ring.member(local.me)
         if member is None:
             return
-        if member.address != self._address and not self.displaced:
+        if member.address != self._address and local.me not in addresses:
+            self.halt = (
+                f"{local.me} was let in at {member.address}, and this process is at {self._address}. "
+                "If this is the disk that was let in, start it again: it then asks to move"
+            )
+        elif member.address != self._address and not self.displaced:
             self.halt = (
                 f"{local.me} has moved to {member.address}: another process runs there on a copy of "
                 "this disk, or under this name. Leave this one stopped"

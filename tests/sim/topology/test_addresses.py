@@ -240,7 +240,12 @@ class Story:
     def move(self, step: int) -> None:
         name = self.rng.choice(self.members)
         restart_at(self.world, **{name: f"host{step}:7000"})
-        self.work(6_000)
+        self.work(1_000)
+        node = self.world.node(name)
+        if not node.up:  # it moved between the commit of its join and the ring's arrival
+            assert "start it again" in node.why_down
+            node.restart()
+        self.work(5_000)
 
     def clone(self, step: int) -> None:
         """A clone starts while its original is cut off with some others, or is not."""
