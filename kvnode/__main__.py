@@ -37,7 +37,7 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.ending import FAILED, BugReports, end_soon, tell_end
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.flags import BadFlag, Configured, command_line, configure
-from kvnode.shell.log import LEVELS, Writer, node_log
+from kvnode.shell.log import LEVELS, LogWriter, node_log
 from kvnode.shell.security import KeyFiles, Security
 from kvnode.shell.serve import CannotServe, Launch, Place, serve
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
@@ -127,10 +127,10 @@ def read_configuration(typed: argparse.Namespace) -> Configured:
         ) from error
 
 
-def open_log(path: Path | None) -> Writer:
+def open_log(path: Path | None) -> LogWriter:
     """Where the lines of the log go. Raises `Stop`."""
     try:
-        return Writer(path)
+        return LogWriter(path)
     except OSError as error:
         raise Stop(f"cannot write the log {path}: {error.strerror}") from error
 

@@ -20,7 +20,7 @@ from kvnode.protocol import requests as m
 from kvnode.protocol.limits import meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
-from kvnode.protocol.transactions import Step, Transact, transaction_problem
+from kvnode.protocol.transactions import KeyStep, Transact, transaction_problem
 from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MAJORITY, MODES, STRONG, NodeId, Past
 from kvnode.protocol.wire import Condition
 
@@ -414,7 +414,7 @@ class Transacting:
 
     def read(self, session: Session, timeout_ms: int) -> Transact:
         """The request for the version and the value of each key."""
-        steps = [Step(k, f) for k in self._keys.values() for f in (b"kv:version", b"kv:read")]
+        steps = [KeyStep(k, f) for k in self._keys.values() for f in (b"kv:version", b"kv:read")]
         return Transact(session.next_rid(), tuple(steps), timeout_ms)
 
     def values(self, call: Call) -> dict[Key, bytes | None]:
@@ -432,12 +432,12 @@ class Transacting:
             if key not in self._keys:
                 raise Invalid(f"{key!r} is not among the keys of this transaction")
             if value is None:
-                steps.append(Step(self._keys[key], b"DEL"))
+                steps.append(KeyStep(self._keys[key], b"DEL"))
                 continue
             _, expires_at, flags, kind = self._kept[key]
             expires_at = session.wall_ms() + self._ttl_ms if self._ttl_ms else expires_at
             numbers = (b"%d" % number for number in (expires_at, flags, kind))
-            steps.append(Step(self._keys[key], b"kv:write", (a_value(value), *numbers)))
+            steps.append(KeyStep(self._keys[key], b"kv:write", (a_value(value), *numbers)))
             if problem := meta_problem(value, kind):
                 raise Invalid(problem).about(self._keys[key])
         return Transact(session.next_rid(), tuple(steps), timeout_ms, self._versions)

@@ -32,7 +32,7 @@ from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run,
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
 from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.transactions import Step
+from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
     DEFAULT,
     EVENTUAL,
@@ -219,7 +219,9 @@ class Desk:
         """The same for several functions at one moment."""
         ask = m.Transact(
             rid=rid,
-            steps=tuple([Step(run.key, run.function, run.args, run.more) for run in together.runs]),
+            steps=tuple(
+                [KeyStep(run.key, run.function, run.args, run.more) for run in together.runs]
+            ),
             timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) // 2,
             watched=together.watched,
             pipelined=together.pipelined,

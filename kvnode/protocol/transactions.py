@@ -24,7 +24,7 @@ NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""
 
 
-class Step(Struct, frozen=True, array_like=True, gc=False):
+class KeyStep(Struct, frozen=True, array_like=True, gc=False):
     """One command of a transaction: a function of `core/functions`, and its keys."""
 
     key: WireKey
@@ -40,7 +40,7 @@ class Transact(Wire, frozen=True, tag=35):
     """
 
     rid: Rid
-    steps: tuple[Step, ...]
+    steps: tuple[KeyStep, ...]
     timeout_ms: Count
     watched: dict[WireKey, Blob] = field(default_factory=dict)
     """Key -> the `version_token` that it must still have."""

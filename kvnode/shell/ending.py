@@ -19,7 +19,7 @@ from pathlib import Path
 import msgspec
 
 from kvnode import __version__, config
-from kvnode.shell.log import Writer
+from kvnode.shell.log import LogWriter
 
 FAILED = 1
 
@@ -76,7 +76,7 @@ def tell_end(log: logging.Logger, why: str) -> None:
     log.error("%s", why, extra={"kind": "stop"})
     for handler in log.handlers:
         handler.flush()
-    if not any(isinstance(h, Writer) and h.path is None for h in log.handlers):
+    if not any(isinstance(h, LogWriter) and h.path is None for h in log.handlers):
         print(f"kvnode: {why}", file=sys.stderr, flush=True)
 
 

@@ -70,7 +70,7 @@ class JsonLines(logging.Formatter):
         return msgspec.json.encode(line).decode()
 
 
-class Writer(logging.Handler):
+class LogWriter(logging.Handler):
     """Hands lines to a thread that writes them, to a file or to stderr."""
 
     def __init__(self, path: Path | None) -> None:
@@ -141,7 +141,7 @@ class Writer(logging.Handler):
         return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
 
 
-def node_log(node: str, handler: Writer, level: str = "info") -> logging.Logger:
+def node_log(node: str, handler: LogWriter, level: str = "info") -> logging.Logger:
     """The logger of a node."""
     log = logging.getLogger("kvnode")
     log.setLevel(LEVELS[level])

@@ -127,7 +127,7 @@ def test_a_log_that_nobody_reads_blocks_nobody_and_counts_what_it_drops(
     reads, writes = os.pipe()
     monkeypatch.setattr(logs, "STDERR", writes)
     monkeypatch.setattr(config, "LOG_LINES_MAX", 100)
-    writer = logs.Writer(None)
+    writer = logs.LogWriter(None)
     for _ in range(1_000):
         writer.emit(line("x" * 1_000))
     read = b""
@@ -144,7 +144,7 @@ def test_a_full_log_file_is_rotated_and_the_oldest_goes(
 ) -> None:
     monkeypatch.setattr(config, "LOG_FILE_BYTES_MAX", 10)
     monkeypatch.setattr(config, "LOG_FLUSH_S", 30)
-    writer = logs.Writer(tmp_path / "log")
+    writer = logs.LogWriter(tmp_path / "log")
     for number in range(6):
         writer.emit(line(f"line {number}"))
     writer.flush()

@@ -22,7 +22,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.numbers import integer
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.transactions import Step
+from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS, pack_meta
 
 NO_KEY = Problem("ERR no such key")
@@ -78,9 +78,9 @@ FUNCTIONS: dict[bytes, Command] = {
 
 
 def run(
-    steps: Sequence[Step],
+    steps: Sequence[KeyStep],
     contents: Mapping[bytes, Content],
-    single: Callable[[Step, Content], Outcome],
+    single: Callable[[KeyStep, Content], Outcome],
 ) -> tuple[tuple[Reply, ...], Changes]:
     """The replies of all steps, and what they write. single: carries out a step on one key."""
     held, replies = dict(contents), []

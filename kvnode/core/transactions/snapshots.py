@@ -20,7 +20,7 @@ from kvnode.core.state.questions import Asker
 from kvnode.core.transactions.tasks import Steps
 from kvnode.core.values.versions import merge
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
-from kvnode.protocol.transactions import Step, Transact
+from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.protocol.types import DEFAULT, STRONG, Millis, Record, decode_record, encode_record
 
 Reading = dict[bytes, bytes]
@@ -63,7 +63,7 @@ class Snapshots:
             earlier = reading
         return CHANGING
 
-    def in_order(self, steps: Sequence[Step]) -> Steps[Reply | Failed]:
+    def in_order(self, steps: Sequence[KeyStep]) -> Steps[Reply | Failed]:
         """The replies of reads that need only follow each other. Those up to the first changed key
         count between two readings, that one in the second, and the rest is read again.
         """
@@ -84,7 +84,7 @@ class Snapshots:
             earlier = reading
         return replies
 
-    def _replies(self, steps: Sequence[Step], reading: Reading) -> tuple[Reply, ...]:
+    def _replies(self, steps: Sequence[KeyStep], reading: Reading) -> tuple[Reply, ...]:
         """What the owners gave is there, whatever this clock says: they decide when a value expires."""
         wall, replies = self._local.cluster_wall, []
         for step in steps:

@@ -9,7 +9,7 @@ import pytest
 from kvnode import config
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol import messages as m
-from kvnode.protocol.transactions import Step
+from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import DEFAULT, decode_record
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
@@ -240,7 +240,7 @@ def test_a_transaction_beyond_the_limits_is_refused_with_the_limit(monkeypatch) 
     """Before any key is locked."""
     monkeypatch.setattr(config, "TRANSACTION_KEYS_MAX", 2)
     world = world_of(3)
-    steps = tuple(Step(key, b"SET", (b"1",)) for key in (b"a", b"b", b"c"))
+    steps = tuple(KeyStep(key, b"SET", (b"1",)) for key in (b"a", b"b", b"c"))
 
     refused = world.ask("n1", m.Transact(world.clients.next_number(), steps, 2_000))
 
