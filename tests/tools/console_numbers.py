@@ -174,7 +174,7 @@ class Simulated:
 
 
 async def large() -> None:
-    """CPU share and frames on each of three screens; keys to paint."""
+    """CPU share and frames on each of four screens; keys to paint."""
     frames: list[tuple[float, float]] = []
     painted = asyncio.Event()
     renew, refresh = Page.renew, Screen._compositor_refresh
@@ -196,7 +196,7 @@ async def large() -> None:
         async with app.run_test(size=(120, 36)) as pilot:
             await pilot.pause(2)
             settle()
-            for screen in ("overview", "nodes", "ring"):
+            for screen in ("overview", "nodes", "ring", "repair"):
                 app.action_go(screen)
                 await asyncio.sleep(2)
                 frames.clear()
@@ -209,15 +209,17 @@ async def large() -> None:
                     f"own CPU)"
                 )
                 tell(f"{NODES} nodes, {screen}", told)
-            app.action_go("nodes")
-            await asyncio.sleep(1)
-            await keys(app, painted)
+            for screen in ("ring", "overview", "nodes"):
+                app.action_go(screen)
+                await asyncio.sleep(1)
+                await keys(app, painted)
+            await keys_together(app)
     finally:
         Page.renew, Screen._compositor_refresh = renew, refresh  # type: ignore[method-assign]
 
 
 async def keys(app: Console, painted: asyncio.Event) -> None:
-    """From a key to the paint that follows it; ten keys in one piece, each in its turn."""
+    """From a key to the paint that follows it."""
     waits, own = [], []
     for i in range(PRESSES):
         painted.clear()
@@ -231,7 +233,12 @@ async def keys(app: Console, painted: asyncio.Event) -> None:
     own.sort()
     half, most = PRESSES // 2, PRESSES * 99 // 100
     told = f"p50 {waits[half]:.0f} ms, p99 {waits[most]:.0f} ms, worst {waits[-1]:.0f} of {PRESSES}"
-    tell("key to paint", f"{told}; of its own CPU p50 {own[half]:.1f} ms, p99 {own[most]:.1f} ms")
+    told += f"; of its own CPU p50 {own[half]:.1f} ms, p99 {own[most]:.1f} ms"
+    tell(f"key to paint, {app.current_mode}", told)
+
+
+async def keys_together(app: Console) -> None:
+    """Ten keys in one piece, each in its turn."""
     table = app.screen.query_one("#all", KeyTable)
     table.action_end(-1)
     begun = time.perf_counter()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 import tempfile
 import time
@@ -182,6 +183,7 @@ async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
 def main(directory: Path) -> None:
     """Start a cluster of its own, take the pictures, and stop it."""
     directory.mkdir(exist_ok=True)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the nodes are stopped
     for name in ("NO_COLOR", "KVCTL_CONNECT"):
         os.environ.pop(name, None)
     with tempfile.TemporaryDirectory() as home:

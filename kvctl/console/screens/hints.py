@@ -83,7 +83,7 @@ class Hints(Page):
     def body(self) -> Iterable[Widget]:
         """The table, the number of hints over time, and the selected owner."""
         yield KeyTable(
-            COLUMNS, id="hints", empty="No hints: every write reached its owners.", opens="owner"
+            COLUMNS, id="hints", empty="No node that answers keeps a hint.", opens="owner"
         )
         with Horizontal(id="below"):
             yield Plot(lambda value: f"{value:,.0f}", id="past")

@@ -12,7 +12,6 @@ from typing import ClassVar
 
 from textual.binding import BindingType
 from textual.containers import Horizontal, Vertical
-from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
@@ -30,7 +29,7 @@ from kvctl.console.screens.node import NodePage
 from kvctl.console.text import cells
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.figures import count, rate, size, took
-from kvctl.console.text.ringscene import DOZEN, RingScene, title_of
+from kvctl.console.text.ringscene import DOZEN, RingScene
 from kvctl.console.text.status import TONES, WIDE, answer_of
 from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
@@ -146,7 +145,7 @@ class Overview(Page):
         """Whether there is room for the ring as a circle."""
         return self.has_class("-wide", "-tall")
 
-    def _show_ring(self, view: ClusterView) -> None:
+    def _show_ring(self, view: ClusterView, *, later: bool = False) -> None:
         """Show the ring as a circle, or else as a line."""
         circle, strip = self.query_one(RingDrawing), self.query_one("#strip", Text)
         if not self._roomy:
@@ -157,14 +156,12 @@ class Overview(Page):
         else:
             nodes = self.query_one("#nodes", KeyTable)
             chosen = nodes.cursor_key if len(view.rows) > DOZEN else ""
-            scene = RingScene(view, view.ring, selected=chosen)
-            circle.border_title = Content(title_of(scene))
-            circle.draw(scene)
+            circle.draw(RingScene(view, view.ring, selected=chosen), later=later)
 
     def on_key_table_row_highlighted(self, event: KeyTable.RowHighlighted) -> None:
         """Show the arcs of the node that is selected now, if there are too many for all."""
         if event.table.id == "nodes" and len(self.board.view.rows) > DOZEN:
-            self._show_ring(self.board.view)
+            self._show_ring(self.board.view, later=True)
 
     def _show_answer(self, view: ClusterView) -> None:
         """Show the availability, and give the nodes as many lines as they need."""

@@ -173,15 +173,14 @@ class Repair(Page):
     def _show_trees(self) -> None:
         trees, seen = self.query_one("#trees", Text), self._chosen()
         if seen is None:
-            trees.border_title, trees.border_subtitle = "Hash trees", ""
+            trees.entitle("Hash trees")
             trees.show(wrapped(((NO_TRACE, "dim"),), trees.size.width))
             return
         trace, paths = seen.trace, paths_of(seen.trace)
         at = self._path % len(paths)
-        trees.border_title = f"Hash trees of partition {trace.partition}, {clock(trace.ended_ms)}"
-        trees.border_subtitle = "● differs  ○ equal" + f"  path {at + 1} of {len(paths)}" * (
-            len(paths) > 1
-        )
+        which = f"  path {at + 1} of {len(paths)}" if len(paths) > 1 else ""
+        title = f"Hash trees of partition {trace.partition}, {clock(trace.ended_ms)}"
+        trees.entitle(title, f"● differs  ○ equal{which}")
         trees.show(exchange_lines(seen, paths[at], self._step, *trees.size))
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:

@@ -14,7 +14,6 @@ from typing import ClassVar
 from textual import work
 from textual.binding import BindingType
 from textual.containers import Horizontal
-from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.client.errors import KvError
@@ -31,7 +30,6 @@ from kvctl.console.text.ringscene import (
     RingScene,
     legend_lines,
     share_lines,
-    title_of,
     way_line,
     way_lines,
 )
@@ -151,10 +149,9 @@ class RingScreen(Page):
             selected=self._node,
             plan=plan.ring if plan is not None else None,
         )
-        circle.border_title = Content(title_of(scene))
         circle.draw(scene)
         marked = scene.partition is not None
-        way.border_title = "Key" if self._key else "Partition" if marked else "How to read it"
+        way.entitle("Key" if self._key else "Partition" if marked else "How to read it")
         way.show(panel_lines(scene, way.size.width))
         self.query_one("#way-line", Text).show([(" ", *(way_line(scene) if marked else INVITE))])
 

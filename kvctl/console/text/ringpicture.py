@@ -25,6 +25,7 @@ from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, STANDS_IN, RingSc
 from kvctl.console.widgets.tones import Line, fit, width_of
 from kvctl.facts.health import UP, reached, set_bits
 from kvctl.output import show
+from kvctl.render.merkle import counted
 from kvnode.protocol.ring import SLOTS, hash_slot, majority
 
 RADIUS_MIN = 7
@@ -36,8 +37,9 @@ CARD = 14
 """The width of the text beside the ring that describes a node."""
 NAME_MAX = 8
 ARC_PIXELS_MIN = 2.3
-ARCS_A_NODE = 11
-"""More arcs than this for each node look like noise."""
+ARCS_A_NODE = 7
+"""More arcs than this for each node look like noise. Up to nine nodes have 32, so that a join does not
+cut the ring anew."""
 PHASES = 3
 """Frames after which hints on their way are at the same places again."""
 SAMPLES = (0.125, 0.375, 0.625, 0.875)
@@ -107,7 +109,7 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
 def arcs_of(scene: RingScene, radius: int) -> int:
     """Into how many arcs a ring of this size is cut."""
     fitting = int(math.tau * radius / (1.1 if scene.large else ARC_PIXELS_MIN))
-    wanted = min(fitting, ARCS_A_NODE * max(3, len(scene.nodes)))
+    wanted = min(fitting, ARCS_A_NODE * max(5, len(scene.nodes)))
     return min(scene.ring.q, 1 << max(4, wanted.bit_length() - 1))
 
 
@@ -197,6 +199,8 @@ def _look(scene: RingScene, circle: Circle, partition: int, *, colour: bool) -> 
     node, percent = str(owners[0]), 100
     if scene.selected and node != scene.selected:
         node, percent = (scene.selected, 45) if scene.selected in owners else (node, 22)
+    if node not in circle.reach and node == scene.selected:
+        return "bad", percent * 3 // 5  # dark would be lost among the rest
     if node not in circle.reach:
         return "plain", 14 if percent > 22 else 6
     if percent == 22:
@@ -213,8 +217,11 @@ def _lost_quorums(canvas: Canvas, scene: RingScene, circle: Circle, *, by_side: 
             for partition, owners in enumerate(scene.ring.owners)
             if len(reach.intersection(owners)) < majority(len(owners))
         ]
+    dots = math.ceil(2 * math.tau * circle.inner / scene.ring.q)
     for partition in lost:
-        canvas.dot(circle.at((partition + 0.5) / scene.ring.q, circle.inner - 1.6), "red")
+        for i in range(dots):
+            turn = (partition + (i + 0.5) / dots) / scene.ring.q
+            canvas.dot(circle.at(turn, circle.inner - 1.6), "red")
 
 
 def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None:
@@ -272,7 +279,7 @@ def _badges(
         if not style.colour and not scene.large:
             name = f"{scene.letter(node)}:{name}" if room > 6 else scene.letter(node)
         if node in circle.reach:
-            mark = "▸" if node == scene.selected else " " if room > 4 else ""
+            mark = "▸" if node == scene.selected else " " if room > 5 else ""
             text, look = f"{mark}{name}{' ' * bool(mark)}", f"ground on {scene.colour(node)}"
             canvas.label(at, text, look if style.colour else "ground on plain")
         else:
@@ -284,7 +291,7 @@ def _badges(
             canvas.label(at, note, "plain" if node in roles else "warn" if state == UP else tone, 1)
     if scene.large:
         rest = len(circle.reach.difference(circle.nodes))
-        below = 0 if len(circle.nodes) != 1 else 2
+        below = 0 if len(circle.nodes) != 1 and scene.partition is None else 2
         canvas.label((circle.x, circle.y), f"{rest} more up", "dim", below)
 
 
@@ -343,7 +350,7 @@ def _sides(canvas: Canvas, scene: RingScene, circles: Sequence[Circle]) -> None:
         names = ",".join(map(show, side.nodes))
         canvas.label(foot, _short(f"side {i + 1}: {names}", width - 2), "head")
         canvas.label(foot, served, "plain" if side.served == scene.ring.q else "warn", 1)
-        canvas.label(foot, f"keeps {count(hints)} hints" if hints else "", "dim", 2)
+        canvas.label(foot, f"keeps {counted(hints, 'hint')}" if hints else "", "dim", 2)
         for row in range(canvas.height if i else 0):
             canvas.text(i * width, row, "╲╱"[row % 2], "red")
 

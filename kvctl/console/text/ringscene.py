@@ -177,7 +177,7 @@ def way_line(scene: RingScene) -> Line:
 
 def title_of(scene: RingScene) -> str:
     """The title of the drawn ring: whose arcs stand out, what moves, and what is lost."""
-    parts = [f"Ring: {show(scene.selected)} against the rest" if scene.selected else "Ring"]
+    parts = [f"{show(scene.selected)} against the rest" if scene.selected else "Ring"]
     if scene.takers:
         verb = "a commit moves" if scene.staged else "moving"
         parts.append(f"{verb} {count(len(scene.takers))} partitions")
@@ -189,8 +189,9 @@ def title_of(scene: RingScene) -> str:
 def legend_lines(scene: RingScene) -> list[Line]:
     """What the marks mean that the ring has now."""
     view, colour = scene.view, scene.colour(scene.selected or scene.nodes[0])
-    marks = [("██", colour, "colour of the first owner")]
+    marks = [("██", colour, "an arc of its first owner")]
     if scene.selected:
+        colour = colour if scene.selected in scene.live else "bad"
         marks = [
             ("██", colour, "it is the first owner"),
             ("▓▓", f"{colour}/45", "it is another owner"),
@@ -204,7 +205,9 @@ def legend_lines(scene: RingScene) -> list[Line]:
             ("⠶⠶", scene.colour(next(iter(scene.takers.values()))), "outside: a copy moves")
         )
     reachable = {held.hints.reachable for held in view.hints if held.hints.count}
-    marks += [("⠂⠂", "warn", "hints wait for an owner")] * (False in reachable)
+    marks += [("⠂⠂", "warn", "hints wait for an owner")] * (
+        False in reachable and not view.quorums.split
+    )
     marks += [("●●", "plain", "hints on their way")] * (True in reachable)
     return [((mark, tone), (f" {words}", "dim")) for mark, tone, words in marks]
 
@@ -213,7 +216,7 @@ def share_lines(scene: RingScene, width: int) -> list[Line]:
     """A bar for each named node: the partitions of which it is the first owner, and another one."""
     rows = [scene.rows[node] for node in scene.named if node in scene.rows]
     room, most = max(4, width - 14), max(1, *(row.partitions for row in rows), 0)
-    lines: list[Line] = [(("partitions that each owns", "dim"),)]
+    lines: list[Line] = [(("partitions: ━ first, ─ others", "dim"),)]
     for row in rows:
         first, owned = (round(number * room / most) for number in (row.primaries, row.partitions))
         tone = scene.colour(row.id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvctl.console.text.ringpicture import RingStyle, flowing, ring_lines, scale_text
-from kvctl.console.text.ringscene import RingScene
+from kvctl.console.text.ringscene import RingScene, title_of
 from kvctl.console.widgets.pane import Text
 
 FRAME_MS = 250
@@ -24,33 +24,38 @@ class RingDrawing(Text):
         self._clock = clock
         self._scene: RingScene | None = None
         self._style: RingStyle | None = None
+        self._due = False
+        """Whether a timer for the next frame is running."""
 
-    def on_mount(self) -> None:
-        """Prepare the timer that moves hints."""
-        self._frames = self.set_interval(FRAME_MS / 1000, self._next_frame, pause=True)
-
-    def draw(self, scene: RingScene | None) -> None:
-        """Show a scene; None while the ring is not known."""
+    def draw(self, scene: RingScene | None, *, later: bool = False) -> None:
+        """Show a scene; None while the ring is not known. `later` waits for the next frame, so that a
+        key that moves a cursor elsewhere is not held up.
+        """
         self._scene, self._style = scene, None
         if scene is None:
             self.show([(("the ring is not known yet", "dim"),)])
+        elif later:
+            self._paint_soon()
         else:
-            self._frames.resume()
             self._paint(scene)
 
+    def _paint_soon(self) -> None:
+        if not self._due:
+            self._due = True
+            self.set_timer(FRAME_MS / 1000, self._next_frame)
+
     def _next_frame(self) -> None:
-        if self._scene is None or not (self.screen.is_current and self.display):
-            self._frames.pause()
-        else:
+        self._due = False
+        if self._scene is not None and self.screen.is_current and self.size:
             self._paint(self._scene)
 
     def _paint(self, scene: RingScene) -> None:
         moving = flowing(scene)
         phase = self._clock() // FRAME_MS if moving else 0
         style = RingStyle(*self.size, colour=not self.app.no_color, phase=phase)
-        if not moving:
-            self._frames.pause()
         if style != self._style:
             self._style = style
             self.show(ring_lines(scene, style))
-            self.border_subtitle = scale_text(scene, style)
+            self.entitle(title_of(scene), scale_text(scene, style))
+        if moving:
+            self._paint_soon()

@@ -7,15 +7,17 @@ are on the screen. Never: wraps a line.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import zip_longest
 from typing import ClassVar
 
 from textual.binding import BindingType
-from textual.geometry import Size
+from textual.content import Content
+from textual.geometry import Region, Size
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from kvctl.console.keymap import PANE_KEYS, bindings
-from kvctl.console.widgets.tones import Line, Toned
+from kvctl.console.widgets.tones import Line, Toned, clean
 
 
 class Text(Toned):
@@ -24,13 +26,22 @@ class Text(Toned):
     def __init__(self, *lines: Line, id: str | None = None, classes: str | None = None) -> None:
         super().__init__(id=id, classes=classes)
         self._lines: tuple[Line, ...] = lines
+        self._titles = "", ""
 
     def show(self, lines: Sequence[Line]) -> None:
-        """Show these lines."""
-        given = tuple(tuple(line) for line in lines)
-        if given != self._lines:
-            self._lines = given
-            self.refresh()
+        """Show these lines. Only those that have changed are painted again."""
+        before, self._lines = self._lines, tuple(tuple(line) for line in lines)
+        pairs = enumerate(zip_longest(before, self._lines))
+        changed = [Region(0, y, self.size.width, 1) for y, (old, new) in pairs if old != new]
+        if changed:
+            self.refresh(*changed)
+
+    def entitle(self, title: str, subtitle: str = "") -> None:
+        """Set the texts in the frame, if they have changed: that paints the whole widget again."""
+        if (title, subtitle) != self._titles:
+            self._titles = title, subtitle
+            self.border_title = Content(clean(title))
+            self.border_subtitle = Content(clean(subtitle)) if subtitle else None
 
     def render_line(self, y: int) -> Strip:
         """Draw one line."""

@@ -34,6 +34,8 @@ COLOURS = (
     "#d9cf4a", "#8088ff", "#e8765a", "#9bcf53", "#c9a27e", "#8fb3c9",
 )  # fmt: skip
 """The tones of nodes. They are the same in every theme, and stand out on dark and light grounds."""
+INK = "#0f1419"
+"""Text on the colour of a node."""
 MIXED = {"faint": "plain/35", "red": "bad/100"}
 """Tones that are made of others. A drawing may mix its own: `warn/50` is half as strong, `one on two`
 has a background, and `ground` is the colour of the widget. `bright` is plain and bold."""
@@ -141,7 +143,9 @@ class Toned(Widget):
         if f"tone--{name}" not in TONE_CLASSES:
             front, _, back = name.partition(" on ")
             return Style(
-                color=self._mixed(front).rich_color,
+                color=INK
+                if front == "ground" and back in COLOURS
+                else self._mixed(front).rich_color,
                 bgcolor=self._mixed(back).rich_color if back else None,
                 bold=front == "ground" or None,
             )
