@@ -27,6 +27,8 @@ BURST_MS = (40, 150, 400)
 """How long a burst may take."""
 STRIKES = {"pause": 6, "reorder": 2, "delay": 1, "kill": 1}
 """Kind of fault -> its weight among those that strike a node in the middle of a transaction."""
+LATE_FRAMES = (0, 0, 10, 25)
+"""Per cent of all frames that others overtake, for a whole run."""
 STRIKE_EACH = 4
 """One packet in so many that uses several keys is struck."""
 
@@ -66,14 +68,19 @@ def plan_transactions(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp
 
 
 def plan_strikes(rng: Random, ops: tuple[PlannedOp, ...], nodes: int) -> list[PlannedFault]:
-    """Faults for the nodes that take transactions, a few round trips after these arrive."""
+    """Faults for the nodes that take transactions, a few round trips after these arrive. In some runs
+    a few of all frames are late, too: then one step of a protocol can fall behind several of another.
+    """
+    names = tuple(f"n{number}" for number in range(1, nodes + 1))
+    lasts_ms, late = max((op.at_ms for op in ops), default=0) + 500, rng.choice(LATE_FRAMES)
+    reorder = PlannedFault(at_ms=0, lasts_ms=lasts_ms, kind="reorder", nodes=names, amount=late)
     kinds = ["pause", *rng.sample(list(STRIKES), rng.randint(0, len(STRIKES)))]
-    return [
+    return [reorder] * bool(late) + [
         PlannedFault(
             at_ms=op.at_ms + rng.randint(1, rng.choice((25, 25, 80))),
             lasts_ms=rng.choice((10, 30, 30, 60, 60, 100, 100, 250, 700)),
             kind=rng.choices(kinds, [STRIKES[kind] for kind in kinds])[0],
-            nodes=(f"n{op.via % nodes + 1}",),
+            nodes=(names[op.via % nodes],),
             amount=50,
         )
         for op in ops
