@@ -124,6 +124,8 @@ class LabConsole(Console):
         """Open the screen of a new step, and show a long output in full."""
         seen, now = self._seen, self.learner.progress
         self._seen = now
+        if now.secret != seen.secret:
+            self.state.held = now.secret
         if now.step != seen.step:
             self.learner.active, self.learner.folded, seen = True, False, LessonState()
         if now.screen != seen.screen and isinstance(self.screen, Page):

@@ -96,7 +96,7 @@ class LabStep(Struct, frozen=True, kw_only=True):
     ask: Template
     do: tuple[ScriptLine, ...]
     hidden: bool
-    """Whether the learner is to find the commands, and sees one only on request."""
+    """Whether the learner sees nothing of the setup, and a command only on request."""
     then: Template
     choices: tuple[LabChoice, ...]
 

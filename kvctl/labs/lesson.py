@@ -72,6 +72,8 @@ class LessonState(Struct, frozen=True, kw_only=True):
     """That command in full."""
     screen: str = ""
     prediction: int | None = None
+    secret: bool = False
+    """Whether the lab is doing something that the learner is to find out later."""
 
 
 class Learner(Protocol):
@@ -115,6 +117,7 @@ class Lesson:
         self._title, self._step, self._screen = "", 0, ""
         self._notes: list[Note] = []
         self._prediction: int | None = None
+        self._secret = False
         self.score = Score()
 
     def run(self) -> Score:
@@ -138,11 +141,14 @@ class Lesson:
     def _begin(self, title: str) -> None:
         self._title, self._step, self._notes = title, self._step + 1, []
         self._last, self._prediction, self._screen = None, None, ""
+        self._secret = False
 
     def _run_step(self, step: LabStep) -> None:
+        self._secret = step.hidden
         for line in step.setup:
             self._show("busy", "setting the scene")
             self._perform(line)
+        self._secret = False
         self._last, self._screen = None, self._text(step.screen)
         self._note("say", self._text(step.say))
         self._note("ask", self._text(step.ask))
@@ -290,7 +296,7 @@ class Lesson:
             self._note("right", f"Right: {offered[happened]}")
         else:
             self.score.wrong += 1
-            self._note("wrong", f"No, it was {offered[happened]}")
+            self._note("wrong", f"Not quite: it was {offered[happened]}")
         if step.choices[happened].then.parts:
             return self._note("say", _reflowed(step.choices[happened].then.filled(lookup)))
         if any(choice.then.parts for choice in step.choices):
@@ -342,6 +348,7 @@ class Lesson:
                 words=words,
                 screen=self._screen,
                 prediction=self._prediction,
+                secret=self._secret,
             )
         )
 

@@ -63,7 +63,7 @@ def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> Non
         text=True,
         check=True,
     )
-    assert "No, it was b) A new version, without a value" in done.stdout, done.stdout
+    assert "Not quite: it was b) A new version, without a value" in done.stdout, done.stdout
     assert '"open" from n3' in done.stdout, "why hears the other side of the split"
     assert "Right: b) No: n3 gets the tombstone" in done.stdout, done.stdout
     assert "Right answers: 1 of 2." in done.stdout
@@ -90,14 +90,14 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
             return ""
         letter = next(expected).replace("*", diagnosed(cluster) if name == "incident" else "")
         wrong = len(verdicts) % 2
-        verdicts.append(f"No, it was {letter})" if wrong else f"Right: {letter})")
+        verdicts.append(f"Not quite: it was {letter})" if wrong else f"Right: {letter})")
         return ("b" if letter == "a" else "a") if wrong else letter
 
     learner = Scripted(decide)
     with started(lab) as cluster:
         score = Lesson(lab, cluster, learner).run()
     text, count = learner.transcript, len(OUTCOMES[name])
-    assert re.findall(r"(?m)^(?:Right:|No, it was) .\)", text) == verdicts, text
+    assert re.findall(r"(?m)^(?:Right:|Not quite: it was) .\)", text) == verdicts, text
     assert score == Score(right=count - count // 2, wrong=count // 2, finished=True), text
     assert not re.search(r"\bunknown\b", text), text
 
@@ -146,7 +146,7 @@ def test_a_lab_is_taken_in_the_console(tmp_path: Path) -> None:
             ("kvctl fault heal", "H"),
             ("kvctl repair resume", "\r"),
             ("kvctl get account", "\r"),
-            (r"No, it was b\)", "q"),
+            (r"Not quite: it was b\)", "q"),
         ):
             terminal.until(shown)
             terminal.type(keys)

@@ -122,8 +122,9 @@ class LessonPane(Pane):
         self.renew()
 
     def on_resize(self) -> None:
-        """Wrap the text anew."""
+        """Wrap the text anew, and keep its end in sight."""
         self.renew()
+        self.scroll_end(animate=False)
 
     def on_focus(self) -> None:
         """Keep the focus on other pages, too."""
@@ -143,7 +144,7 @@ class LessonPane(Pane):
         self.styles.height = taken.height or terminal.height
         number = f" {progress.step}/{learner.steps}" * (0 < progress.step <= learner.steps)
         self.border_title = Content(clean(f"{learner.name}{number}: {progress.title}"))
-        keys = "1-9 screens · tab use it · l fold" if learner.active else "l back to the lesson"
+        keys = "1-9 screens · : command · l fold" if learner.active else "l back to the lesson"
         self.border_subtitle = "l unfold" if learner.folded else keys
         width = (taken.width or terminal.width) - 5  # the frame, the padding, a scroll bar
         lines = self._lines_of(progress, max(10, width), airy=bool(taken.width))

@@ -71,7 +71,7 @@ def test_the_cluster_decides_which_answer_is_right() -> None:
     assert "Right: a) Yes\nTwo owners are left." in text
     score, text = taken(Pretend(5), answering("A"))
     assert score == Score(wrong=1, problems=1, finished=True)
-    assert "No, it was b) It is gone\nThe lab did not expect this." in text
+    assert "Not quite: it was b) It is gone\nThe lab did not expect this." in text
     assert "Two owners are left." not in text
 
 
