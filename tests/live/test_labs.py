@@ -24,13 +24,13 @@ LEARN = [sys.executable, "-m", "kvctl", "learn"]
 OUTCOMES = {
     "cap": "cbaca",
     "merkle": "cacc",
-    "gossip": "bcbb",
+    "gossip": "bcac",
     "incident": "*cb",
     "hints": "bcba",
     "hashing": "cbcac",
     "quorums": "abcca",
     "clocks": "acab",
-    "deletes": "bbbb",
+    "deletes": "cabb",
 }
 """What happens at each question, the longest lab first. `*` has to be found out."""
 
@@ -54,7 +54,7 @@ def left_in(folder: Path) -> list[str]:
 
 def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> None:
     """One wrong prediction, one right one, and a command of the learner's own in between."""
-    typed = "a\n\n\n\nwhy account\n\nb\n\n\n\n\nskip\nskip\n"
+    typed = "a\n\n\n\nwhy account\n\na\n\n\n\n\nskip\nskip\n"
     done = subprocess.run(
         [*LEARN, "deletes", "--plain"],
         env=env_in(tmp_path / "tmp"),
@@ -63,9 +63,9 @@ def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> Non
         text=True,
         check=True,
     )
-    assert "Not quite: it was b) A new version, without a value" in done.stdout, done.stdout
+    assert "Not quite: it was c) A new version, without a value" in done.stdout, done.stdout
     assert '"open" from n3' in done.stdout, "why hears the other side of the split"
-    assert "Right: b) No: n3 gets the tombstone" in done.stdout, done.stdout
+    assert "Right: a) No: n3 gets the tombstone" in done.stdout, done.stdout
     assert "Right answers: 1 of 2." in done.stdout
     assert left_in(tmp_path / "tmp") == []
     assert not (tmp_path / "home").exists()
@@ -137,16 +137,16 @@ def test_a_lab_is_taken_in_the_console(tmp_path: Path) -> None:
     """An answer by its letter; a command by Enter, typed after a colon, or done in another way."""
     with Terminal([*LEARN, "deletes"], env_in(tmp_path / "tmp")) as terminal:
         for shown, keys in (
-            ("Press a", "b"),
+            ("Press a", "c"),
             ("kvctl fault partition", "\r"),
             ("kvctl delete account", "3:delete account --via n1\r"),
             ("kvctl hints drop", "\r"),
-            (r"(?s)Right: b\).*Enter goes on", "\r"),
-            ("Press a", "a"),
+            (r"(?s)Right: c\).*Enter goes on", "\r"),
+            ("Press a", "b"),
             ("kvctl fault heal", "H"),
             ("kvctl repair resume", "\r"),
             ("kvctl get account", "\r"),
-            (r"Not quite: it was b\)", "q"),
+            (r"Not quite: it was a\)", "q"),
         ):
             terminal.until(shown)
             terminal.type(keys)

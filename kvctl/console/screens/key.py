@@ -36,7 +36,7 @@ from kvctl.output import show, utc
 from kvctl.render.dots import DotNames, dots_in, seen_by
 from kvctl.render.explain import dot_names, explain_view, record_of, replaced, state_of
 from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines
-from kvctl.render.why import GRAPH, VALUE, Reason, combined, reason_lines, reasons
+from kvctl.render.why import GRAPH, READS, VALUE, Reason, combined, reason_lines, reasons
 from kvnode.protocol import requests as m
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import Version, expired, time_to_wall
@@ -133,7 +133,7 @@ class KeyPage(QuestionPage[KeyDetails]):
             pane.show([((self.answer, "dim"),)])
         else:
             pane.border_subtitle = f"asked {clock(self.answered_ms)}"
-            pane.show(key_lines(self.key, self.answer, self.size.width - 4))
+            pane.show(key_lines(self.key, self.answer, self.size.width - 5))
 
     def subject(self) -> Action:
         """Return the command that explains this key."""
@@ -228,7 +228,8 @@ def key_lines(key: bytes, details: KeyDetails, width: int) -> list[Line]:
     for first in range(0, len(columns), together):
         lines += side_by_side(columns[first : first + together], each)
         lines.append(())
-    lines += why_lines([r for r in why if r.topic not in (VALUE, GRAPH)], width)
+    below = [r for r in why if r.topic not in (VALUE, GRAPH) and (r.evidence or r.topic == READS)]
+    lines += why_lines(below, width)
     if is_register(explained):
         lines += [part for line in read_lines(key, details)[1:] for part in wrapped(line, width)]
     return lines
@@ -284,9 +285,6 @@ def replica_lines(
             lines.append((("  (replaced by its writer)", "warn"),))
     for line in register_lines(replica.register, ballots):
         lines += [((part, "accent"),) for part in chopped(line.strip(), width)]
-    if replica.grave:
-        text = f"the tombstone is still there: {replica.grave}"
-        lines += [((part, "dim"),) for part in chopped(text, width)]
     return lines
 
 
