@@ -9,7 +9,8 @@ Never: has a field without a bound. Requests are nouns (`ReadReplica`), replies 
     client ◄─ Got, Written, Failed ─┘ ◄── ReplicaSame, ReplicaRead, ReplicaWritten ─┘
 
 `rid` pairs a reply with its request. It carries a number drawn at the sender's boot, so a reply
-from before a crash can never be taken for one to a request made after it (docs/cases.md 11).
+from before a crash can never be taken for one to a request made after it
+(docs/internals/requests.md "Unique numbers").
 """
 
 from __future__ import annotations

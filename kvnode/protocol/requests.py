@@ -565,6 +565,6 @@ def safe_to_retry(ask: Get | Put) -> bool:
 
     Reads can, and so can writes that have a name: a node that holds the first attempt, or what was
     written over it, makes no second one. Without a name the second attempt would undo what was
-    written since the first (docs/cases.md 5).
+    written since the first (docs/internals/requests.md "Retries").
     """
     return isinstance(ask, Get) or ask.author != 0

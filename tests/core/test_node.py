@@ -152,7 +152,9 @@ def test_what_was_forwarded_is_not_forwarded_again() -> None:
 
 
 def test_a_lost_owner_is_replaced_by_the_next_and_the_put_then_says_that_it_is_a_retry() -> None:
-    """It may have been applied there: the second try covers nothing new (docs/cases.md 5)."""
+    """It may have been applied there: the second try covers nothing new
+    (docs/internals/requests.md "Retries").
+    """
     hand, key, owners = stranger()
     first = onward(hand.hear(CLIENT, put(key)), owners[0])
     hand.now += 400
@@ -212,7 +214,7 @@ def test_a_refusal_by_the_second_owner_does_not_speak_for_the_first() -> None:
 
 def test_a_put_is_refused_after_its_deadline_by_coordinator_and_forwarder() -> None:
     """A node that slept with it in its socket must not bury what was written since
-    (docs/cases.md 19).
+    (docs/internals/healing.md "Tombstones").
     """
     late = put(deadline=WALL - 1)
     failed = one(CLIENT, Hand().hear(CLIENT, late), m.Failed)
@@ -372,7 +374,7 @@ def test_a_record_that_brings_nothing_new_is_acknowledged_without_a_write() -> N
 
 
 def test_a_replica_that_shows_an_uncommitted_write_answers_after_its_commit() -> None:
-    """Else a reader counts a holder that holds nothing (docs/cases.md 18)."""
+    """Else a reader counts a holder that holds nothing (docs/internals/requests.md "Reads")."""
     hand = Hand()
     assert hand.hear(N2, order(OLD)) == []
     digest = hand.local.outbox.read(KEY)

@@ -123,7 +123,7 @@ def test_every_acknowledged_turn_was_synced(tmp_path: Path) -> None:
 @pytest.mark.parametrize("durability", ["os", *later("fsync")])
 def test_what_licenses_a_trim_was_synced(durability: str, tmp_path: Path) -> None:
     """A flush takes the log's place: its transactions are synced at every durability
-    (docs/cases.md 7).
+    (docs/internals/storage.md "The log").
     """
     idle = run(tmp_path / "idle", only="table.db-wal", durability=durability, turns=0)
     ran = run(tmp_path / "busy", only="table.db-wal", durability=durability)

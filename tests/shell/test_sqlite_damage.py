@@ -281,7 +281,8 @@ def test_a_wal_that_rotted_in_its_middle_is_refused(tmp_path: Path) -> None:
     ],
 )
 def test_a_hole_in_the_log_is_never_skipped(file: str, sql: str, says: str, tmp_path: Path) -> None:
-    """docs/cases.md 8: a bad or missing batch stops the node, and the message names the way
+    """docs/internals/storage.md "The log": a bad or missing batch stops the node, and the message names
+    the way
     out.
     """
     fill(tmp_path / "n1", 10, NO_FLUSH)

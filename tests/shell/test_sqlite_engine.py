@@ -126,7 +126,7 @@ def test_a_log_of_one_key_that_is_written_again_and_again_stays_short(
 
 
 def test_a_row_of_another_boot_has_no_actor_and_one_of_this_boot_has(tmp_path: Path) -> None:
-    """docs/cases.md 1: an actor of an earlier boot is never minted under again."""
+    """docs/internals/requests.md "Actors": an actor of an earlier boot is never minted under again."""
     with opening(tmp_path / "n1", Settings(memtable_bytes=0, cache_bytes=0)) as engine:
         engine.submit(1, {b"k": held(b"v", actor=9)})
         settle(engine, 1)
@@ -140,7 +140,8 @@ def test_a_row_of_another_boot_has_no_actor_and_one_of_this_boot_has(tmp_path: P
 
 
 def test_the_cache_never_shows_what_was_overwritten(tmp_path: Path) -> None:
-    """docs/cases.md 6: read (and so cached), written, flushed out of memory: the new value is
+    """docs/internals/storage.md "Layers": read (and so cached), written, flushed out of memory: the new
+    value is
     read.
     """
     with opening(tmp_path / "n1", Settings(memtable_bytes=0, cache_bytes=100_000)) as engine:

@@ -10,7 +10,7 @@ Input: finished exchanges, on whichever side they began.
 
 Why twice? What the last owner brought came after the exchange with the first one, which lacks it
 still. To forget something because of one exchange each brought deleted values back
-(docs/cases.md 34).
+(docs/internals/healing.md "Agreement").
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ ReadHint, ReplicaWritten and ReplicaRefused of deliveries, orders of operators, 
     owner ─ ReplicaWritten ─► fallback                           drops the hint, unless it has grown since
 
 See Dynamo §4.6. To a reader, a fallback's record of a key is the merge of its hints for it
-(docs/cases.md 29).
+(docs/internals/healing.md "Hints").
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ the delete, a hint for an owner, an attempt of a client that is still under way.
 conditions closes one of them, so no length of absence matters.
 
 Warning. The grace does not protect against absent nodes. It is for clients that still hold a context
-from before the deletion. See docs/cases.md 19 and 20.
+from before the deletion. See docs/internals/healing.md "Tombstones".
 """
 
 from __future__ import annotations
@@ -311,7 +311,7 @@ def died_at(record: Record, wall: WallMillis) -> WallMillis | None:
     """When the last version of a record died; None if one is alive.
 
     A tombstone and an echo died when they were written, a value when it expired
-    (docs/cases.md 20).
+    (docs/internals/healing.md "Tombstones").
     """
     died = 0
     hidden = echoes(record)

@@ -14,7 +14,7 @@ finished exchanges, ticks.
     an operator gives up what owners that are down hold        the remaining owners decide
 
 Without this, two nodes acknowledge a write, one of them loses its disk, and a quorum of that node
-and the third one says "not found" (docs/cases.md 10).
+and the third one says "not found" (docs/internals/membership.md "Lost disks").
 """
 
 from __future__ import annotations

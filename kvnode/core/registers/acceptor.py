@@ -5,7 +5,7 @@ ballot is acted on after its deadline. Never: votes while this node may have los
 damaged register. Input: Prepare, Accept, ReadRegister, CopyRegisters.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
-any other: its vote, too, counts only after its commit (docs/cases.md 11).
+any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ before that is durable; proposes a value over one that it has not seen. Input: G
 Theory. Two majorities of the owners have an owner in common. So whoever gathers promises from a
 majority sees every value that a majority accepted before, and builds on it: values form one line,
 and that is what linearizable means. See Rystsov, "CASPaxos: Replicated State Machines without logs"
-(2018) §2.2, and docs/cases.md 14.
+(2018) §2.2, and docs/internals/strong.md "Registers".
 
 A value is a record of one version, and the version's dot is the ballot under which it was first
 proposed. A later round may carry the value on under a higher ballot, but does not change the

@@ -23,7 +23,7 @@ have dropped the tombstone, a new value must be above the one that the third sti
 
 A tombstone stays while it hides a stray (`state/modes.py`), which would undo the delete.
 
-See Rystsov, "CASPaxos" (2018) §3.1, and docs/cases.md 19.
+See Rystsov, "CASPaxos" (2018) §3.1, and docs/internals/healing.md "Tombstones".
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ other modes. Input: RegistersCopied, WaiveVotes, rings, ticks.
 
 Theory. A promise and an acceptance are a node's word, and all of consensus rests on nobody taking
 his word back. A node whose disk was replaced, or put back from a copy, has forgotten some of its
-words. What could go wrong, and why it does not (docs/cases.md 10):
+words. What could go wrong, and why it does not (docs/internals/strong.md "Lost votes"):
 
     an acceptance is forgotten   A value that was chosen with it was accepted by other owners as
                                  well, and any majority of the others has one of them. So the node

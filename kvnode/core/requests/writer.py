@@ -17,7 +17,7 @@ the merge of the hints it has.
 
 There are three kinds of put: with a context (it covers what that context saw); blind in `eventual`
 (it covers what this node holds); and those that read R owners first: blind deletes, blind `quorum`
-writes, and conditional ones (docs/cases.md 13).
+writes, and conditional ones (docs/internals/requests.md "Writes").
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Ballots: the numbers of proposals. A proposer draws a new one, above all that it has heard of.
 
-Promises: no two proposals have the same ballot, in this boot or another (docs/cases.md 11), even if
-the clock was set back. Never: carries a ballot that is far ahead over to other keys: one clock that
-jumped a year would date every register of the cluster.
+Promises: no two proposals have the same ballot, in this boot or another
+(docs/internals/requests.md "Unique numbers"), even if the clock was set back. Never: carries a ballot
+that is far ahead over to other keys: one clock that jumped a year would date every register of the
+cluster.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ that the node acts on writes that a power cut could still take. So every message
     an ack    does. It leaves after the commit
 
 A node that reads a key which it has just written sees the new value, and its reply must be an ack:
-otherwise a client could see a value that no disk has (docs/cases.md 18).
+otherwise a client could see a value that no disk has (docs/internals/requests.md "Reads").
 
     begin, receive ... receive, end ──► Turn(number, sends, writes, acks, aside, control)
                                             │ 1. control and sends leave at once

@@ -14,7 +14,7 @@ them says once, when it is made, what it does with which kind of answer:
     rid = self._rids.next()
 
 An answer to a question of an earlier boot arrives at some mechanism, too. It has no such question
-open, and ignores it (docs/cases.md 11).
+open, and ignores it (docs/internals/requests.md "Unique numbers").
 """
 
 from __future__ import annotations

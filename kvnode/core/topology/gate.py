@@ -16,10 +16,10 @@ compares:
                        again, maybe other owners
     a later epoch      this node has missed a change: park the message and fetch the ring
 
-The number belongs to the partition, not to the ring (docs/cases.md 16). A join changes many
-partitions, one after the other, and only requests for the partition that changes right now are held
-up. In most turns all partitions have one common epoch; `Node.receive` lets messages that name it
-pass without asking the gate.
+The number belongs to the partition, not to the ring (docs/internals/topology.md "Epochs"). A join
+changes many partitions, one after the other, and only requests for the partition that changes right
+now are held up. In most turns all partitions have one common epoch; `Node.receive` lets messages that
+name it pass without asking the gate.
 
 Warning. A new kind of message that reads or writes at an owner must be added to `Gated`, with an
 `epoch` field. Nothing else would keep it from acting on old owners.

@@ -6,7 +6,7 @@ leftovers are found again at each start. Never: serves a leftover; drops a parti
 owns, or will own. Input: rings, finished exchanges, ticks.
 
 A node with leftovers tells others that it keeps a very old hint. So nobody reaps a tombstone that a
-leftover could undo (docs/cases.md 19, 27).
+leftover could undo (docs/internals/topology.md "Cleanup").
 """
 
 from __future__ import annotations

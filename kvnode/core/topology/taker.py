@@ -22,7 +22,8 @@ too, and those write to the old *and* the new owners. So one pass over the leave
 written later arrives by itself. Registers are copied as they were accepted, and never merged.
 
 Warning. `ready` may be taken back, `held` never: the ring that makes this node an owner may already
-be chosen when the source returns. See ARCHITECTURE.md "Changing shape", and docs/cases.md 15.
+be chosen when the source returns. See ARCHITECTURE.md "Changing shape", and
+docs/internals/topology.md "The fence".
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ the ring of one that is ahead before it votes.
 
 If one of them had accepted a ring, the epoch after that may have begun, and a vote on it may be lost
 as well: then the same is done again for that epoch. Registers do the same (`registers/rejoin.py`,
-docs/cases.md 10).
+docs/internals/strong.md "Lost votes").
 """
 
 from __future__ import annotations

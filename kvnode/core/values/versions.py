@@ -23,9 +23,10 @@ the union of the dots and pasts it was shown:
     merge  of Ben's record and Cleo's           {y, z}                      two siblings
     Dan    reads both, puts w with {a:1,b:2,c:3}                            w covers both
 
-An actor is not a node. A node that lost its disk would begin to count anew, and old pasts would
-cover its new dots: acknowledged writes would vanish. So a node draws a random actor for each key and
-each boot (docs/cases.md 1), and takes a second one where a writer had not seen all of the first.
+An actor is not a node. A node that lost its disk would begin to count anew, and old pasts would cover
+its new dots: acknowledged writes would vanish. So a node draws a random actor for each key and each
+boot (docs/internals/requests.md "Actors"), and takes a second one where a writer had not seen all of
+the first.
 
 Pasts grow with each actor and must be pruned. Dynamo (§4.4) drops the oldest entries, and what those
 covered can come back. Here an entry goes only when it is proven that no copy and no hint anywhere

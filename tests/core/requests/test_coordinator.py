@@ -71,7 +71,7 @@ def test_two_peers_may_make_w_before_this_nodes_own_commit() -> None:
 
 
 def test_a_node_counts_once_whatever_it_repeats() -> None:
-    """A duplicated datagram is not a second copy (docs/cases.md 11)."""
+    """A duplicated datagram is not a second copy (docs/internals/requests.md "Unique numbers")."""
     hand = Hand()
     rid, _ = write(hand, put(w=ALL))
     hand.commit()
@@ -182,7 +182,8 @@ def test_an_avoided_owner_is_still_sent_the_write_and_counts_if_it_answers() -> 
 
 
 def test_the_order_to_replicas_carries_a_deadline_that_outlives_skewed_clocks() -> None:
-    """Nothing can be written long after it, by a node that slept (docs/cases.md 19); a minute is
+    """Nothing can be written long after it, by a node that slept
+    (docs/internals/healing.md "Tombstones"); a minute is
     enough for clocks that disagree, and merging a version late buries nothing.
     """
     assert write(Hand(), put())[1].deadline == WALL + config.WRITE_DEADLINE_MAX_MS
@@ -200,7 +201,7 @@ def test_a_put_with_a_context_covers_what_that_context_saw_and_no_more() -> None
 
 
 def test_a_blind_put_covers_what_its_coordinator_holds() -> None:
-    """The whole merged record goes out, never a lone version (docs/cases.md 1)."""
+    """The whole merged record goes out, never a lone version (docs/internals/requests.md "Actors")."""
     hand = Hand()
     hand.keep(KEY, (OLD, OTHER))
     assert values(write(hand, put(value=b"new"))[1].record) == [b"new"]
@@ -209,7 +210,7 @@ def test_a_blind_put_covers_what_its_coordinator_holds() -> None:
 @pytest.mark.parametrize("flag", ["retry", "siblings"])
 def test_a_retry_and_a_put_with_siblings_cover_nothing(flag: str) -> None:
     """Of a retry without a name nobody can tell whether it came before what is there
-    (docs/cases.md 5).
+    (docs/internals/requests.md "Retries").
     """
     hand = Hand()
     hand.keep(KEY, (OLD,))

@@ -34,7 +34,9 @@ ABSENT, MATCH = m.Condition.ABSENT, m.Condition.MATCH
 
 
 def test_a_blind_delete_first_reads_r_owners_and_covers_what_they_hold() -> None:
-    """A delete by way of a replica that missed the put must still delete it (docs/cases.md 13)."""
+    """A delete by way of a replica that missed the put must still delete it
+    (docs/internals/requests.md "Writes").
+    """
     hand = Hand()
     rid, question = ask(hand, put(value=None))
     assert question.digest == b""

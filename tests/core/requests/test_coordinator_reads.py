@@ -79,7 +79,7 @@ def test_r_of_one_is_answered_from_the_own_copy_and_asks_nobody() -> None:
 
 
 def test_a_read_of_what_is_not_durable_yet_is_an_ack() -> None:
-    """Seen and then lost would be worse than late (docs/cases.md 18)."""
+    """Seen and then lost would be worse than late (docs/internals/requests.md "Reads")."""
     hand = Hand()
     sent = hand.hear(CLIENT, put(value=b"new"), get(r=1))
     assert to(CLIENT, sent) == []
@@ -213,7 +213,7 @@ def test_numbers_of_replicas_that_cannot_be_are_invalid(asked: int) -> None:
 @pytest.mark.parametrize("owners", range(1, 8))
 def test_mode_quorum_refuses_numbers_whose_reads_and_writes_need_not_overlap(owners: int) -> None:
     """Any r and w it accepts overlap, and two writes overlap: R+W > N and W a majority
-    (docs/cases.md 15).
+    (docs/internals/topology.md "The fence").
     """
     rs = [r for r in range(1, owners + 1) if not needed_r(r, QUORUM, owners)[1]]
     ws = [w for w in range(1, owners + 1) if not needed_w(w, QUORUM, owners)[1]]

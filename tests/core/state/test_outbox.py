@@ -46,7 +46,9 @@ def test_a_turn_hands_out_sends_writes_and_acks_and_begins_the_next() -> None:
 
 
 def test_a_read_sees_the_writes_of_its_turn_and_says_that_they_are_volatile() -> None:
-    """Two puts of one key in one turn: the second must see the first (docs/cases.md 1)."""
+    """Two puts of one key in one turn: the second must see the first
+    (docs/internals/requests.md "Actors").
+    """
     store = DictStore()
     store.write({b"k": held(1)})
     outbox = Outbox(store, N1)
@@ -81,7 +83,9 @@ def test_a_read_sees_the_newest_of_the_turns_still_being_committed() -> None:
 
 
 def test_a_reply_that_shows_what_is_not_durable_is_an_ack() -> None:
-    """Replica merges v, answers a read, crashes: nobody may have counted it (docs/cases.md 18)."""
+    """Replica merges v, answers a read, crashes: nobody may have counted it
+    (docs/internals/requests.md "Reads").
+    """
     outbox = Outbox(DictStore(), N1)
     outbox.reply(CLIENT, ReplicaSame(1), volatile=True)
     outbox.reply(CLIENT, ReplicaSame(2), volatile=False)

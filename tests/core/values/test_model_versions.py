@@ -1,7 +1,8 @@
 """A model of one key: whatever happens to it, no version buries what its writer had not seen.
 
 Hypothesis drives three nodes through puts, gets, replication, forgotten records, failed commits and
-retries; beside them runs the truth of who had seen what (docs/cases.md 1; riak's kv679_eqc).
+retries; beside them runs the truth of who had seen what (docs/internals/requests.md "Actors"; riak's
+kv679_eqc).
 """
 
 from __future__ import annotations

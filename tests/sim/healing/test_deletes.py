@@ -133,7 +133,7 @@ def test_a_tombstone_waits_for_an_owner_that_is_down() -> None:
 
 def test_a_tombstone_waits_for_a_fallback_that_may_keep_what_it_covers() -> None:
     """The value is hinted at a node that is cut off; the delete goes on without it
-    (docs/cases.md 19).
+    (docs/internals/healing.md "Tombstones").
     """
     world = five()
     first, _, third = world.owners("k")
@@ -168,7 +168,7 @@ def test_a_key_written_again_after_its_tombstone_was_reaped_lives() -> None:
 
 
 def test_an_expired_value_is_reaped_like_a_tombstone_its_age_counted_from_its_expiry() -> None:
-    """docs/cases.md 20: a value with a long life is not old the moment it dies."""
+    """docs/internals/healing.md "Tombstones": a value with a long life is not old the moment it dies."""
     world = five()
     first = world.owners("k")[0]
     assert world.wait(world.put("k", "v", via=first, w=ALL, ttl_ms=30_000)).written

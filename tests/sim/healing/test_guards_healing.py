@@ -264,7 +264,7 @@ def test_a_blind_delete_or_quorum_put_through_an_owner_that_lacks_the_old_value_
     value: str | None, mode: str
 ) -> None:
     """It has missed a put, and no hint and no exchange brings it: it asks the others first
-    (docs/cases.md 13).
+    (docs/internals/requests.md "Writes").
     """
     world = world_of(3)
     old = Version(7, WALL << 16, {}, b"old")

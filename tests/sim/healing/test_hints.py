@@ -156,7 +156,7 @@ def test_hints_of_a_key_are_one_merged_record() -> None:
 
 
 def test_a_hint_that_grew_while_it_was_on_its_way_is_not_forgotten() -> None:
-    """The ack names what was delivered; more came since (docs/cases.md 3)."""
+    """The ack names what was delivered; more came since (docs/internals/healing.md "Hints")."""
     world = five()
     owners = world.owners("k")
     stranger = world.stranger("k")

@@ -201,7 +201,9 @@ def test_a_copy_that_rots_is_mended_with_nobody_reading_it() -> None:
 
 
 def test_a_wiped_node_does_not_turn_an_acknowledged_write_into_not_found() -> None:
-    """Acked by n1 and n2, n2 loses its disk: n2 and n3 are no quorum (docs/cases.md 10)."""
+    """Acked by n1 and n2, n2 loses its disk: n2 and n3 are no quorum
+    (docs/internals/membership.md "Lost disks").
+    """
     world = three()
     world.partition({"n3"}, {"n1", "n2"})
     put = world.wait(world.put("k", "v", via="n1", mode="quorum"))

@@ -108,7 +108,8 @@ def test_a_ballot_past_its_deadline_or_far_ahead_of_it_is_refused(ask: object) -
 
 
 def test_no_two_boots_share_a_ballot() -> None:
-    """docs/cases.md 11: the first proposal of two lives of one node, at the same moment, on the
+    """docs/internals/requests.md "Unique numbers": the first proposal of two lives of one node, at the
+    same moment, on the
     same disk.
     """
     ballots = set()

@@ -73,7 +73,7 @@ def test_a_broken_link_convicts_nobody() -> None:
     ("nodes", "dead"), [(2, ["n2"]), (3, ["n2", "n3"]), (5, ["n2", "n3", "n4", "n5"])]
 )
 def test_the_last_one_up_needs_no_second_opinion(nodes: int, dead: list[str]) -> None:
-    """Two observers, or all who are not suspects themselves (docs/cases.md 26)."""
+    """Two observers, or all who are not suspects themselves (docs/internals/membership.md "Who is up")."""
     world = World(seed=1, nodes=nodes)
     world.run(2_000)
     world.crash(*dead)

@@ -105,7 +105,7 @@ def test_a_hint_whose_delivery_is_lost_is_delivered_again() -> None:
 
 
 def test_a_hint_that_grows_while_its_ack_is_awaited_is_delivered_once_more() -> None:
-    """The ack that comes is of the older record (docs/cases.md 3)."""
+    """The ack that comes is of the older record (docs/internals/healing.md "Hints")."""
     world = world_of(5)
     first, _, third = world.owners("k")
     down(world, third)
@@ -144,7 +144,9 @@ def test_two_hints_of_two_coordinators_who_know_nothing_of_each_other_are_one_of
 
 
 def test_an_acknowledged_hint_that_is_too_old_for_its_owner_goes_to_another() -> None:
-    """The one copy of a write is a hint for an owner that never returns (docs/cases.md 2)."""
+    """The one copy of a write is a hint for an owner that never returns
+    (docs/internals/healing.md "Hints").
+    """
     world = world_of(5, Settings(repair_interval_ms=HOUR_MS, hint_age_ms=10_000))
     owners = world.owners("k")
     holder, other = (name for name in world.nodes if name not in owners)

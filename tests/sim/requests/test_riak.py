@@ -1,7 +1,7 @@
 """The ways Riak lost data, as stories of ours: riak_test's kv679_* and sibling tests.
 
 All are about one rule: a dot is never given twice, and a context never covers what its reader did
-not see, whatever a node forgets (docs/cases.md 1). The first is the example.
+not see, whatever a node forgets (docs/internals/requests.md "Actors"). The first is the example.
 """
 
 from __future__ import annotations

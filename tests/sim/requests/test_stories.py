@@ -223,7 +223,7 @@ def test_an_acknowledgement_from_before_a_crash_is_not_counted_after_it(world: W
     """n2 acknowledges a write of n1's earlier boot while n1's next write, which n2 never got, is
     waiting.
 
-    docs/cases.md 11: request ids that began at 1 again would make it count.
+    docs/internals/requests.md "Unique numbers": request ids that began at 1 again would make it count.
     """
     world.network.holds_cut = 0.0
     world.partition({"n3"}, {"n1", "n2"})
@@ -241,7 +241,7 @@ def test_an_acknowledgement_from_before_a_crash_is_not_counted_after_it(world: W
 
 def test_what_is_not_yet_durable_is_not_shown(world: World) -> None:
     """A replica has merged a write, its disk is slow, a reader asks it alone: it answers after the
-    commit, or, when it crashes first, never (docs/cases.md 18)."""
+    commit, or, when it crashes first, never (docs/internals/requests.md "Reads")."""
     world.disk("n2").stall(500)
     world.put("k", "v", via="n1", w=ALL)
     world.run(20)
@@ -260,7 +260,7 @@ def test_what_is_not_yet_durable_is_not_shown(world: World) -> None:
 
 def test_two_puts_in_one_turn_see_each_other() -> None:
     """Both are minted before either is durable: the second covers the first (blind) or stands
-    beside it (siblings), and no replica ever has the second alone (docs/cases.md 1).
+    beside it (siblings), and no replica ever has the second alone (docs/internals/requests.md "Actors").
     """
     for siblings, left in ((False, [b"two"]), (True, [b"one", b"two"])):
         lines: list[str] = []
@@ -278,7 +278,7 @@ def test_two_puts_in_one_turn_see_each_other() -> None:
 
 def test_after_a_failed_commit_a_node_mints_under_another_actor() -> None:
     """n1's commit fails, but another owner had acknowledged the write; n1 boots without it and
-    writes again: the acknowledged one is not covered unseen (docs/cases.md 1).
+    writes again: the acknowledged one is not covered unseen (docs/internals/requests.md "Actors").
     """
     siblings = 0
     for seed in range(10):
@@ -302,7 +302,7 @@ def test_after_a_failed_commit_a_node_mints_under_another_actor() -> None:
 def test_a_retried_blind_put_never_buries_a_newer_write(world: World, named: bool) -> None:
     """Ann's put is applied, but she is not told. Bob reads it and writes over it. Ann tries again,
     at another node: her write was made, and written over. Without a name it comes back beside
-    Bob's, never over it (docs/cases.md 5).
+    Bob's, never over it (docs/internals/requests.md "Retries").
     """
     name = world.name("k", "ann") if named else NAMELESS
     world.network.holds_cut = 0.0
@@ -374,7 +374,7 @@ def test_a_blind_delete_or_quorum_write_covers_what_its_coordinator_had_missed(
     world: World,
 ) -> None:
     """n3 missed a put. A delete through n3, or a quorum put through n3, reads first: no old value
-    is left beside it (docs/cases.md 13).
+    is left beside it (docs/internals/requests.md "Writes").
     """
     world.network.holds_cut = 0.0
     world.partition({"n3"}, {"n1", "n2"})
@@ -495,7 +495,7 @@ def test_a_put_that_its_first_owner_may_have_applied_too_shows_as_one_value(four
 
 def test_a_put_that_was_on_its_way_past_its_deadline_is_not_applied(four: World) -> None:
     """Held between two nodes for two seconds, the put of a client who gave up long ago buries what
-    was written since. Every message that can write has a deadline (docs/cases.md 19).
+    was written since. Every message that can write has a deadline (docs/internals/healing.md "Tombstones").
     """
     world = four
     stranger, first = world.stranger("k"), world.owners("k")[0]

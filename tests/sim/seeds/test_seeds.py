@@ -120,7 +120,7 @@ def acks_leave_at_once(patch: pytest.MonkeyPatch) -> None:
 
 
 def replies_show_what_is_not_durable(patch: pytest.MonkeyPatch) -> None:
-    """docs/cases.md 18."""
+    """docs/internals/requests.md "Reads"."""
 
     def reply(self: Outbox, to: Address, message: Message, *, volatile: bool) -> None:
         self.send(to, message)
@@ -150,7 +150,7 @@ def the_last_writer_wins(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_retry_covers_what_it_finds(patch: pytest.MonkeyPatch) -> None:
-    """docs/cases.md 5."""
+    """docs/internals/requests.md "Retries"."""
     mint = Minter.mint
 
     def covering(self: Minter, held: Held | None, past: Past | None, *more: Any) -> Mint:

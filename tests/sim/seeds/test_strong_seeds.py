@@ -77,7 +77,7 @@ def test_a_seed_is_one_history() -> None:
 
 
 def own_votes_count_before_their_commit(patch: pytest.MonkeyPatch) -> None:
-    """docs/cases.md 11, the other half."""
+    """docs/internals/requests.md "Unique numbers", the other half."""
     init, ack = Local.__init__, Outbox.ack
 
     def remember(self: Local, me: NodeId, *rest: Any) -> None:
@@ -103,7 +103,7 @@ def votes_leave_before_their_commit(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_wiped_node_votes_at_once(patch: pytest.MonkeyPatch) -> None:
-    """docs/cases.md 10."""
+    """docs/internals/membership.md "Lost disks"."""
     init = Rejoin.__init__
 
     def sure(self: Rejoin, local: Local) -> None:
