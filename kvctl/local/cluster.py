@@ -284,11 +284,7 @@ class Cluster:
         if node.joined:
             flags["--join"] = ",".join(other.address for other in spec.nodes if other.name != name)
         else:
-            # Nodes without a disk found their cluster at each start, and need all founders for that.
-            founders = (
-                msgspec.structs.replace(spec, founding="") if spec.engine == "memory" else spec
-            )
-            flags["--bootstrap"] = founders.bootstrap
+            flags["--bootstrap"] = spec.bootstrap
         labels = {"--host-label": node.host, "--rack": node.rack, "--weight": str(node.weight)}
         flags |= {flag: label for flag, label in labels.items() if label not in ("", "1")}
         if spec.config:
