@@ -113,11 +113,6 @@ def heal(cluster: Cluster, fault_id: str, *, own_timer: bool = False) -> bool:
         return True
 
 
-def heal_all(cluster: Cluster) -> list[Fault]:
-    """End every fault."""
-    return [fault for fault in cluster.faults().faults if heal(cluster, fault.id)]
-
-
 def _start_again(cluster: Cluster, log: FaultLog, target: str) -> Process:
     """Start a node, or let a paused one continue, and record that."""
     held = cluster.process(target)

@@ -155,12 +155,6 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         """Return the text of a cell; empty if there is no such row."""
         return next((text_of(row.cells[column]) for row in self._rows if row.key == key), "")
 
-    def go_to(self, key: str) -> None:
-        """Move the cursor to the row with this key, if it is shown."""
-        for i, row in enumerate(self._rows):
-            if row.key == key:
-                self._move(i)
-
     def _arrange(self) -> None:
         rows = [row for row in self._all if self._wanted(row)]
         if self._sort is not None:

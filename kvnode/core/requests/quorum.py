@@ -231,10 +231,6 @@ class Quorum(Struct, gc=False):
         self.lost |= bit
         return True
 
-    def is_lost(self, node: NodeId) -> bool:
-        """Whether this owner refused or cannot be reached."""
-        return bool(self.lost >> self.peers.index(node) & 1)
-
     def stand_in(self, fallback: NodeId, owner: NodeId | None = None) -> None:
         """A fallback is being asked in place of `owner`, or of all owners that are lost."""
         if self.called is None or self.standing is None:
