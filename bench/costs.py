@@ -30,7 +30,7 @@ PARTS = {
     "transport": ("shell/transport", "shell/unread", "shell/sharing", "zmq/"),
     "replica or acceptor": ("requests/replica", "registers/acceptor", "on_glance "),
     "coordinator": ("core/requests/", "core/registers/"),
-    "memtable, hash tree, log row": ("shell/sqlite/",),
+    "memtable, hash tree, log row": ("shell/disk/", "shell/sqlite/"),
     "background": ("core/healing/", "core/liveness/", "core/topology/", "core/operations/"),
     "loop, gate, dispatch": ("core/node", "core/reception", "core/judge", "shell/loop"),
 }

@@ -27,9 +27,9 @@ from kvnode.config import Settings
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.types import Version
+from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.sqlite.memtable import EMPTY
 
 KEYS, TURN_KEYS, READS, PAGE = 300_000, 250, 10_000, 100
 DOCUMENT = (

@@ -8,6 +8,7 @@ doors.py       sockets for clients of Redis and memcached
 security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
+disk/          the data directory, commit log and memtable of both engines on disk
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world
 flags.py       the flags of `kvnode run`, also from a file and the environment
 joining.py     how a new node learns of its cluster, or founds it

@@ -28,7 +28,7 @@ from kvnode.protocol.types import Record
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent for path in (HERE / "stored").glob("*/manifest.json"))
-STORING = ("core", "shell/sqlite", "shell/rocks")
+STORING = ("core", "shell/disk", "shell/sqlite", "shell/rocks")
 """The packages of `kvnode` in which a decoded type may come from the disk."""
 Layout = dict[str, str]
 """Place -> what stands there."""
@@ -106,8 +106,8 @@ def protocol() -> Layout:
 
 def data_format() -> Layout:
     """The tables, the heads of rows, the record, and each type that a storing package decodes."""
-    from kvnode.shell.sqlite import directory
-    from kvnode.shell.sqlite import format as rows
+    from kvnode.shell.disk import directory
+    from kvnode.shell.disk import format as rows
 
     tables = [sql for statements in directory.SCHEMAS.values() for sql in statements]
     heads = {name: each for name, each in vars(rows).items() if isinstance(each, struct.Struct)}
@@ -136,10 +136,14 @@ def _decoded_types() -> Iterator[tuple[str, Any]]:
 
 def numbers() -> dict[str, int]:
     """The member protocol and the format of data directories of this code."""
-    from kvnode.shell.sqlite.format import FORMAT
-
-    # In the first releases members and clients share one number.
-    return {"protocol": getattr(codec, "MEMBER_PROTOCOL", codec.PROTOCOL_VERSION), "format": FORMAT}
+    # In the first releases members and clients share one number, and the format is in `sqlite/`.
+    folder = (
+        "disk" if (Path(kvnode.__file__).parent / "shell/disk/format.py").exists() else "sqlite"
+    )
+    return {
+        "protocol": getattr(codec, "MEMBER_PROTOCOL", codec.PROTOCOL_VERSION),
+        "format": import_module(f"kvnode.shell.{folder}.format").FORMAT,
+    }
 
 
 NUMBERED = {"protocol": protocol, "format": data_format}

@@ -12,8 +12,8 @@ import redis
 
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvctl.local.reserve import HOST, Reservation
-from kvnode.shell.sqlite.directory import LOG
-from kvnode.shell.sqlite.worker import Worker
+from kvnode.shell.disk.directory import LOG
+from kvnode.shell.disk.worker import Worker
 from tests.conftest import Kvctl, Ran
 from tests.harness.live.procs import free_ports
 

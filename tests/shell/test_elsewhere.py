@@ -11,7 +11,7 @@ import zmq
 
 from kvnode.core.values.store import CUT
 from kvnode.shell import unread
-from kvnode.shell.sqlite import directory
+from kvnode.shell.disk import directory
 from kvnode.shell.wake import Wake
 from tests.harness.live.procs import Cluster
 from tests.harness.shell.sqlite import NO_FLUSH, TURNS, keys, opened, written

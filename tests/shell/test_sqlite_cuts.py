@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from kvnode.core.values.store import CUT, Aside
-from kvnode.shell.sqlite import directory
-from kvnode.shell.sqlite.directory import LOG_PAGE_BYTES
-from kvnode.shell.sqlite.wal import FRAME_HEADER_BYTES, wal_frames
+from kvnode.shell.disk import directory
+from kvnode.shell.disk.directory import LOG_PAGE_BYTES
+from kvnode.shell.disk.wal import FRAME_HEADER_BYTES, wal_frames
 from kvnode.shell.store import StoreFailed
 from tests.harness.shell.sqlite import NO_FLUSH, TURNS, keys, opened, written
 from tests.harness.shell.store import held, wait

@@ -16,9 +16,8 @@ import pytest
 from kvnode.config import Settings
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
-from kvnode.shell.sqlite.directory import LOG_PAGE_BYTES
-from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.directory import LOG_PAGE_BYTES
+from kvnode.shell.disk.format import (
     FORMAT,
     Damaged,
     LogRow,
@@ -28,7 +27,8 @@ from kvnode.shell.sqlite.format import (
     encode_meta,
     encode_row,
 )
-from kvnode.shell.sqlite.wal import FRAME_HEADER_BYTES, wal_frames
+from kvnode.shell.disk.wal import FRAME_HEADER_BYTES, wal_frames
+from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.cases import many
 from tests.harness.shell.sqlite import (

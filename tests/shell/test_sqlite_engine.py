@@ -21,9 +21,9 @@ from kvnode.core.values.store import GONE, Aside
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId
-from kvnode.shell.sqlite.directory import open_to_read
+from kvnode.shell.disk.directory import open_to_read
+from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.sqlite.memtable import Memtable
 from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.shell.sqlite import (
@@ -378,7 +378,7 @@ def test_a_commit_that_never_returns_has_failed_for_good(
     """Its outcome is unknown: the node stops, and a late success does not change that. `close` is
     bounded.
     """
-    monkeypatch.setattr("kvnode.shell.sqlite.log.COMMIT_NS_MAX", 50_000_000)
+    monkeypatch.setattr("kvnode.shell.disk.log.COMMIT_NS_MAX", 50_000_000)
     monkeypatch.setattr(config, "STOP_S_MAX", 0.2)
     engine = opened(tmp_path / "n1", NO_FLUSH)
     with closing(sqlite3.connect(tmp_path / "n1" / "log.db", isolation_level=None)) as other:
@@ -400,7 +400,7 @@ def test_a_process_that_stood_still_gives_its_commit_the_time_it_missed(
     """A node held for an hour (SIGSTOP) goes on: that was no commit of an hour."""
     skipped = 0
     clock = time.monotonic_ns
-    monkeypatch.setattr("kvnode.shell.sqlite.log.time.monotonic_ns", lambda: clock() + skipped)
+    monkeypatch.setattr("kvnode.shell.disk.log.time.monotonic_ns", lambda: clock() + skipped)
     with opening(tmp_path / "n1", NO_FLUSH) as engine:
         with closing(sqlite3.connect(tmp_path / "n1" / "log.db", isolation_level=None)) as other:
             other.execute("BEGIN IMMEDIATE")

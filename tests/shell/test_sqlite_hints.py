@@ -17,7 +17,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.protocol.types import NodeId
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.format import (
     Damaged,
     LogRow,
     decode_batch,

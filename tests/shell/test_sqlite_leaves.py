@@ -18,9 +18,9 @@ from kvnode.config import Settings
 from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import Held
+from kvnode.shell.disk.format import Damaged, decode_page, encode_page
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.sqlite.flusher import Flusher
-from kvnode.shell.sqlite.format import Damaged, decode_page, encode_page
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import later
 from tests.harness.shell.sqlite import (

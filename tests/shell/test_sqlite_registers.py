@@ -12,9 +12,9 @@ import pytest
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import LEAVES, NOTHING, Span, leaf_of
 from kvnode.core.values.store import Aside, Unreadable
+from kvnode.shell.disk.directory import TABLE
+from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.engines import ENGINES, open_engine
-from kvnode.shell.sqlite.directory import TABLE
-from kvnode.shell.sqlite.format import encode_meta
 from tests.harness.shell.sqlite import NO_FLUSH, edit, meta, opening, settle
 from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
 

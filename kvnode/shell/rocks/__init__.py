@@ -1,4 +1,4 @@
-"""The rocksdb engine: the log and the layers of `sqlite/`, over a table in RocksDB.
+"""The rocksdb engine: the log of `disk/` and the layers of `sqlite/`, over a table in RocksDB.
 
 engine.py      puts the parts together: begin here
 database.py    all calls of rocksdict, and its options

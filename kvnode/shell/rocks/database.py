@@ -18,8 +18,8 @@ import rocksdict
 
 from kvnode import config
 from kvnode.core.values.order import upper_bound
-from kvnode.shell.sqlite.directory import WAY_OUT, make_durably
-from kvnode.shell.sqlite.format import Damaged
+from kvnode.shell.disk.directory import WAY_OUT, make_durably
+from kvnode.shell.disk.format import Damaged
 from kvnode.shell.store import StoreFailed
 
 Change = tuple[bytes, bytes | None]

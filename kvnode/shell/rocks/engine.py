@@ -13,10 +13,10 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from pathlib import Path
 
+from kvnode.shell.disk.directory import LOG, Directory, refusing_damage
 from kvnode.shell.rocks.database import Database
 from kvnode.shell.rocks.flusher import RocksFlusher
 from kvnode.shell.rocks.table import RocksTable, meta_of, meta_rows
-from kvnode.shell.sqlite.directory import LOG, Directory, refusing_damage
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 

@@ -19,6 +19,13 @@ from kvnode import config
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE
+from kvnode.shell.disk.format import (
+    encode_fact,
+    encode_hint,
+    encode_page,
+    encode_register_row,
+    encode_row,
+)
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.rocks.table import (
     FACT,
@@ -32,13 +39,6 @@ from kvnode.shell.rocks.table import (
     numbered,
 )
 from kvnode.shell.sqlite.flusher import Flush, FlushThread
-from kvnode.shell.sqlite.format import (
-    encode_fact,
-    encode_hint,
-    encode_page,
-    encode_register_row,
-    encode_row,
-)
 from kvnode.shell.sqlite.steps import slots_of
 from kvnode.shell.wake import Wake
 

@@ -8,7 +8,7 @@ Never: writes, or takes damage for absence.
     k key              a record            r key              a register
     l slot             saved leaves
 
-The rows are those of `kvnode/shell/sqlite/format.py`. RocksDB compresses them in blocks, and the
+The rows are those of `kvnode/shell/disk/format.py`. RocksDB compresses them in blocks, and the
 checksum of a block covers the names in it.
 """
 
@@ -23,9 +23,8 @@ from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId
-from kvnode.shell.rocks.database import Change, Database
-from kvnode.shell.sqlite.directory import refusing_damage
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.directory import refusing_damage
+from kvnode.shell.disk.format import (
     Damaged,
     decode_fact,
     decode_hint,
@@ -34,6 +33,7 @@ from kvnode.shell.sqlite.format import (
     decode_register_row,
     encode_meta,
 )
+from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.sqlite.table import Table
 
 FACT, HINT, RECORD, PAGE, META, PLACE, REGISTER = b"f", b"h", b"k", b"l", b"m", b"p", b"r"

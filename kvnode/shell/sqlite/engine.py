@@ -28,12 +28,12 @@ from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.store import CUT, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
-from kvnode.shell.sqlite.directory import ENDS_WITH, LOG, WAY_OUT, Directory
+from kvnode.shell.disk.directory import ENDS_WITH, LOG, WAY_OUT, Directory
+from kvnode.shell.disk.log import CommitLog
+from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
-from kvnode.shell.sqlite.log import CommitLog
-from kvnode.shell.sqlite.memtable import EMPTY
 from kvnode.shell.sqlite.table import Table, TableReader
 from kvnode.shell.store import EngineStats, StoreFailed
 from kvnode.shell.wake import Wake

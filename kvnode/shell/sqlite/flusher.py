@@ -26,10 +26,10 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.hashtree import HashTree
-from kvnode.shell.sqlite.format import decode_meta, encode_meta
-from kvnode.shell.sqlite.memtable import Emptied, Memtable
+from kvnode.shell.disk.format import decode_meta, encode_meta
+from kvnode.shell.disk.memtable import Emptied, Memtable
+from kvnode.shell.disk.worker import CHECKPOINT, Worker
 from kvnode.shell.sqlite.steps import Steps
-from kvnode.shell.sqlite.worker import CHECKPOINT, Worker
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
 

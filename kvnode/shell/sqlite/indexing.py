@@ -17,15 +17,15 @@ from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, weigh
 from kvnode.core.values.versions import ABSENT
 from kvnode.protocol.ring import SLOTS
-from kvnode.shell.sqlite.directory import read_meta, refusing_damage
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.directory import read_meta, refusing_damage
+from kvnode.shell.disk.format import (
     Damaged,
     decode_register_row,
     decode_row,
     encode_meta,
     encode_page,
 )
-from kvnode.shell.sqlite.worker import FULL_FSYNC
+from kvnode.shell.disk.worker import FULL_FSYNC
 
 INDEXED = b"2"
 """Version of the index. Version 1 did not cover registers."""

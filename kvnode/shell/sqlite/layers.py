@@ -54,9 +54,9 @@ from kvnode.core.values.marks import Weight, counted, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.ring import SLOTS
-from kvnode.shell.sqlite.cache import HotCache
-from kvnode.shell.sqlite.format import LogRow
-from kvnode.shell.sqlite.memtable import EMPTY, Emptied, Memtable
+from kvnode.shell.disk.cache import HotCache
+from kvnode.shell.disk.format import LogRow
+from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import Table
 
 UNUSABLE = (sqlite3.Error, ValueError, Unreadable)

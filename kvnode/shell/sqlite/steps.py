@@ -27,7 +27,7 @@ from kvnode import config
 from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, leaf_of
 from kvnode.core.values.marks import counted
 from kvnode.core.values.store import GONE, HintKey
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.format import (
     encode_fact,
     encode_hint,
     encode_meta,
@@ -35,7 +35,7 @@ from kvnode.shell.sqlite.format import (
     encode_register_row,
     encode_row,
 )
-from kvnode.shell.sqlite.memtable import Memtable
+from kvnode.shell.disk.memtable import Memtable
 
 PILE_BITS = 13
 """Leaves are sorted in piles of 2**13. A full memtable has about a thousand in each."""

@@ -21,8 +21,8 @@ from kvnode.core.values.order import upper_bound
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import NodeId
-from kvnode.shell.sqlite.directory import open_to_read
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.directory import open_to_read
+from kvnode.shell.disk.format import (
     Damaged,
     decode_fact,
     decode_hint,

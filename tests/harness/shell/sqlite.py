@@ -32,10 +32,10 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId
+from kvnode.shell.disk.format import decode_meta, decode_page, decode_register_row, decode_row
+from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.sqlite.format import decode_meta, decode_page, decode_register_row, decode_row
-from kvnode.shell.sqlite.memtable import EMPTY
 from tests.harness.shell.store import assert_tree_is_exact, everything, held, wait
 
 SMALL = Settings(memtable_bytes=30_000, cache_bytes=10_000, compress_min_bytes=64)

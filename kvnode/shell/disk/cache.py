@@ -17,7 +17,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import ABSENT, Held
-from kvnode.shell.sqlite.memtable import Emptied, Memtable
+from kvnode.shell.disk.memtable import Emptied, Memtable
 
 Cached = bytes | tuple[bytes]
 

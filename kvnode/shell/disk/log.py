@@ -24,8 +24,8 @@ from pathlib import Path
 from kvnode import config
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
-from kvnode.shell.sqlite.directory import LOG_PAGE_BYTES, WAY_OUT, open_to_read
-from kvnode.shell.sqlite.format import (
+from kvnode.shell.disk.directory import LOG_PAGE_BYTES, WAY_OUT, open_to_read
+from kvnode.shell.disk.format import (
     Damaged,
     LogRow,
     decode_batch,
@@ -33,8 +33,8 @@ from kvnode.shell.sqlite.format import (
     encode_meta,
     is_sound,
 )
-from kvnode.shell.sqlite.memtable import aside_bytes
-from kvnode.shell.sqlite.worker import CHECKPOINT, Worker
+from kvnode.shell.disk.memtable import aside_bytes
+from kvnode.shell.disk.worker import CHECKPOINT, Worker
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
 

@@ -23,9 +23,9 @@ import msgspec
 
 from kvnode.core.values.store import CUT
 from kvnode.protocol.ring import Ring
-from kvnode.shell.sqlite.format import FORMAT, UNSEALED, decode_meta, encode_meta
-from kvnode.shell.sqlite.wal import wal_frames
-from kvnode.shell.sqlite.worker import FULL_FSYNC
+from kvnode.shell.disk.format import FORMAT, UNSEALED, decode_meta, encode_meta
+from kvnode.shell.disk.wal import wal_frames
+from kvnode.shell.disk.worker import FULL_FSYNC
 from kvnode.shell.store import Identity, StoreFailed, StoreLocked
 
 WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"

@@ -1,0 +1,9 @@
+"""What both engines on disk use: the data directory, the commit log, and the memtable.
+
+log.py         the commit log: one row and one fsync for each group of turns. Read this first
+memtable.py    recent writes in memory; `cache.py` holds records that were read
+format.py      rows and batches as bytes, with checksums
+directory.py   the data directory: locked, checked, numbered
+wal.py         recognises a damaged WAL file
+worker.py      one SQLite file, written through sqlitedict
+"""
