@@ -350,8 +350,8 @@ def _votes(cluster: ClusterReport) -> Finding:
             f"{text}. If most owners lost the same one: kvctl repair waive",
         )
     waived = [f"{r.id} in {r.waived} partitions" for r in reports_of(cluster) if r.waived]
-    lost = "what lost disks held, maybe half of a transaction, was given up"
-    given_up = f"; {lost}: {', '.join(waived)}" if waived else ""
+    what = "what lost disks held, maybe half of a transaction, was given up"
+    given_up = f"; {what}: {', '.join(waived)}" if waived else ""
     return Finding("votes", OK, f"every owner can vote in mode strong{given_up}")
 
 
