@@ -2,7 +2,7 @@
 
 Promises: after SIGINT, SIGTERM, SIGHUP or SIGQUIT the terminal is as it was before the console, and
 the exit code is 128 and the number of the signal. This also holds if the console hangs. Never:
-outlives such a signal by more than `GRACE_S`.
+outlives such a signal by more than `GRACE_S` and `RESTORE_S`.
 
     signal ─► the console closes by itself ─► exit code
        └────► after GRACE_S a thread restores the terminal and ends the process
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 GRACE_S = 3.0
 """How long the console may take to close. Its threads allow themselves two seconds."""
+RESTORE_S = 2.0
+"""How long it may then take to restore the terminal."""
 
 
 def run_console(app: Console) -> int:
@@ -61,7 +63,16 @@ def _ended_by_signals(app: Console) -> Iterator[None]:
 
 
 def _end_now(app: Console, number: int) -> None:
-    """End a console that does not close by itself."""
+    """End a console that does not close by itself. Writing to a terminal that is gone can block for
+    ever, so the terminal is restored in a thread that is not waited for long.
+    """
+    restoring = threading.Thread(target=_restore_terminal, args=(app,), daemon=True)
+    restoring.start()
+    restoring.join(RESTORE_S)
+    os._exit(128 + number)
+
+
+def _restore_terminal(app: Console) -> None:
     driver = app._driver
     if driver is not None:
         with contextlib.suppress(Exception):
@@ -69,4 +80,3 @@ def _end_now(app: Console, number: int) -> None:
             getattr(driver, "_disable_mouse_support", bool)()
             driver.stop_application_mode()
             driver.close()
-    os._exit(128 + number)

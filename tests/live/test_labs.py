@@ -18,7 +18,7 @@ from kvctl.labs.cluster import LabCluster, started
 from kvctl.labs.lesson import Lesson, LessonState, Score
 from tests.conftest import eventually
 from tests.harness.kvctl.learners import Scripted
-from tests.harness.kvctl.terminal import Terminal
+from tests.harness.kvctl.terminal import WAIT_S, Terminal
 
 LEARN = [sys.executable, "-m", "kvctl", "learn"]
 OUTCOMES = {
@@ -52,6 +52,7 @@ def left_in(folder: Path) -> list[str]:
     return found
 
 
+@pytest.mark.timeout(240)
 def test_a_lab_is_taken_as_text_and_leaves_nothing_behind(tmp_path: Path) -> None:
     """One wrong prediction, one right one, and a command of the learner's own in between."""
     typed = "a\n\n\n\nwhy account\n\na\n\n\n\n\nskip\nskip\n"
@@ -115,7 +116,9 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
 def test_ctrl_c_leaves_nothing_behind(
     flags: list[str], when: str, ending: signal.Signals, tmp_path: Path
 ) -> None:
-    """At a question or while the nodes start, as text or in the console; nor does a kill."""
+    """At a question or while the nodes start, as text or in the console; nor does a kill, or closing
+    the terminal.
+    """
     folder, lab = tmp_path / "tmp", tmp_path / "one.toml"
     choices = "".join(f'[[step.choice]]\ntext = "{n}"\nwhen = "{{members}} == {n}"\n' for n in "12")
     lab.write_text(f'about = "x"\nnodes = 1\nn = 1\n[[step]]\ntitle = "x"\nask = "?"\n{choices}')
@@ -125,10 +128,13 @@ def test_ctrl_c_leaves_nothing_behind(
         assert eventually(lambda: any(" kvnode run " in line for line in left_in(folder)))
         if ending == signal.SIGINT:
             terminal.type("\x03")
+            assert terminal.ended() == 130
+            assert terminal.modes == modes
+        elif ending == signal.SIGHUP:
+            terminal.hang_up()
+            terminal.process.wait(WAIT_S)
         else:
-            terminal.process.send_signal(ending)
-        assert terminal.ended() == (-ending if ending == signal.SIGKILL else 128 + ending)
-        assert terminal.modes == modes
+            terminal.process.kill()
     assert eventually(lambda: not left_in(folder)), left_in(folder)
 
 

@@ -53,6 +53,11 @@ class Terminal:
             if select.select([self._ours], [], [], 0.05)[0]:
                 self._sent += os.read(self._ours, 65536)
 
+    def hang_up(self) -> None:
+        """Close the terminal, as closing its window does."""
+        with open(os.devnull) as nothing:
+            os.dup2(nothing.fileno(), self._ours)
+
     def ended(self) -> int:
         """The exit code. What the program shows until then is read, so that it never blocks."""
         deadline = time.monotonic() + WAIT_S
