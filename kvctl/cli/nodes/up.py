@@ -136,6 +136,8 @@ def up(
             cluster.spec = with_doors(with_keys(cluster.spec, asked), doors, fronts=fronts)
             if allow_faults is not None:
                 cluster.spec = msgspec.structs.replace(cluster.spec, allow_faults=allow_faults)
+            if settings:
+                cluster.spec = msgspec.structs.replace(cluster.spec, config=config_path(settings))
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
@@ -216,6 +218,13 @@ def with_doors(
     return spec
 
 
+def config_path(file: str) -> str:
+    """The absolute path of the file of settings. Raises `Usage`."""
+    if not Path(file).is_file():
+        raise Usage(f"there is no file {file}")
+    return str(Path(file).absolute())
+
+
 def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
     """The description of a new cluster, from the flags. Raises `Usage`."""
     from kvctl.local.cluster import ClusterSpec, NodeSpec
@@ -244,11 +253,8 @@ def new_spec(name: str, asked: dict[str, int | str | None]) -> ClusterSpec:
         raise Usage(f"--engine must be one of {', '.join(ENGINES)}, not {engine!r}")
     if engine == "rocksdb" and find_spec("rocksdict") is None:
         raise Usage("--engine rocksdb needs pip install '.[rocksdb]' in the source of kvctl")
-    settings = str(asked["config"] or "")
-    if settings and not Path(settings).is_file():
-        raise Usage(f"there is no file {settings}")
+    config = config_path(str(asked["config"])) if asked["config"] else ""
     nodes = [NodeSpec(f"n{i + 1}", f"127.0.0.1:{port + i}") for i in range(count)]
-    config = str(Path(settings).absolute()) if settings else ""
     allowed = asked["allow_faults"] is not False
     return ClusterSpec(
         name=name,
