@@ -35,6 +35,11 @@ test-all: setup
 test-labs: setup
 	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py
 
+# Every example of the manual on real nodes: about three minutes.
+.PHONY: test-docs
+test-docs: setup
+	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
+
 demo: setup
 	$(BIN)/kvctl demo tour
 
@@ -45,9 +50,9 @@ bench: setup
 bench-peers: setup
 	$(BIN)/python -m bench.peers
 
-# The other sections of bench/RESULTS.md: three minutes, two, and fourteen (or FOR=SECONDS).
-.PHONY: bench-doors bench-costs bench-steady
-bench-doors bench-costs bench-steady: bench-%: setup
+# The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
+.PHONY: bench-doors bench-costs bench-steady bench-pipelines
+bench-doors bench-costs bench-steady bench-pipelines: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
 # A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).

@@ -1,4 +1,4 @@
-"""How fast kvnode is, beside what a user would otherwise pick. The figures go to bench/RESULTS.md.
+"""How fast kvnode is, beside what a user would otherwise pick. The figures go to docs/performance.md.
 
     peers.py     `make bench-peers`: beside Redis, etcd and memcached, in turn. Read this first
     doors.py     `make bench-doors`: the Redis front door under `redis-benchmark`

@@ -1,6 +1,7 @@
-"""The page bench/RESULTS.md: each make target writes one section of it.
+"""The page docs/performance.md: each make target writes one section of it.
 
-Promises: a section says when, where and by which command it was made. Never: touches another section.
+Promises: a section says by which command, with which version and on what machine it was made.
+Never: touches another section.
 """
 
 from __future__ import annotations
@@ -8,12 +9,13 @@ from __future__ import annotations
 import os
 import platform
 import re
-import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from kvnode import __version__
+
 FOLDER = Path(__file__).parent
-PAGE = FOLDER.parent / "bench/RESULTS.md"
+PAGE = FOLDER.parent / "docs/performance.md"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -25,7 +27,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 def publish(title: str, target: str, *paragraphs: str) -> None:
     """Put this section in place of the one with its title, or at the end, and print it."""
     made = (
-        f"Made by `make {target}` on {time.strftime('%Y-%m-%d', time.gmtime())}: "
+        f"Made by `make {target}` with version {__version__}: "
         f"{platform.machine()}, {os.cpu_count()} cores for servers and clients together, "
         f"Python {platform.python_version()}."
     )

@@ -1,4 +1,4 @@
-"""A section of bench/RESULTS.md in which figures depend on one quantity: a table, and its plots.
+"""A section of docs/performance.md in which figures depend on one quantity: a table, and its plots.
 
 Promises: the plots show the figures of the table, and each axis of a figure begins at zero.
 Never: fits or smooths a curve.
@@ -43,4 +43,4 @@ def plotted(name: str, quantity: str, series: Series) -> str:
             plot.spines[["top", "right"]].set_visible(False)
         picture.savefig(FOLDER / f"plots/{name}.svg", metadata={"Date": None})
     rows = [(f"{at:,}", *map(shown, row.values())) for at, row in series.items()]
-    return f"![By {quantity}](plots/{name}.svg)\n\n{table((quantity, *figures), rows)}"
+    return f"![By {quantity}](../bench/plots/{name}.svg)\n\n{table((quantity, *figures), rows)}"

@@ -1,4 +1,4 @@
-"""The report of `make bench-peers`: its section of bench/RESULTS.md, and a picture.
+"""The report of `make bench-peers`: its section of docs/performance.md, and a picture.
 
 Promises: each figure is the median of all rounds; each ratio is of two medians of one run. Never:
 leaves out a system because it wins.
@@ -75,7 +75,7 @@ def text_of(points: Sequence[Point], systems: Sequence[System], rounds: int, sec
         f"{seconds:.0f} s, in which the systems take turns.",
         "Where no client is named, a load generator in C asks, and kvnode answers at its Redis ports.",
         "",
-        "![Operations a second with 256 connections](results.svg)",
+        "![Operations a second with 256 connections](../bench/results.svg)",
         "",
         "| system | an acknowledged write is |",
         "|---|---|",

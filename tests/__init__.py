@@ -8,6 +8,7 @@ sim/         whole clusters in the simulator
 live/        whole clusters of real processes
 kvctl/       the command line and the Python clients
 console/     the full-screen console
+manual/      the pages of the manual, and their examples
 harness/     what these tests share
 mutants/     planted bugs, and the tests that must notice them: `make mutants`
 tools/       long runs and measurements, each with a make target

@@ -1,7 +1,7 @@
 """The shape of the source, kept by test: how long things get, and what never appears. `test_layers.py` has
 who may import whom.
 
-Each rule is a sentence of docs/style.md. One test checks one rule on all files and reports every
+Each rule is a sentence of docs/contributing.md. One test checks one rule on all files and reports every
 offence. A rule that is broken today has a list of the places, and the test fails when the list
 names too many of them: it only shrinks.
 """
@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.line.tree import tree_of
 from tests.harness.source import (
     NODE,
     ROOT,
@@ -230,7 +229,7 @@ def test_every_file_that_the_text_names_is_there() -> None:
 
 DOCUMENT = re.compile(r"(?<![\w/.-])((?:[\w-]+/)*[\w-]+\.md)\b")
 CITATION = re.compile(DOCUMENT.pattern + r"(?:\s+(?:(\d+(?:,\s+\d+)*)|\"([^\"]+)\"))?")
-"""`docs/cases.md 11`, `docs/cases.md 19, 27`, `docs/contract.md "Data"`, or a document alone."""
+"""`docs/cases.md 11`, `docs/cases.md 19, 27`, `docs/cli.md "Data"`, or a document alone."""
 NOWHERE = re.compile(r"PROTOCOL-CASES|\b(?:CONTRACT|RELIABILITY|LESSONS|ARCHITECTURE)\b(?!\.md)")
 """Documents under names without a path: whoever looks for one finds nothing."""
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
@@ -279,17 +278,6 @@ def test_every_link_and_test_in_the_documents_is_there() -> None:
             if not (ROOT / name).is_file() or f"def {test}(" not in (ROOT / name).read_text():
                 wrong.append(f"{path} names {name}::{test}")
     assert not wrong, wrong
-
-
-def test_every_command_stands_in_the_contract() -> None:
-    """Scripts may rely on a command only if docs/contract.md names it."""
-    lines = (ROOT / "docs/contract.md").read_text().splitlines()
-    missing = []
-    for name, command in tree_of().commands.items():
-        told = " ".join(line for line in lines if f"kvctl {name}" in line)
-        words = getattr(command, "commands", {name: command})
-        missing += [f"{name} {word}" for word in words if not re.search(rf"\b{word}\b", told)]
-    assert not missing, missing
 
 
 def test_nothing_committed_knows_the_machine_it_was_written_on() -> None:

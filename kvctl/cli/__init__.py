@@ -11,7 +11,7 @@ for `kvctl status`. Each of these imports those below it, and no other:
     commands.py   the table of commands;  lean.py  msgspec without what a `get` can do without
 
 Promises: every failure is one clear message (or one JSON object) on stderr, and an exit code of
-docs/contract.md "Exit codes". A bug ends with 70 and leaves a report. Never: a traceback on the
+docs/cli.md "Exit codes". A bug ends with 70 and leaves a report. Never: a traceback on the
 terminal. `kvctl get KEY` never loads typer.
 """
 

@@ -1,4 +1,4 @@
-"""The conditions of `kvctl wait`, as docs/contract.md "Words and defaults" defines them. Pure.
+"""The conditions of `kvctl wait`, as docs/operations.md "Conditions to wait for" defines them. Pure.
 
 Promises: a condition either holds, or one sentence says why it does not. Never: looks at a clock.
 Whoever waits asks again, also to see that a condition keeps holding.

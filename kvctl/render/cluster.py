@@ -1,6 +1,6 @@
 """The views of `status`, `check`, `node` and `events`. Pure.
 
-Promises: `status -o json` has the fields of docs/contract.md "Cluster". What is not known is null.
+Promises: `status -o json` has the fields of docs/cli.md "Cluster". What is not known is null.
 Never: talks to a node, or prints.
 """
 

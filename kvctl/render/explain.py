@@ -1,7 +1,7 @@
 """The view of `explain`: which nodes own a key, which stand in for them, what each copy holds, and
 what a read would return. Pure.
 
-Promises: the JSON has the fields of docs/contract.md "Data". A copy that cannot be decoded is
+Promises: the JSON has the fields of docs/cli.md "Data". A copy that cannot be decoded is
 called `malformed`. What a read would return is found with the functions by which nodes merge copies
 and hide versions, so that `explain` and `get` agree. Never: trusts what a node sent.
 """

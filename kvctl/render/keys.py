@@ -1,6 +1,6 @@
 """The views of `get`, `put`, `delete` and `scan`. Pure. `explain` has a file of its own.
 
-Promises: the JSON has the fields of docs/contract.md "Data". Numbers of 64 bits are strings, and
+Promises: the JSON has the fields of docs/cli.md "Data". Numbers of 64 bits are strings, and
 what is not known is null. Never: talks to a node, or prints.
 """
 

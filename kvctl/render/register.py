@@ -1,7 +1,7 @@
 """The part of `explain` about registers: what each owner promised and accepted, and what a read
 would return. Pure.
 
-Promises: versions have the form of docs/contract.md "Data". A copy that cannot be decoded counts as
+Promises: versions have the form of docs/cli.md "Data". A copy that cannot be decoded counts as
 none. Never: trusts what a node sent.
 """
 

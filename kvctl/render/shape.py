@@ -1,6 +1,6 @@
 """The views of staged changes, of plans and their progress, and of the ring. Pure.
 
-Promises: `cluster plan -o json` has at least the fields of docs/contract.md "Cluster". Never: talks
+Promises: `cluster plan -o json` has at least the fields of docs/cli.md "Cluster". Never: talks
 to a node, or prints.
 """
 

@@ -1,6 +1,6 @@
 """Verdicts: the result of a run, as JSON and as text.
 
-Promises: the fields are those of docs/contract.md "Faults", for the simulator and for real
+Promises: the fields are those of docs/cli.md "Faults", for the simulator and for real
 clusters. A failed verdict names the command that runs it again. Never: passes a run that could not
 be judged.
 """
@@ -53,7 +53,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
         return "pass" if self.passed else "fail"
 
     def as_json(self) -> dict[str, Json]:
-        """The object that docs/contract.md "Faults" defines.
+        """The object that docs/cli.md "Faults" defines.
 
         `acked`, `survivors` and `lost` count writes.
         """

@@ -25,7 +25,7 @@ Count: TypeAlias = Annotated[int, Meta(ge=0)]
 
 
 class Error(IntEnum):
-    """Why a request failed. Exit codes: docs/contract.md "Exit codes"."""
+    """Why a request failed. Exit codes: docs/cli.md "Exit codes"."""
 
     INVALID = 9
     """The request itself cannot be served: bad key, value, context, r, w or mode."""

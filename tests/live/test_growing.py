@@ -232,7 +232,7 @@ def test_all_is_well_in_the_end_and_after_a_restart(grown: Kvctl) -> None:
 
 
 def test_the_ring_shows_members_and_owners(grown: Kvctl) -> None:
-    """As docs/contract.md "Cluster" names the commands."""
+    """As docs/cli.md "Cluster" names the commands."""
     ring = grown("ring", "show", "-o", "json").json
     assert [m["member"] for m in ring["members"]] == ["normal"] * 3 and ring["removed"] == [
         "n3",

@@ -1,4 +1,4 @@
-"""`make bench`: the figures of the README, on three fresh nodes of this machine.
+"""`make bench`: the throughput of the Python client, on three fresh nodes of this machine.
 
 N=3 R=2 W=2, 100-byte values, fsync, the client on the same cores. Absolute figures are this
 machine's; what travels is the ratio to the fsync time printed beside them.

@@ -1,6 +1,6 @@
 """`kvctl bench`: measures the throughput and the latency of a workload on a running cluster.
 
-Promises: every format has the figures of docs/contract.md "Cluster". Ctrl-C prints the figures
+Promises: every format has the figures of docs/cli.md "Cluster". Ctrl-C prints the figures
 until then. Never: counts the warm-up, or a read that returned a wrong value.
 """
 

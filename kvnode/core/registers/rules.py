@@ -1,7 +1,7 @@
 """The rules of a request in mode `strong`: what is wrong with it, and with its condition.
 
 Promises: pure functions of the request and of the register; the same answer on every node.
-Never: a default that is not written in docs/contract.md "Words and defaults".
+Never: a default that is not written in docs/cli.md "Data".
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The rules of a request: how many replicas it needs, and what is wrong with it.
 
 Promises: pure functions of the request and of what was read; the same answer on every node.
-Never: a default that is not written in docs/contract.md "Words and defaults".
+Never: a default that is not written in docs/cli.md "Data".
 """
 
 from __future__ import annotations

@@ -374,7 +374,7 @@ def test_a_cluster_with_impossible_numbers_is_refused(cluster: str, n: int, q: i
 
 
 def test_names_and_loopback() -> None:
-    """What docs/contract.md "Words and defaults" says of ids, and which hosts need no
+    """What docs/configuration.md "Names and addresses" says of ids, and which hosts need no
     --insecure-listen.
     """
     assert all(map(valid_name, ("n1", "A", "a.b_c-d", "x" * 64)))

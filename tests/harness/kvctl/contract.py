@@ -1,4 +1,4 @@
-"""The table of docs/contract.md: a command line a row, and what must come of it.
+"""The table of docs/cli.md: a command line a row, and what must come of it.
 
 Rows do not depend on each other: what they read is written once, by `stock`, under keys that no row
 writes.

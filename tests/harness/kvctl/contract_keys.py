@@ -1,4 +1,4 @@
-"""Rows of the table of docs/contract.md for commands about several keys, and for those that change a
+"""Rows of the table of docs/cli.md for commands about several keys, and for those that change a
 key by what it holds. See `contract.py`."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The table of docs/contract.md: command lines, exit codes, stdout and stderr, on three real nodes.
+"""The table of docs/cli.md: command lines, exit codes, stdout and stderr, on three real nodes.
 
 A row is a claim about one command line. Rows do not depend on each other: what they read is written
 once, by `stock`, under keys no row writes.

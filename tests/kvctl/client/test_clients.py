@@ -1,4 +1,4 @@
-"""Both Python clients against real nodes, as docs/contract.md "Python" shows them."""
+"""Both Python clients against real nodes, as docs/python.md shows them."""
 
 from __future__ import annotations
 

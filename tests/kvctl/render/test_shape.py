@@ -52,7 +52,7 @@ from tests.harness.kvctl.shapes import FIVE, JOIN, MB, N6, SIX, five, moves
 
 
 def test_a_plan_tells_moves_bytes_time_balance_and_margin() -> None:
-    """All that docs/contract.md "Cluster" names, from the plan and what members report."""
+    """All that docs/cli.md "Cluster" names, from the plan and what members report."""
     plan = plan_of(FIVE, [JOIN])
     found = cost(plan, five())
     view = plan_view(plan, found, progress(five()))

@@ -1,0 +1,8 @@
+"""The manual: that it is complete, keeps no diary, and that its examples work.
+
+pages.py          the pages, and the examples in them
+reader.py         runs the examples of a page on real nodes
+test_pages.py     every command, flag, setting and rule has its place
+test_tutorial.py  each command of the tutorial shows what the page says
+test_examples.py  the examples of the other pages: `make test-docs`
+"""

@@ -1,0 +1,67 @@
+"""The pages of the manual, and the examples in them.
+
+An example is a line of a `sh` block, a whole `python` block, or a `toml` block. The comment beside a
+command may say `exit 7` or `prints milk`, which ends at a semicolon. A `toml` block that begins with
+`# NAME.toml` is that file. A `text` block is output or a form, and holds no command.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from tests.harness.source import ROOT
+
+FOR_DEVELOPERS = ("docs/contributing.md", "docs/cases.md")
+ON_HOSTS = ("docs/three-machines.md",)
+"""`make test-hosts` runs this page."""
+TUTORIAL = "docs/tutorial.md"
+FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+class Example(NamedTuple):
+    """One thing that a reader types or saves."""
+
+    language: str
+    text: str
+    comment: str = ""
+
+    @property
+    def exit(self) -> int:
+        """The exit code that the comment names, or 0."""
+        named = re.search(r"\bexit (\d+)", self.comment)
+        return int(named[1]) if named else 0
+
+    @property
+    def prints(self) -> str:
+        """What the comment says that the output contains."""
+        named = re.search(r"(?:^|; )prints ([^;]+)", self.comment)
+        return named[1] if named else ""
+
+
+def read(page: str) -> str:
+    """The text of a page."""
+    return (ROOT / page).read_text()
+
+
+def pages(pattern: str) -> list[str]:
+    """The paths of the pages that match."""
+    return sorted(str(path.relative_to(ROOT)) for path in ROOT.glob(pattern))
+
+
+def user_pages() -> list[str]:
+    """The pages whose examples run on this machine."""
+    found = ["README.md", *pages("docs/*.md")]
+    return [page for page in found if page not in (*FOR_DEVELOPERS, *ON_HOSTS)]
+
+
+def examples(page: str) -> Iterator[Example]:
+    """The examples of a page, in their order."""
+    for language, block in FENCE.findall(read(page)):
+        if language == "sh":
+            for line in filter(None, block.splitlines()):
+                command, *comment = re.split(r"\s{2,}# ", line, maxsplit=1)
+                yield Example(language, command, *comment)
+        elif language in ("python", "toml"):
+            yield Example(language, block)

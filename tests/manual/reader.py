@@ -1,0 +1,150 @@
+"""A reader of the manual, who types each example of a page: in an empty directory, with an empty home.
+
+All examples of a page share one cluster. The page starts it with `kvctl up`, or else finds one of five
+nodes. The ports that pages name are exchanged for reserved ones, so no other cluster is ever reached.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from kvctl import Client
+from kvctl.console.actions import Action
+from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from tests.conftest import Kvctl, Ran, eventually
+from tests.harness.kvctl.terminal import Terminal
+from tests.harness.live.procs import free_ports
+from tests.harness.live.warm import LIMITS, warm
+from tests.harness.source import ROOT
+from tests.manual.pages import Example, examples
+
+PORT = re.compile(r"\b([789])([01])0([1-9])\b")
+"""7001 to 7009 and 7101 to 7109, and the Redis and memcached ports above them."""
+HOST = re.compile(r"[\w.\]-]+(?=:\d{4,5}\b)|(?<= -h )\S+")
+SHELL = re.compile(r"[|<>$&;]")
+SHORTER = {
+    "kvctl bench": " --duration 500ms --keys 50",
+    "kvctl simulate": " --jobs 1",
+}
+"""What is added to a command, so that the test is quick."""
+SOONER = {"BALLOT_LIFE_MS": 3_000, "BALLOTS_DEAD_MS": 6_000}
+"""A wiped node votes again after six seconds. In `make test-all` it takes its twenty."""
+COMMAND_S = 330
+"""Longer than any `--timeout` on a page."""
+CTRL_C = "\x03"
+ON_A_TERMINAL = {
+    r"kvctl dashboard": (r"\bn1\b", "q"),
+    r"kvctl serve": (r"http://127", CTRL_C),
+    r"kvctl learn \S+( --plain)?$": (r"\?", CTRL_C),
+    r"kvctl status --watch": (r"nodes up", CTRL_C),
+    r"kvnode run": (r"serving|serves|listen", CTRL_C),
+}
+"""Commands that go on until somebody ends them: what each shows, and the key that ends it."""
+TYPED = {"kvctl shell": b"get cart:1\n"}
+
+
+class Reader:
+    """Types the examples of one page."""
+
+    def __init__(self, page: str, kvctl: Kvctl, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.examples = list(examples(page))
+        for tool in ("redis-cli", "openssl"):
+            if shutil.which(tool) is None and any(tool in each.text for each in self.examples):
+                pytest.skip(f"{tool} is not installed")
+        self.kvctl = kvctl
+        self.names: dict[str, object] = {}
+        beside = (REDIS_PORTS, MEMCACHED_PORTS)
+        self.first = [free_ports(9, in_a_row=True, beside=beside)[0] for _ in range(2)]
+        monkeypatch.chdir(kvctl.home.parent)
+        monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
+        for name in ("KVCTL_CONNECT", "KVCTL_KEY"):
+            monkeypatch.delenv(name, raising=False)
+        path = f"{Path(sys.executable).parent}:{kvctl.env['PATH']}"
+        kvctl.env |= {"KVCTL_OUTPUT": "table", "PATH": path, LIMITS: json.dumps(SOONER)}
+        typed = [each.text for each in self.examples if each.language != "toml"]
+        used = [text for text in typed if "kvctl" in text or PORT.search(text)]
+        if used and not used[0].startswith("kvctl up"):
+            self.follow(Example("sh", "kvctl up -q 32"))
+
+    def follow(self, example: Example, shows: str = "") -> None:
+        """Do what the example says, and check its exit code and that its output matches `shows`."""
+        text = self._here(example.text)
+        print(text)
+        if example.language == "python":
+            exec(compile(text, "<example>", "exec"), self.names)
+        elif example.language == "toml":
+            if name := re.match(r"# (\S+\.toml)\n", text):
+                Path(name[1]).write_text(text)
+        else:
+            self._check(text, example.exit, shows or re.escape(example.prints))
+
+    def close(self) -> None:
+        """Close the clients that examples have left open."""
+        for value in self.names.values():
+            if isinstance(value, Client):
+                value.close()
+
+    def _here(self, text: str) -> str:
+        """The example with this test's ports and directories."""
+        if text.startswith("kvctl up") and "--base-port" not in text:
+            text += " --base-port 7001"
+        if text.startswith("kvctl serve") and "--port" not in text:
+            text += f" --port {free_ports(1)[0]}"
+        assert set(HOST.findall(text)) <= {"127.0.0.1", "localhost"}, f"not on loopback: {text}"
+        assert not re.search(r"redis-cli(?!.* -p [89][01]0\d)", text), f"names no port: {text}"
+        text = PORT.sub(
+            lambda port: str(
+                self.first[int(port[2])] + 1_000 * (int(port[1]) - 7) + int(port[3]) - 1
+            ),
+            text,
+        )
+        text += "".join(more for command, more in SHORTER.items() if text.startswith(command))
+        return text.replace("/tmp/", f"{Path.cwd()}/")
+
+    def _check(self, line: str, code: int, shows: str) -> None:
+        """A command that only looks may need a moment, as for a node to be called down."""
+        ran = self._run(line)
+
+        def as_told(ran: Ran) -> bool:
+            return ran.code == code and bool(re.search(shows, ran.text + ran.errors, re.MULTILINE))
+
+        if not as_told(ran):
+            words = shlex.split(line)
+            looks = words[0] == "kvctl" and Action(tuple(words[1:])).read_only
+            assert looks and eventually(lambda: as_told(self._run(line))), (
+                f"{line}: not exit {code} and {shows!r}, but exit {ran.code}\n{ran.text}{ran.errors}"
+            )
+
+    def _run(self, line: str) -> Ran:
+        env, words = self.kvctl.env, shlex.split(line)
+        if words[0] == "make":  # CI runs these targets, and this test runs inside them
+            words = ["make", "-C", str(ROOT), "--dry-run", words[1]]
+            return self._process(words)
+        for command, (shown, key) in ON_A_TERMINAL.items():
+            if re.match(command, line):
+                return self._on_a_terminal(line, shown, key)
+        if words[0] != "kvctl" or SHELL.search(re.sub(r"'[^']*'", "", line)):
+            return self._process(["bash", "-o", "pipefail", "-c", line])
+        forks = words[1] in ("up", "node", "fault")
+        return Ran(*warm().run(words[1:], env, TYPED.get(line, b""), COMMAND_S, forks_nodes=forks))
+
+    def _process(self, words: list[str]) -> Ran:
+        done = subprocess.run(
+            words, env=self.kvctl.env, input=b"", capture_output=True, timeout=COMMAND_S
+        )
+        return Ran(done.returncode, done.stdout, done.stderr)
+
+    def _on_a_terminal(self, line: str, shown: str, key: str) -> Ran:
+        with Terminal(["bash", "-c", f"stty rows 36 cols 120; exec {line}"], self.kvctl.env) as tty:
+            text = tty.until(shown)
+            tty.type(key)
+            code = tty.ended()
+        return Ran(0 if (key, code) == (CTRL_C, 130) else code, text.encode(), b"")

@@ -1,0 +1,154 @@
+"""The manual names all that a user can type or be told, and describes today's product only.
+
+`tests/test_tidy.py` checks that no link and no citation is dead.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+
+import msgspec
+
+from kvctl import Client
+from kvctl.cli.line.tree import tree_of
+from kvctl.facts.rules import HELP
+from kvnode import __version__
+from kvnode.config import Settings
+from kvnode.shell.flags import FLAGS, option
+from tests.harness.source import ROOT
+from tests.manual.pages import FENCE, ON_HOSTS, pages, read, user_pages
+
+DIARY = re.compile(
+    r"\b20\d\d-\d\d-\d\d\b|\b[Bb]efore,|(?<!is )(?<!are )(?<!be )\bused to\b"
+    r"|\b(?:[Pp]reviously|[Ff]ormerly|[Oo]riginally|[Uu]ntil now)\b|\*Rejected"
+    r"|(?<!-)\b[Ss]eeds? \d|\b(?:failed once|was tried|were tried|in an earlier run)\b"
+)
+"""Dates, what was so once, seeds, and stories of runs."""
+
+
+@cache
+def commands() -> dict[str, Any]:
+    """Every command, by its words. The root has none."""
+
+    def below(words: str, command: Any) -> Iterator[tuple[str, Any]]:
+        yield words, command
+        for name, inner in getattr(command, "commands", {}).items():
+            yield from below(f"{words} {name}".strip(), inner)
+
+    return dict(below("", tree_of()))
+
+
+def flags_of(command: Any) -> list[list[str]]:
+    """The spellings of each flag that its help shows."""
+    shown = [each for each in command.params if not getattr(each, "hidden", False)]
+    return [[*each.opts, *each.secondary_opts] for each in shown if each.opts[0].startswith("-")]
+
+
+def flags_in(text: str) -> set[str]:
+    """The words of a text that look like flags."""
+    return set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", text))
+
+
+def row_of(name: str, page: str) -> str:
+    """The first row of a table whose first cell begins with this name."""
+    found = re.search(rf"^\| `{re.escape(name)}[` ].*", read(page), re.MULTILINE)
+    return found[0] if found else ""
+
+
+def test_every_command_has_a_row_with_all_its_flags() -> None:
+    """docs/cli.md "Commands". The flags that all commands share are told once."""
+    shared = {flag for flags in flags_of(commands()[""]) for flag in flags}
+    missing = [*shared - flags_in(read("docs/cli.md"))]
+    for words, command in commands().items():
+        if not hasattr(command, "commands"):
+            row = row_of(words, "docs/cli.md")
+            told = flags_in(row) | shared
+            missing += [words] * (not row)
+            missing += [f"{words} {each[0]}" for each in flags_of(command) if not told & {*each}]
+    assert not missing, f"docs/cli.md lacks {missing}"
+
+
+def test_every_setting_has_a_row_with_its_default() -> None:
+    """The default is written as in a TOML file."""
+    for name, default in msgspec.structs.asdict(Settings()).items():
+        row = row_of(name, "docs/configuration.md")
+        assert row, f"docs/configuration.md lacks {name}"
+        assert tomllib.loads("told = " + row.split("`")[3])["told"] == default, row
+
+
+def test_every_flag_of_a_node_and_every_variable_is_told() -> None:
+    """On the page of configuration."""
+    page = "docs/configuration.md"
+    source = "".join(path.read_text() for path in ROOT.glob("kvctl/**/*.py"))
+    variables = set(re.findall(r"\"(KVCTL_[A-Z_]+)\"", source))
+    assert [flag for flag in map(option, FLAGS) if not row_of(flag, page)] == []
+    assert [name for name in variables if f"`{name}`" not in read(page)] == []
+
+
+def test_every_rule_of_check_has_an_entry_in_the_runbook() -> None:
+    """And the runbook has no entry for a rule that is gone."""
+    source = "".join(path.read_text() for path in ROOT.glob("kvctl/facts/*.py"))
+    rules = {*HELP, *re.findall(r"\bFinding\(\s*\"([^\"]+)\"", source)}
+    runbook = read("docs/operations.md").partition("\n## Runbook\n")[2]
+    assert set(re.findall(r"^### (.+)", runbook, re.MULTILINE)) == rules
+
+
+def test_every_method_of_the_client_is_told() -> None:
+    """On the page of the Python client."""
+    told = set(re.findall(r"\w+", " ".join(re.findall(r"`[^`\n]+`", read("docs/python.md")))))
+    assert [name for name in dir(Client) if name[0] != "_" and name not in told] == []
+
+
+def test_no_command_hides_from_the_test_of_examples() -> None:
+    """A block of commands is fenced as `sh`, so it is run."""
+    hidden = []
+    for page in user_pages():
+        text = FENCE.sub(lambda block: "" if block[1] in ("sh", "toml") else block[0], read(page))
+        hidden += [f"{page}: {line}" for line in re.findall(r"(?m)^    \S.*", FENCE.sub("", text))]
+        command = r"(?m)^(?:\$ .*|(?:kvctl|kvnode|redis-cli) [a-z-].*)"
+        for _, block in FENCE.findall(text):
+            hidden += [f"{page}: {line}" for line in re.findall(command, block)]
+    assert not hidden, hidden
+
+
+def test_a_command_inside_a_sentence_exists_with_its_flags() -> None:
+    """Those are not run, because they stand for many or need a broken cluster."""
+    wrong = []
+    for page in (*user_pages(), *filter(pages, ON_HOSTS), "ARCHITECTURE.md", "CHANGELOG.md"):
+        for line in re.findall(r"`kvctl\s([a-z][^`]*)`", FENCE.sub("", read(page))):
+            words = line.split()
+            name = " ".join(words[:2]) if " ".join(words[:2]) in commands() else words[0]
+            command = commands().get(name)
+            known = {flag for flags in flags_of(command) for flag in flags} if command else set()
+            group = hasattr(command, "commands") and len(words) > 1
+            if command is None or group or flags_in(line) - known - {"-h"}:
+                wrong.append(f"{page}: kvctl {line}")
+    assert not wrong, wrong
+
+
+def test_no_page_keeps_a_diary() -> None:
+    """No dated entry, no "before", no seed and no past run: commits have the history."""
+    every = [*pages("*.md"), *pages("docs/*.md"), *pages("docs/internals/*.md")]
+    found = [
+        f"{page}: {told}"
+        for page in every
+        if page != "docs/cases.md"
+        for told in DIARY.findall(" ".join(read(page).split()))
+    ]
+    assert not found, found
+
+
+def test_the_readme_leads_to_every_page() -> None:
+    """Its table is the index of the manual."""
+    readme = read("README.md")
+    assert [page for page in user_pages()[1:] if f"]({page}" not in readme] == []
+
+
+def test_the_changelog_begins_with_this_version() -> None:
+    """The package, the programs and the changelog name one version."""
+    assert tomllib.loads(read("pyproject.toml"))["project"]["version"] == __version__
+    assert re.findall(r"(?m)^## (.+)", read("CHANGELOG.md"))[0] == __version__
