@@ -1,11 +1,9 @@
-# Two commands matter: `make demo` and `make test`. Both need only python3 (3.11+) and make.
+# `make help` lists the main targets. `make demo` and `make test` need only python3 (3.11+) and make.
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup test test-all demo bench bench-peers numbers shape reshape overload storm detection kill-rounds strong healing mutants fuzz lint types check clean console-numbers pictures async redis-suite
-.PHONY: redis-py-suite memcached-suite pymemcache-suite cluster-clients web-apps
 
-setup: .venv/.done
+setup: .venv/.done  ## make .venv, with all that the project needs
 
 # An editable install is an import hook, which type checkers do not run. They read the .pth file.
 .venv/.done: pyproject.toml
@@ -23,132 +21,124 @@ PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-
 # One more than two cores, because tests of real nodes mostly wait.
 WORKERS ?= 3
 
-test: setup
+test: setup  ## run the tests that every change must pass
 	$(PYTEST) -n $(WORKERS)
 
 # Everything, more seeds, and the invariants after every simulated turn: half an hour to an hour.
-test-all: setup
+test-all: setup  ## run every case and more seeds: up to an hour
 	TEST_ALL=1 KVSIM_SEEDS=1..125 KVSIM_STRONG=1..50 KVSIM_REAPING=4..6 BABBLE=1..6 $(PYTEST) -n 2
 
 # Every lab of `kvctl learn` on real nodes: about two minutes.
-.PHONY: test-labs
 test-labs: setup
 	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py
 
 # Every example of the manual on real nodes: about three minutes.
-.PHONY: test-docs
-test-docs: setup
+test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
 
-demo: setup
+demo: setup  ## show a cluster that is broken and heals
 	$(BIN)/kvctl demo tour
 
-bench: setup
-	$(BIN)/python -m tests.tools.bench
+bench: setup  ## measure gets and puts of the Python client
+	$(BIN)/python -m bench.client
 
 # Beside Redis, etcd and memcached, where they are installed. Takes ten minutes.
-bench-peers: setup
+bench-peers: setup  ## measure beside Redis, etcd and memcached
 	$(BIN)/python -m bench.peers
 
 # The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
-.PHONY: bench-doors bench-costs bench-steady bench-pipelines
 bench-doors bench-costs bench-steady bench-pipelines: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
 # A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
-.PHONY: bench-keys
 bench-keys: setup
 	$(BIN)/python -m bench.keys $(FOR)
 
 # Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
-.PHONY: bench-expiry
 bench-expiry: setup
 	$(BIN)/python -m bench.expiry $(FOR)
 
 # The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).
-.PHONY: bench-engines
 bench-engines: setup
 	$(BIN)/python -m bench.engines $(FOR)
 
 # Twenty minutes, or some parts: FOR="nodes cores simulated keys repair background".
-.PHONY: bench-scale
-bench-scale: setup
+bench-scale: setup  ## measure with more nodes, cores and keys
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
 	$(BIN)/python -m bench.scale $(FOR)
 
-numbers: setup
-	$(BIN)/python -m tests.tools.numbers gossip kill drain repair
+bench-failures: setup
+	$(BIN)/python -m bench.failures gossip kill drain repair
 
-shape: setup
-	$(BIN)/python -m tests.tools.shape
+bench-plans: setup
+	$(BIN)/python -m bench.plans
 
-reshape: setup
-	$(BIN)/python -m tests.tools.reshaping
+bench-reshape: setup
+	$(BIN)/python -m bench.reshaping
 
-overload: setup
-	$(BIN)/python -m tests.tools.overload
+bench-overload: setup
+	$(BIN)/python -m bench.overload
 
-console-numbers: setup
-	$(BIN)/python -m tests.tools.console_numbers
+bench-console: setup
+	$(BIN)/python -m tools.console_numbers
 
-pictures: setup
-	$(BIN)/python -m tests.tools.console_pictures docs
+pictures: setup  ## take the manual's pictures of the console
+	$(BIN)/python -m tools.console_pictures docs
 
-storm: setup
-	$(BIN)/python -m tests.tools.numbers storm
+test-storm: setup  ## break real nodes under load, a hundred times
+	$(BIN)/python -m bench.failures storm
 
-strong: setup
-	$(BIN)/python -m tests.tools.numbers strong
+test-strong: setup
+	$(BIN)/python -m bench.failures strong
 
-detection: setup
+test-detection: setup
 	KILLS=50 $(BIN)/pytest tests/live/test_failure.py -k noticed -s --timeout 1800
 
-kill-rounds: setup
+test-kills: setup
 	KILL_ROUNDS=200 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 1800
 
-healing: setup
-	$(BIN)/python -m tests.tools.healing
+bench-healing: setup
+	$(BIN)/python -m bench.healing
 
-mutants: setup
+mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants
 
 # Tests and clients of others, which are not in here: make redis-suite REDIS=/path/to/redis-7.2.4
 # With ARGS=--peer the four suites test the installed redis-server or memcached instead.
 redis-suite: setup
-	$(BIN)/python -m tests.tools.suites.redis_tcl $(REDIS) $(ARGS)
+	$(BIN)/python -m tests.suites.redis_tcl $(REDIS) $(ARGS)
 
 redis-py-suite: setup
-	$(BIN)/python -m tests.tools.suites.redis_py $(REDIS_PY) $(ARGS)
+	$(BIN)/python -m tests.suites.redis_py $(REDIS_PY) $(ARGS)
 
 memcached-suite: setup
-	$(BIN)/python -m tests.tools.suites.memcached_perl $(MEMCACHED) $(ARGS)
+	$(BIN)/python -m tests.suites.memcached_perl $(MEMCACHED) $(ARGS)
 
 pymemcache-suite: setup
-	$(BIN)/python -m tests.tools.suites.pymemcache_py $(PYMEMCACHE) $(ARGS)
+	$(BIN)/python -m tests.suites.pymemcache_py $(PYMEMCACHE) $(ARGS)
 
 cluster-clients: setup
-	$(BIN)/python -m tests.tools.suites.cluster_clients $(IOREDIS)
+	$(BIN)/python -m tests.suites.cluster_clients $(IOREDIS)
 
 web-apps: setup
-	$(BIN)/python -m tests.tools.suites.web_apps $(WEB)
+	$(BIN)/python -m tests.suites.web_apps $(WEB)
 
-fuzz: setup
+fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.kvctl.labfuzz
-	$(BIN)/python -m tests.tools.fuzz
+	$(BIN)/python -m tests.harness.live.fuzz
 
 # The asynchronous client's operations, from those of the synchronous one.
-async: setup
-	$(BIN)/python -m tests.tools.make_async
+async-client: setup  ## generate the asynchronous client
+	$(BIN)/python -m tools.make_async
 
 # Record today's layouts of frames and stored records, after a change that keeps the promises.
-.PHONY: layouts release
-layouts: setup
+layouts: setup  ## record the layouts of messages and stored data
 	$(BIN)/python -m tests.releases.layouts
 
 # Record what a release writes and offers, for all later ones to keep: make release NAME=1.0 [SOURCE=DIR]
-release: setup
+release: setup  ## record a release for the compatibility tests: NAME=1.0
 	$(BIN)/python -m tests.releases.record $(NAME) $(SOURCE)
 
 lint: setup
@@ -158,7 +148,27 @@ lint: setup
 types: setup
 	$(BIN)/mypy
 
-check: lint types test
+check: lint types test  ## run ruff, mypy and the tests
 
-clean:
+clean:  ## remove .venv and what was built
 	rm -rf .venv build *.egg-info
+
+help:
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
+	@echo 'The Makefile has more: test-*, bench-*, and the suites of other projects (*-suite).'
+
+# Other names of some targets.
+numbers: bench-failures
+shape: bench-plans
+reshape: bench-reshape
+overload: bench-overload
+healing: bench-healing
+console-numbers: bench-console
+storm: test-storm
+strong: test-strong
+detection: test-detection
+kill-rounds: test-kills
+async: async-client
+
+# Every target that is a plain word is a command, and no file.
+.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile)

@@ -13,5 +13,12 @@
     report.py    the table and the picture of `peers.py`
     page.py      writes one section of the page; `plotting.py` draws its plots
 
-`make bench` is another thing: our own figures alone, with our Python client.
+These only print their figures:
+
+    client.py    `make bench`: gets and puts of our Python client
+    failures.py  `make bench-failures`: what a kill and a repair cost; `storm.py` and `strong_load.py` add faults
+    healing.py   `make bench-healing`: how long copies differ
+    overload.py  `make bench-overload`: more requests than can be answered
+    plans.py     `make bench-plans`: what a change of members moves
+    reshaping.py `make bench-reshape`: a change of members under load
 """

@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
+from bench import failures, reshaping
 from bench.page import publish, table
 from bench.peers import cpu_s
 from bench.plotting import plotted, shown
@@ -26,9 +27,8 @@ from kvctl.operate.bench import Bench, Plan
 from kvctl.render.cluster import turns_json
 from kvnode.protocol.messages import ChangeKind
 from kvnode.sim.world.world import World
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import reports, until, whole
-from tests.tools import numbers, reshaping
+from tools.live.procs import Cluster
+from tools.live.watching import reports, until, whole
 
 ROUNDS, SECONDS, IN_FLIGHT = 3, 2.0, 256
 REAL_NODES = (3, 4, 6, 9)
@@ -62,7 +62,7 @@ def pairs(start: int, end: int) -> dict[bytes, bytes]:
 def grow(client: Client, start: int, end: int) -> None:
     """Write the keys with these numbers."""
     for at in range(start, end, BATCH):
-        numbers.put_all(client, pairs(at, min(at + BATCH, end)))
+        failures.put_all(client, pairs(at, min(at + BATCH, end)))
 
 
 # ---- by nodes ----------------------------------------------------------------------------------
@@ -141,8 +141,8 @@ def simulated() -> None:
     series: dict[int, Figures] = {}
     for count in SIMULATED_NODES:
         world, seconds = World(seed=1, nodes=count, q=1024), max(1, 200 // count)
-        gossip = numbers.bytes_of(world, seconds) / count / seconds
-        sizes = numbers.frames_of(world, containing=b"measured")
+        gossip = failures.bytes_of(world, seconds) / count / seconds
+        sizes = failures.frames_of(world, containing=b"measured")
         for number in range(SIMULATED_REQUESTS):
             key = f"measured:{number}"
             assert world.wait(world.put(key, VALUE, world.owners(key)[0])).written
@@ -194,8 +194,8 @@ def keys() -> None:
 
 def repaired(cluster: Cluster, client: Client, differing: int) -> Figures:
     """What anti-entropy takes to bring so many keys to a node that has missed them."""
-    numbers.withhold(cluster, client, pairs(0, differing))
-    totals, took = numbers.run_repair(client)
+    failures.withhold(cluster, client, pairs(0, differing))
+    totals, took = failures.run_repair(client)
     took += until(lambda: whole(client, len(cluster.names)), "all copies are equal")
     sent = totals["bytes_sent"] / 1e3
     return {"seconds": took, "kB sent": sent, "keys compared": totals["keys_compared"]}

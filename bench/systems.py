@@ -24,7 +24,7 @@ from typing import NamedTuple
 import redis
 
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 KEY = "@@@@@@@@@@@@"
 """Where the load generator puts the number of a key."""

@@ -11,5 +11,5 @@ console/     the full-screen console
 manual/      the pages of the manual, and their examples
 harness/     what these tests share
 mutants/     planted bugs, and the tests that must notice them: `make mutants`
-tools/       long runs and measurements, each with a make target
+suites/      runs the tests of other projects against our front doors
 """

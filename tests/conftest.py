@@ -10,8 +10,7 @@ import gc
 import json
 import os
 import signal
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,13 +21,11 @@ from hypothesis import HealthCheck, settings
 from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvnode.sim.world import machine
-from tests.harness.live.procs import free_ports
-from tests.harness.live.warm import warm
-from tests.harness.live.watching import WITHIN_S
+from tools.live.procs import SPARE, free_ports
+from tools.live.warm import warm
+from tools.live.watching import eventually as eventually
 
 COMMAND_S = 60
-SPARE = 4
-"""Ports after those of a cluster, for nodes that are added."""
 HOMES: list[Path] = []
 LONG_FOLDERS = ("live", "console", "sim", "kvctl", "shell", "tests")
 
@@ -119,19 +116,6 @@ class Kvctl:
             for fault in json.loads(log.read_bytes())["faults"]:
                 if fault["timer"] is not None:
                     processes.kill(processes.Process(**fault["timer"]))
-
-
-def eventually(holds: Callable[[], bool], seconds: float = WITHIN_S) -> bool:
-    """Poll until something is so. False when it does not come."""
-    deadline = time.monotonic() + seconds
-    while True:
-        looked = time.monotonic()
-        if holds():
-            return True
-        if looked > deadline:
-            return False
-        # A look that costs much, such as a command, leaves the processor to what it waits for.
-        time.sleep(min(0.02 + 2 * (time.monotonic() - looked), 0.2))
 
 
 @pytest.fixture

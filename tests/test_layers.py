@@ -292,3 +292,15 @@ def test_randomness_is_handed_in() -> None:
                 case ast.Call() if dotted(node.func) == "Random":
                     wrong.append(f"{path}:{node.lineno} makes a Random: it is injected")
     assert not wrong, wrong
+
+
+def test_benchmarks_import_nothing_of_the_tests() -> None:
+    """What both need stands in `tools/live`, which imports neither."""
+    wrong = [
+        f"{path.relative_to(ROOT)}:{line} imports {name}"
+        for folder, others in (("bench", ["tests"]), ("tools/live", ["tests", "bench"]))
+        for path in (ROOT / folder).glob("*.py")
+        for line, name in imports(str(path.relative_to(ROOT)))
+        if within(name, *others)
+    ]
+    assert not wrong, wrong

@@ -3,7 +3,7 @@
 Client.put ─► requests.py  checks it, makes a message ─► session.py  chooses a node ─► links.py  sends it
 
 blocking.py    `Client`; `aio.py` is `AsyncClient`. Both are thin: read `session.py` first
-operations.py  what both do with keys; `operations_async.py` is made from it by `make async`
+operations.py  what both do with keys; `operations_async.py` is made from it by `make async-client`
 admin          what both can ask of the whole cluster: `kv.admin`
 pool.py        the pumps of a `Client`, one for each thread that waits; `pool_async.py` has the one of an
                `AsyncClient`

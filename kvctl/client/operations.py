@@ -1,6 +1,6 @@
 """What both Python clients do with keys: get, put, delete, count, merge, update, watch and scan.
 
-`operations_async.py` is made from this file by `make async`, which puts `async` and `await` where
+`operations_async.py` is made from this file by `make async-client`, which puts `async` and `await` where
 they belong. Change this file only; a test compares the two.
 """
 

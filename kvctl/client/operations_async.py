@@ -1,4 +1,4 @@
-"""What `AsyncClient` does with keys. `make async` makes this file from `operations.py`."""
+"""What `AsyncClient` does with keys. `make async-client` makes this file from `operations.py`."""
 
 from __future__ import annotations
 

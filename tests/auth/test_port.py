@@ -29,8 +29,8 @@ from kvnode.shell.security import KeyFiles, Security
 from kvnode.shell.transport import Transport
 from tests.conftest import eventually
 from tests.harness.core.hand import ring_of
-from tests.harness.live.procs import free_ports
 from tests.harness.sim.babble import KINDS, Babbler
+from tools.live.procs import free_ports
 
 RING = ring_of("n1", n=1)
 AS_CLIENT = encode_greeting(Greeting(PROTOCOL_VERSION, 0, CLIENT, "test", 1))

@@ -22,8 +22,8 @@ from kvctl.local import processes
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS, Cluster, ClusterSpec
 from tests.conftest import Kvctl, eventually
 from tests.harness.fronts.certificates import Certificate, certificate, needs_openssl
-from tests.harness.live.procs import free_ports
-from tests.harness.live.warm import LIMITS
+from tools.live.procs import free_ports
+from tools.live.warm import LIMITS
 
 pytestmark = needs_openssl
 WAIT_S = 30

@@ -23,7 +23,7 @@ import aiohttp
 import pytest
 
 from tests.conftest import Kvctl, eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 CHROMIUM = (
     shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")

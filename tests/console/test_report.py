@@ -22,7 +22,7 @@ from kvnode.protocol.messages import Event
 from tests.conftest import Kvctl, eventually
 from tests.harness.kvctl.pilot import STORY
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, report, ring3
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 
 class Page(HTMLParser):

@@ -19,7 +19,7 @@ from kvctl.local.cluster import load
 from kvnode.protocol.ring import Ring
 from tests.conftest import Kvctl, eventually
 from tests.harness.clocks import Stopwatch
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 LOOK_S_MAX = 3.0
 

@@ -13,7 +13,7 @@ import pytest
 
 from kvctl import Client, Item
 from tests.harness.live.aging import Aging, aging_cluster, live
-from tests.harness.live.watching import reports, until, whole
+from tools.live.watching import reports, until, whole
 
 pytestmark = pytest.mark.slow
 GRACE_AND_MORE_S = 240.0

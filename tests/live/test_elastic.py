@@ -13,7 +13,7 @@ import pytest
 from kvctl import Client, KvError
 from kvnode.protocol.messages import ChangeKind
 from tests.conftest import eventually
-from tests.harness.live.operators import Operator, Processes, processes
+from tools.live.operators import Operator, Processes, processes
 
 pytestmark = (
     pytest.mark.slow

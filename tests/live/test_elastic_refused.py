@@ -19,8 +19,8 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, KvError, NotFound
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.cases import ALL
-from tests.harness.live.procs import free_ports
-from tests.harness.live.watching import reports, until
+from tools.live.procs import free_ports
+from tools.live.watching import reports, until
 
 KEYS = {b"kept:%05d" % i: b"v" * 400 for i in range(400)}
 SLOWLY = "transfer_bytes_per_s = 150000\n"

@@ -1,7 +1,7 @@
 """Failure on real processes: detected, written through, healed from. One test a mechanism.
 
 `KILLS=50 pytest tests/live/test_failure.py -k noticed -s` measures how soon a SIGKILL is known
-everywhere (`make detection`).
+everywhere (`make test-detection`).
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from kvctl_demo.readback import read_back
 
 from kvctl import Client, Item
 from kvnode.protocol.messages import DropHints, PauseRepair
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import (
+from tools.live.procs import Cluster
+from tools.live.watching import (
     drained,
     fill,
     hints,

@@ -12,9 +12,9 @@ import redis
 
 from tests.conftest import Kvctl, eventually
 from tests.harness.fronts.redis_server import pack_command
-from tests.harness.live.procs import free_ports
-from tests.tools.suites import pymemcache_py
-from tests.tools.suites.servers import HOST, Nodes, three_nodes
+from tests.suites import pymemcache_py
+from tests.suites.servers import HOST, Nodes, three_nodes
+from tools.live.procs import free_ports
 
 NESTED = b"-ERR Protocol error: expected '$', got '*'\r\n"
 

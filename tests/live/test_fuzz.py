@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.harness.cases import many
-from tests.tools.fuzz import fuzz
+from tests.harness.live.fuzz import fuzz
 
 
 def test_nonsense_of_a_member_and_of_a_client_harms_no_real_node(tmp_path: Path) -> None:

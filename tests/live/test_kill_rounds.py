@@ -1,6 +1,6 @@
 """Real processes, real SIGKILL, at any moment, under load: nothing acknowledged is lost.
 
-`KILL_ROUNDS=200 pytest tests/live/test_kill_rounds.py` is the long run (`make kill-rounds`).
+`KILL_ROUNDS=200 pytest tests/live/test_kill_rounds.py` is the long run (`make test-kills`).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from kvctl_demo.readback import read_back
 from kvctl import Client, KvError
 from kvctl.client.requests import put
 from kvctl.client.session import Call
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 ROUNDS = int(os.environ.get("KILL_ROUNDS", "6"))
 ENGINE = os.environ.get("KILL_ENGINE", "sqlite")

@@ -25,8 +25,8 @@ from kvnode.protocol.messages import ClusterReport, NodeReport, PeerView, Status
 from kvnode.protocol.ring import hash_slot, shift_of
 from kvnode.protocol.types import NodeId
 from tests.conftest import Kvctl, Ran
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import all_up, reports, until
+from tools.live.procs import Cluster
+from tools.live.watching import all_up, reports, until
 
 N1, N2, N3 = (NodeId(f"n{i}") for i in (1, 2, 3))
 SLOW_MS, SLOW_DISK_MS = 300, 1_000

@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from bench.overload import VALUE, Crowd, Memory, Silent
 from kvctl import Item
 from tests.conftest import eventually
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import WITHIN_S
-from tests.tools.overload import VALUE, Crowd, Memory, Silent
+from tools.live.procs import Cluster
+from tools.live.watching import WITHIN_S
 
 NODE_MB_MAX, SILENT_MB_MAX = 400, 200
 ROUNDS = 80

@@ -21,8 +21,8 @@ import pytest
 from kvctl import AsyncClient, Client, Conflict, KvError, NotFound, Unavailable
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp, linearizable
 from tests.conftest import Kvctl
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import until
+from tools.live.procs import Cluster
+from tools.live.watching import until
 
 SEED = int(os.environ.get("KILL_SEED", str(random.SystemRandom().getrandbits(32))))
 CLIENTS, KEYS = 3, 2

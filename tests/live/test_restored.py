@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from kvctl import KvError
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 FOR_S, WITHIN_S = 2.0, 30.0
 

@@ -21,10 +21,10 @@ from kvctl.console.actions import Action
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.kvctl.terminal import Terminal
-from tests.harness.live.procs import free_ports
-from tests.harness.live.warm import LIMITS, warm
 from tests.harness.source import ROOT
 from tests.manual.pages import Example, examples
+from tools.live.procs import free_ports
+from tools.live.warm import LIMITS, warm
 
 PORT = re.compile(r"\b([789])([01])0([1-9])\b")
 """7001 to 7009 and 7101 to 7109, and the Redis and memcached ports above them."""

@@ -21,7 +21,7 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.transport import Transport
 from tests.conftest import eventually
 from tests.harness.core.hand import N1, N2, N3, ring_of
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 SAID = ReplicaRead(1, b"")
 

@@ -12,7 +12,7 @@ from kvctl import Client, KvError, NoEndpoint
 from kvnode.protocol.requests import ChangeKind
 from tests.conftest import eventually
 from tests.harness.live.nodes import Nodes, free_address
-from tests.harness.live.procs import START_S, free_ports
+from tools.live.procs import START_S, free_ports
 
 
 def test_founders_have_racks_and_are_told_which_flag_differs(nodes: Nodes) -> None:

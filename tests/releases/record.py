@@ -267,7 +267,7 @@ def record(folder: Path) -> None:
 
 def main(name: str, source: str = ".") -> None:
     """Record the release in `source`, in a process that imports its packages and has its clock."""
-    from tests.harness.live.procs import free_ports
+    from tools.live.procs import free_ports
 
     folder = HERE / "stored" / name
     folder.mkdir(parents=True)  # what a release wrote is never replaced

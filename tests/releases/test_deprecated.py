@@ -18,7 +18,7 @@ from kvctl.console.keymap import read_keymap
 from kvctl.console.screens import SCREENS
 from tests.conftest import Kvctl
 from tests.harness.kvctl.pilot import awaited, opened, settled
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 PROGRAM = """
 import sys

@@ -15,7 +15,7 @@ from kvctl.local.reserve import HOST, Reservation
 from kvnode.shell.disk.directory import LOG
 from kvnode.shell.disk.worker import Worker
 from tests.conftest import Kvctl, Ran
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 AS_ON_MACOS = """
 import errno, os, select, signal, socket, sys, sysconfig, types

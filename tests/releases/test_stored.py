@@ -31,9 +31,9 @@ from kvnode.protocol.types import decode_record
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import Engine
 from tests.conftest import Kvctl
-from tests.harness.live.procs import Cluster, free_ports
 from tests.harness.shell.store import wait
 from tests.releases.layouts import RELEASES
+from tools.live.procs import Cluster, free_ports
 
 EACH_RELEASE = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 ARCHIVES = [archive for release in RELEASES for archive in sorted(release.glob("*.tar.xz"))]

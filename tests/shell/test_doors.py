@@ -24,7 +24,7 @@ from kvnode.protocol.messages import Put, Written
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 FILES = 160
 

@@ -13,9 +13,9 @@ from kvnode.core.values.store import CUT
 from kvnode.shell import unread
 from kvnode.shell.disk import directory
 from kvnode.shell.wake import Wake
-from tests.harness.live.procs import Cluster
 from tests.harness.shell.sqlite import NO_FLUSH, TURNS, keys, opened, written
 from tests.harness.shell.wire import ANSWER, SHARE, Wire
+from tools.live.procs import Cluster
 
 LINUX_ALONE = """
 import os, runpy, select, socket, sys

@@ -20,7 +20,7 @@ from kvnode.shell.ending import BugReports, shape_of
 from kvnode.shell.transport import Transport
 from tests.harness.clocks import Stopwatch
 from tests.harness.core.hand import N1, ring_of
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 UNDIALLED = (
     "*:7000",

@@ -16,8 +16,8 @@ from kvnode.protocol.messages import ReplicaRead
 from kvnode.protocol.types import NodeId
 from tests.conftest import eventually
 from tests.harness.core.hand import ring_of
-from tests.harness.live.procs import free_ports
 from tests.harness.shell.wire import ANSWER, SHARE, Wire
+from tools.live.procs import free_ports
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ Promises: the command line and the console are made of these methods. Never: any
     kv.admin.explain("cart:1").owners       where a key lives
     kv.admin.ring().members
 
-`cluster_async.py` is made from this file by `make async`. Change this file only.
+`cluster_async.py` is made from this file by `make async-client`. Change this file only.
 """
 
 from __future__ import annotations

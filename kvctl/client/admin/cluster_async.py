@@ -1,4 +1,4 @@
-"""What `AsyncClient` does with the cluster. `make async` makes this file from `cluster.py`."""
+"""What `AsyncClient` does with the cluster. `make async-client` makes this file from `cluster.py`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Values of one type under many keys: `Client.typed` makes such a view.
 
-`views_async.py` is made from this file by `make async`. Change this file only.
+`views_async.py` is made from this file by `make async-client`. Change this file only.
 """
 
 from __future__ import annotations

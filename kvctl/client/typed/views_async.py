@@ -1,4 +1,4 @@
-"""What `AsyncClient` does with values of one type. `make async` makes this file from `views.py`."""
+"""What `AsyncClient` does with values of one type. `make async-client` makes this file from `views.py`."""
 
 from __future__ import annotations
 

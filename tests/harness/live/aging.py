@@ -8,8 +8,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from kvctl import Client
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import fill
+from tools.live.procs import Cluster
+from tools.live.watching import fill
 
 CONFIG = """
 write_deadline_ms = 2500

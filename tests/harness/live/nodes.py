@@ -10,8 +10,8 @@ from pathlib import Path
 
 from kvctl import Client, KvError
 from tests.conftest import eventually
-from tests.harness.live.procs import START_S, free_ports
-from tests.harness.live.warm import Started, start_node
+from tools.live.procs import START_S, free_ports
+from tools.live.warm import Started, start_node
 
 
 def free_address() -> str:

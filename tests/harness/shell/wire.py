@@ -16,7 +16,7 @@ from kvnode.protocol.messages import Got, Hello, Message
 from kvnode.protocol.types import NodeId
 from kvnode.shell.transport import Transport
 from tests.harness.core.hand import ring_of
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 ANSWER = Got(1, 1, bytes(100_000))
 SHARE = config.UNREAD_BYTES_MAX // 2

@@ -14,7 +14,7 @@ from kvctl.client import endpoints
 from kvctl.client.errors import NoEndpoint
 from kvnode.protocol.names import NotAnAddress, read_address, read_addresses
 from tests.conftest import Kvctl, eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 
 @pytest.mark.parametrize(

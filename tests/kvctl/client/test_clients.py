@@ -25,7 +25,7 @@ from kvctl import (
 )
 from tests.conftest import Kvctl, eventually
 from tests.harness.clocks import Stopwatch
-from tests.harness.live.procs import Cluster, free_ports
+from tools.live.procs import Cluster, free_ports
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ from kvctl.client.links import DIAL_S, Links
 from kvnode.protocol.messages import Hello, Message, Put
 from kvnode.protocol.types import EVENTUAL
 from tests.conftest import eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 
 def test_what_never_came_up_took_nothing() -> None:

@@ -25,7 +25,7 @@ from kvctl import (
 )
 from kvctl.client.merge import Merge, merged
 from kvnode.protocol.types import Version, encode_record
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 commas = union_by(b",")
 

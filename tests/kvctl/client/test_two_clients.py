@@ -21,7 +21,7 @@ from kvctl.compat import DeprecatedMembers
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Get, Got, Put, Written
 from kvnode.protocol.types import Version, encode_record
-from tests.tools.make_async import TWINS, async_twin
+from tools.make_async import TWINS, async_twin
 
 PAIRS = ((Client, AsyncClient), (Admin, AsyncAdmin))
 
@@ -34,7 +34,7 @@ def public(kind: type[Any]) -> list[str]:
 def test_the_asynchronous_operations_are_made_from_the_others() -> None:
     """Whoever changes one client changes both."""
     for source, twin in TWINS.items():
-        assert twin.read_text() == async_twin(source), "run `make async`"
+        assert twin.read_text() == async_twin(source), "run `make async-client`"
 
 
 @pytest.mark.parametrize(

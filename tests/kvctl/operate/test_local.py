@@ -23,7 +23,7 @@ from kvctl.client.errors import NoEndpoint
 from kvctl.local import processes
 from kvctl.local.processes import Process
 from tests.conftest import Kvctl, eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 
 def pids(kvctl: Kvctl) -> dict[str, int]:

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 import pytest
 
+from bench.healing import SCENARIOS
 from kvctl.scenarios.running import run_in_sim
 from kvnode import config
 from kvnode.config import Settings
@@ -23,7 +24,6 @@ from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
 from tests.harness.cases import later, some
 from tests.harness.sim.repairs import RARE, fill, plant, repair, three, totals
-from tests.tools.healing import SCENARIOS
 
 ROUND_MS = Settings().repair_interval_ms
 
@@ -49,7 +49,7 @@ def known(world: World) -> dict[tuple[str, int, str], str]:
 def test_after_two_minutes_of_seven_kinds_of_faults_all_copies_are_equal_within_20_s(
     scenario: str,
 ) -> None:
-    """By the nodes' own means. `make healing` runs it with hundreds of seeds, and on processes."""
+    """By the nodes' own means. `make bench-healing` runs it with hundreds of seeds, and on processes."""
     verdict = run_in_sim(scenario, None)
     assert len(verdict.report.faults) == 7
     assert verdict.passed, verdict.explain()

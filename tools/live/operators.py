@@ -26,9 +26,9 @@ from kvnode.protocol.codec import (
     encode_greeting,
 )
 from kvnode.protocol.types import NodeId
-from tests.conftest import SPARE, eventually
-from tests.harness.live.procs import free_ports
-from tests.harness.live.warm import Started, start_node
+from tools.live.procs import SPARE, free_ports
+from tools.live.warm import Started, start_node
+from tools.live.watching import eventually
 
 M = TypeVar("M")
 

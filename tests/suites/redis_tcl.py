@@ -10,8 +10,8 @@ import re
 import time
 from pathlib import Path
 
-from tests.harness.live.procs import free_ports
-from tests.tools.suites.servers import HOST, arguments, conclude, run, server
+from tests.suites.servers import HOST, arguments, conclude, run, server
+from tools.live.procs import free_ports
 
 UNITS = (
     "unit/type/string",

@@ -1,11 +1,11 @@
-"""Healing, measured: `make healing` runs both healing scenarios with many seeds, simulated and on
+"""Healing, measured: `make bench-healing` runs both healing scenarios with many seeds, simulated and on
 real processes.
 
 Each run has seven kinds of faults for two minutes, under load; then all is mended, and 20 s later
 all owners must hold the same, by the nodes' own means. It tells how long that took, and ends with 1
 where a run failed.
 
-    SIMULATED=200 LIVE=20 make healing        so many runs of each kind; half of them in mode `strong`
+    SIMULATED=200 LIVE=20 make bench-healing        so many runs of each kind; half of them in mode `strong`
 """
 
 from __future__ import annotations

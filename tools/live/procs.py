@@ -10,9 +10,11 @@ from typing import Self
 
 from kvctl import Client, KvError
 from kvctl.local.reserve import Reservation
-from tests.harness.live.warm import Started, start_node
+from tools.live.warm import Started, start_node
 
 START_S = 60.0
+SPARE = 4
+"""Ports after those of a cluster, for nodes that are added."""
 
 
 RESERVED: list[Reservation] = []

@@ -20,7 +20,7 @@ from threading import Event
 import redis
 
 from tests.conftest import eventually
-from tests.tools.suites.servers import HOST, Nodes, arguments, conclude, run, three_nodes
+from tests.suites.servers import HOST, Nodes, arguments, conclude, run, three_nodes
 
 COMMIT = ("cluster plan", "cluster commit", "wait ring-ready --timeout 100s")
 CHANGES = {

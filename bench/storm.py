@@ -1,4 +1,4 @@
-"""`python -m tests.tools.numbers storm`: a hundred rounds of faults on real processes under load,
+"""`python -m bench.failures storm`: a hundred rounds of faults on real processes under load,
 judged by the checker.
 
 Promises: faults and operations are drawn from a seed, which is printed; each round has keys of its
@@ -70,7 +70,8 @@ def one(rng: Random, at_ms: int) -> PlannedFault:
     """Something that breaks for a while."""
     kind = rng.choice(STRIKES)
     names = [f"n{i + 1}" for i in range(NODES)]
-    struck, others = rng.sample(names, rng.choice((1, 1, 1, 2))), ()
+    struck = rng.sample(names, rng.choice((1, 1, 1, 2)))
+    others: tuple[str, ...] = ()
     if kind == "partition":
         mixed, at = rng.sample(names, NODES), rng.randint(1, NODES - 1)
         struck, others = mixed[:at], tuple(sorted(mixed[at:]))
@@ -107,7 +108,7 @@ def storm() -> None:
         if not report.passed:
             kept.append(str(SEED))
             print(
-                f"storm  data and logs are in {cluster.path}; again: STORM_SEED={SEED} make storm",
+                f"storm  data and logs are in {cluster.path}; again: STORM_SEED={SEED} make test-storm",
                 flush=True,
             )
 

@@ -11,7 +11,7 @@ from importlib import import_module
 
 import redis
 
-from tests.tools.suites.servers import HOST, arguments, conclude, three_nodes
+from tests.suites.servers import HOST, arguments, conclude, three_nodes
 
 GOAL = 58
 """All but `set_many` by way of Redis, before and after: it is a transaction on several keys."""

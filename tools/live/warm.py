@@ -164,7 +164,7 @@ def warm() -> Warm:
     ours, theirs = socket.socketpair()
     with theirs:
         command = [sys.executable, "-m", __name__]
-        process = subprocess.Popen(command, stdin=theirs.fileno(), cwd=Path(__file__).parents[3])
+        process = subprocess.Popen(command, stdin=theirs.fileno(), cwd=Path(__file__).parents[2])
     atexit.register(process.kill)
     return Warm(ours)
 

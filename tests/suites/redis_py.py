@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.tools.suites.servers import HOST, arguments, conclude, run_pytest, server
+from tests.suites.servers import HOST, arguments, conclude, run_pytest, server
 
 FILES = ("tests/test_commands.py", "tests/test_pipeline.py")
 GOAL = 80

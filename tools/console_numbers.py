@@ -1,4 +1,4 @@
-"""What the console costs: `make console-numbers`. One figure a line; nothing is judged here.
+"""What the console costs: `make bench-console`. One figure a line; nothing is judged here.
 
 paint     from the start of the process to the first whole screen
 large     100 simulated nodes, 1024 partitions, once a second: CPU share, frames, keys

@@ -1,4 +1,4 @@
-"""`make reshape`: what it costs to change the shape of a real cluster under load.
+"""`make bench-reshape`: what it costs to change the shape of a real cluster under load.
 
 steps      3 to 6 nodes and back to 3, one by one: replicas moved against the optimum, balance after each step
 join       a sixth node comes to five that hold 100,000 keys, unthrottled: time, failed requests, latency against
@@ -25,8 +25,8 @@ from kvctl.operate.bench import Bench, Plan, Result
 from kvnode.protocol.messages import ChangeKind, ClusterReport
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import encode_record
-from tests.conftest import eventually
-from tests.harness.live.operators import Processes, processes
+from tools.live.operators import Processes, processes
+from tools.live.watching import eventually
 
 STEP_KEYS, JOIN_KEYS, REPLACE_KEYS, VALUE = 10_000, 100_000, 60_000, b"v" * 100
 RATE, IN_FLIGHT, CALM_S = 500.0, 16, 10.0

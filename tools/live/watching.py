@@ -14,6 +14,19 @@ WITHIN_S = 30.0
 elsewhere."""
 
 
+def eventually(holds: Callable[[], bool], seconds: float = WITHIN_S) -> bool:
+    """Poll until something is so. False when it does not come."""
+    deadline = time.monotonic() + seconds
+    while True:
+        looked = time.monotonic()
+        if holds():
+            return True
+        if looked > deadline:
+            return False
+        # A look that costs much, such as a command, leaves the processor to what it waits for.
+        time.sleep(min(0.02 + 2 * (time.monotonic() - looked), 0.2))
+
+
 def until(
     true: Callable[[], bool], what: str, seconds: float = WITHIN_S, look_s: float = 0.05
 ) -> float:

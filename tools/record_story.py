@@ -1,6 +1,6 @@
 """Records a story on a real cluster with the console's own sampler: what tests of screens replay.
 
-    python -m tests.tools.record_story tests/story.kvrec
+    python -m tools.record_story tests/story.kvrec
 
 Calm, a partition, healed; a node killed under load, hints, the node back, hints delivered.
 """

@@ -1,4 +1,4 @@
-"""`make shape`: what a change of members moves, and what it costs to plan, from three nodes to a
+"""`make bench-plans`: what a change of members moves, and what it costs to plan, from three nodes to a
 thousand.
 
 steps     from 3 to 10 nodes one by one and back: replicas moved against the least possible, and the balance

@@ -23,7 +23,7 @@ import msgspec
 
 from kvctl.local.cluster import ClusterSpec
 from tests.conftest import Kvctl, eventually
-from tests.harness.live.procs import free_ports
+from tools.live.procs import free_ports
 
 HOST = "127.0.0.1"
 SETTINGS = "allow_flush = true\nmax_pair_bytes = 1000000\n"

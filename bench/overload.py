@@ -1,5 +1,5 @@
-"""`make overload`: what more requests than can be answered do to three nodes, and what
-clients that never read do to five (`python -m tests.tools.overload silent`).
+"""`make bench-overload`: what more requests than can be answered do to three nodes, and what
+clients that never read do to five (`python -m bench.overload silent`).
 
 Promises: each request has a key of its own, so that what came of it can be looked up; memory is
 what the kernel counts. Never: judges; `tests/live/test_overload.py` does, on a short form of the
@@ -33,7 +33,7 @@ from kvnode.protocol.codec import (
 )
 from kvnode.protocol.messages import Get, Message, Put
 from kvnode.protocol.types import EVENTUAL
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 CLIENTS = 20
 VALUE = bytes(9_900)

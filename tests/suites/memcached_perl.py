@@ -11,7 +11,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from tests.tools.suites.servers import HOST, arguments, conclude, run, server
+from tests.suites.servers import HOST, arguments, conclude, run, server
 
 FILES = (
     "binary-get", "bogus-commands", "cas", "flags", "getandtouch", "getset", "incrdecr", "issue_104",

@@ -1,4 +1,4 @@
-"""Makes the asynchronous half of the Python client from the synchronous one: `make async`.
+"""Makes the asynchronous half of the Python client from the synchronous one: `make async-client`.
 
 The two differ by the words `async` and `await` alone, so one of them is written by hand.
 """
@@ -8,14 +8,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-CLIENT = Path(__file__).parents[2] / "kvctl" / "client"
+CLIENT = Path(__file__).parents[1] / "kvctl" / "client"
 TWINS = {
     CLIENT / "operations.py": CLIENT / "operations_async.py",
     CLIENT / "admin" / "cluster.py": CLIENT / "admin" / "cluster_async.py",
     CLIENT / "typed" / "views.py": CLIENT / "typed" / "views_async.py",
 }
 
-HEADER = '''"""What `AsyncClient` does with {what}. `make async` makes this file from `{source}`."""
+HEADER = '''"""What `AsyncClient` does with {what}. `make async-client` makes this file from `{source}`."""
 '''
 WHAT = {"operations.py": "keys", "cluster.py": "the cluster", "views.py": "values of one type"}
 CALLS = "_do|_many|_sleep|get|fetch|put|delete|update|_ask|ask_each|status|pump"

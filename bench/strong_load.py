@@ -24,7 +24,7 @@ from kvctl.operate.nodefaults import heal, inflict, new_id
 from kvnode.protocol.faults import PARTITION, Fault
 from kvnode.protocol.types import NodeId
 from kvnode.sim.judge.linear import ANY, FOREVER, RegisterOp
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 CLIENTS = 4
 """That work on one key at a time, each with a connection of its own."""
@@ -60,7 +60,8 @@ class History:
         number, dice = self._number, self._rng.random()
         value = None if self._rng.random() < 0.1 else f"c{client}-{number}".encode()
         seen = self._seen.get(client)
-        match, expects, absent = None, ANY, False
+        expects: bytes | None = ANY
+        match, absent = None, False
         if dice < 0.1 and value is not None:
             absent, expects = True, None
         elif dice < 0.5 and seen is not None:

@@ -1,6 +1,6 @@
 """Pictures of the console for the documents, taken while it watches five real nodes.
 
-    python -m tests.tools.console_pictures DIRECTORY        (make pictures)
+    python -m tools.console_pictures DIRECTORY        (make pictures)
 
 It takes about two minutes. Latencies are those of the machine, so run it on a quiet one.
 """
@@ -29,7 +29,7 @@ from kvctl.local import cluster as local
 from kvctl.render.merkle import paths_of
 from kvnode.protocol.ring import partition_of
 from tests.conftest import Kvctl
-from tests.tools.console_svg import Frame, cells_of, svg_of
+from tools.console_svg import Frame, cells_of, svg_of
 
 SIZE = (120, 36)
 KEYS, PARTITIONS = 100_000, 32

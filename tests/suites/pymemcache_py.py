@@ -9,7 +9,7 @@ import sys
 from importlib.resources import files
 from pathlib import Path
 
-from tests.tools.suites.servers import HOST, conclude, run_pytest, server
+from tests.suites.servers import HOST, conclude, run_pytest, server
 
 GOAL = 100
 """Of the 106 in its source of July 2025. The release 4.0.0 has 100, and its goal is six less, too."""

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from kvctl.operate.bench import Bench, Plan
-from tests.harness.live.procs import Cluster
+from tools.live.procs import Cluster
 
 SECONDS = float(sys.argv[1]) if len(sys.argv) > 1 else 5.0
 HEADER = (

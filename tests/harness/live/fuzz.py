@@ -32,8 +32,8 @@ from kvnode.protocol.codec import (
 )
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
-from tests.harness.live.procs import Cluster
 from tests.harness.sim.babble import KEYS, SAFE, Babbler
+from tools.live.procs import Cluster
 
 LIAR = NodeId("n5")
 EACH_MS = 5

@@ -1,11 +1,11 @@
-"""`make numbers`: what failure costs, on five fresh nodes of this machine and in the simulator.
+"""`make bench-failures`: what failure costs, on five fresh nodes of this machine and in the simulator.
 
 gossip    bytes a node sends a second, by the size of the cluster; how long a change takes to reach all
 kill      requests that failed, and latency, while one of five nodes is killed under load
 drain     how long 10,000 hints take, and what the foreground feels of it
 repair    the cost of finding 100 differing keys among 100,000, and of finding none; how long a
           node that lost its disk takes to be whole by anti-entropy alone
-storm     a hundred rounds of faults under load: writes acknowledged, and lost (`tests/tools/storm.py`)
+storm     a hundred rounds of faults under load: writes acknowledged, and lost (`bench/storm.py`)
 strong    500 histories of mode `strong`, 200 operations each, while nodes are killed, paused, cut off; judged
 """
 
@@ -23,6 +23,8 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.storm import storm
+from bench.strong_load import Load, Nemesis
 from kvctl import Client, KvError
 from kvctl.operate.bench import Bench, Plan, Result
 from kvnode import config
@@ -30,10 +32,8 @@ from kvnode.protocol.messages import DropHints, NodeReport, PauseRepair, RunRepa
 from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.judge.linear import linearizable
 from kvnode.sim.world.world import World
-from tests.harness.live.procs import Cluster
-from tests.harness.live.watching import hints, owned_by, reports, states, until
-from tests.tools.storm import storm
-from tests.tools.strong_load import Load, Nemesis
+from tools.live.procs import Cluster
+from tools.live.watching import hints, owned_by, reports, states, until
 
 VICTIM = "n3"
 KEYS = 100_000

@@ -1,0 +1,8 @@
+"""Tools for developers that are neither tests nor benchmarks of the store.
+
+make_async.py         `make async-client`: writes the asynchronous client from the blocking one
+console_pictures.py   `make pictures`: the pictures of the manual; `console_svg.py` draws them
+console_numbers.py    `make bench-console`: what the console costs
+record_story.py       makes the recording that tests of screens replay
+live/                 real nodes for tests and benchmarks
+"""

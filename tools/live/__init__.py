@@ -1,0 +1,7 @@
+"""Real nodes for tests and benchmarks. Nothing here imports either.
+
+procs.py       a cluster of processes on ports from the OS
+operators.py   nodes that join and leave, and an operator's messages
+watching.py    waits for what nodes report
+warm.py        forks nodes from a process that has their modules loaded
+"""
