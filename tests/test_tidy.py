@@ -229,7 +229,7 @@ def test_every_file_that_the_text_names_is_there() -> None:
 
 DOCUMENT = re.compile(r"(?<![\w/.-])((?:[\w-]+/)*[\w-]+\.md)\b")
 CITATION = re.compile(DOCUMENT.pattern + r"(?:\s+(?:(\d+(?:,\s+\d+)*)|\"([^\"]+)\"))?")
-"""`docs/cases.md 11`, `docs/cases.md 19, 27`, `docs/cli.md "Data"`, or a document alone."""
+"""`docs/cli.md "Data"`, a numbered heading by its number, or a document alone."""
 NOWHERE = re.compile(r"PROTOCOL-CASES|\b(?:CONTRACT|RELIABILITY|LESSONS|ARCHITECTURE)\b(?!\.md)")
 """Documents under names without a path: whoever looks for one finds nothing."""
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from tests.harness.source import ROOT
 
-FOR_DEVELOPERS = ("docs/contributing.md", "docs/cases.md")
+FOR_DEVELOPERS = ("docs/contributing.md",)
 ON_HOSTS = ("docs/three-machines.md",)
 """`make test-hosts` runs this page."""
 TUTORIAL = "docs/tutorial.md"

@@ -134,10 +134,7 @@ def test_no_page_keeps_a_diary() -> None:
     """No dated entry, no "before", no seed and no past run: commits have the history."""
     every = [*pages("*.md"), *pages("docs/*.md"), *pages("docs/internals/*.md")]
     found = [
-        f"{page}: {told}"
-        for page in every
-        if page != "docs/cases.md"
-        for told in DIARY.findall(" ".join(read(page).split()))
+        f"{page}: {told}" for page in every for told in DIARY.findall(" ".join(read(page).split()))
     ]
     assert not found, found
 
