@@ -17,6 +17,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 from base64 import b64decode, b64encode
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterable
 
 from msgspec import Struct
@@ -95,6 +96,8 @@ def parse_identities(text: bytes) -> Identities:
     """The identities in the text of a list. Raises `AuthProblem`."""
     if len(text) > config.AUTH_FILE_BYTES_MAX:
         raise AuthProblem(f"a list has at most {config.AUTH_FILE_BYTES_MAX:,} bytes")
+    if text.startswith((BOM_UTF8, BOM_UTF16_LE, BOM_UTF16_BE)):
+        raise AuthProblem("it begins with a byte order mark: save it as UTF-8 without one")
     identities = []
     first_at: dict[tuple[str, str | bytes], int] = {}
     for number, line in enumerate(text.split(b"\n"), 1):

@@ -48,6 +48,12 @@ def test_a_wrong_line_is_named_and_not_repeated(line: str, why: str) -> None:
     assert "hunter2" not in str(raised.value)
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_list_that_an_editor_saved_with_a_bom_is_refused_for_that(encoding: str) -> None:
+    with pytest.raises(AuthProblem, match="byte order mark"):
+        parse_identities(f"ann read {KEY}".encode(encoding))
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_a_damaged_list_is_refused_or_means_what_it_says(seed: int) -> None:
     fuzz_identities(Random(seed), 500)
