@@ -1,0 +1,76 @@
+"""docs/three-machines.md, block by block, in one shell on a host that is no member.
+
+The blocks are read from the page itself. `ssh` and `scp` are stand-ins that reach the test's hosts.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from contextlib import suppress
+
+import pytest
+
+from tests.harness.kvctl.terminal import Terminal
+from tests.hosts.network import ROOT, Host, ip4
+from tests.hosts.site import Site
+
+PAGE = ROOT / "docs/three-machines.md"
+CONSOLE = "kvctl dashboard"
+SECTION_S = 240
+STAND_INS = r"""
+ssh() { local home=$HOME/../$1; nsenter -t "$(cat "$home/etc/pid")" -n -m -w"$home" \
+        env -i HOME="$home" PATH="$PATH" sh -c "$2" < /dev/null; }
+scp() { local to=${!#}; cp "${@:1:$#-1}" "$HOME/../${to%%:*}/${to#*:}"; }
+"""
+
+
+def sections() -> dict[str, str]:
+    """The number of a section -> its commands."""
+    parts = re.findall(r"(?ms)^## (\d)\. (.*?)(?=^## |\Z)", PAGE.read_text())
+    found = {number: "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", text)) for number, text in parts}
+    assert "".join(found.values()) == "".join(
+        re.findall(r"(?ms)^```sh\n(.*?)^```", PAGE.read_text())
+    )
+    return found
+
+
+def follow(op: Host, commands: str) -> str:
+    """The output of commands, which must all succeed. Their shell functions stay for later ones."""
+    script = f"{STAND_INS}\ntouch functions; . ./functions\n{commands}\ndeclare -f > functions"
+    output = op.home / "output"
+    output.unlink(missing_ok=True)
+    shell = op.spawn(["bash", "-ec", f"exec 2> errors\n{script}"], output.name)
+    with suppress(subprocess.TimeoutExpired):
+        shell.wait(SECTION_S)
+    assert shell.returncode == 0, output.read_text() + (op.home / "errors").read_text()[-2000:]
+    return output.read_text()
+
+
+@pytest.mark.skipif(shutil.which("redis-cli") is None, reason="redis-cli is not installed")
+def test_from_the_page_alone_a_keyed_cluster_is_founded_used_grown_and_mended(site: Site) -> None:
+    hosts, op, page = site.add_hosts(5), site.op, sections()
+    del op.env["KVCTL_KEY"]
+    site.network.set_names({host.name: ip4(host.number) for host in hosts})
+    assert page.keys() == set("12345")
+
+    follow(op, page["1"] + page["2"])
+    before, after = page["3"].split(CONSOLE)
+    assert follow(op, before).endswith("\nhello\n")
+    with Terminal(op.inside(*CONSOLE.split()), op.env) as console:
+        console.until("3 up")
+    assert follow(op, after) == "1\n"
+    racks = {node["id"]: node["rack"] for node in site.kvctl("ring show")["members"]}
+    assert racks == {"n1": "a", "n2": "b", "n3": "c"}
+
+    stranger = hosts[4].run("kvctl", "get", "greeting", "--connect", "kv1:7001")
+    assert (stranger.returncode, stranger.stdout) == (8, "")
+
+    follow(op, page["4"])
+    hosts[2].power_off()
+    assert follow(op, page["5"]).endswith("\nhello\n")
+    states = {node["id"]: node["state"] for node in site.kvctl("status")["nodes"]}
+    assert states == dict.fromkeys(("n1", "n2", "n4", "n5"), "up")
+    assert "me ordered CommitPlan" in op.sh("kvctl events --kind audit")
+    assert follow(op, after) == "2\n"
