@@ -205,13 +205,14 @@ def test_a_node_whose_clock_is_far_behind_never_uses_a_ballot_twice() -> None:
 
 
 def test_an_expired_value_is_gone_for_everybody_once_anybody_was_told_so(world: World) -> None:
-    """The clock of n3 is two seconds behind. It shows the value until n1 has found it expired, and
-    never afterwards.
+    """The clock of n3 is behind, by too little for the median to correct it. It shows the value until
+    n1 has found it expired, and never afterwards.
     """
-    world.wall_skew("n3", -2_000)
+    world.wall_skew("n3", -45)
     world.run(1_000)
     assert isinstance(world.wait(put(world, "v", ttl_ms=3_000)).result, Written)
-    world.run(3_500)
+    (version,) = get(world, "n1").record
+    world.run(version.expires_at - world.wall_ms)
     assert get(world, "n3").values == [b"v"]
     assert get(world, "n1").values == []
     assert get(world, "n3").values == []
