@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from enum import IntEnum
 from functools import cache
 from random import Random
-from typing import Annotated, Any, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, ClassVar, get_args, get_origin, get_type_hints
 
 import msgspec
 from msgspec.structs import replace
@@ -95,7 +95,8 @@ ANSWERS: dict[type, tuple[type[m.Wire], ...]] = {
 @cache
 def hints_of(kind: type) -> dict[str, Any]:
     """A struct's fields and their types, bounds included."""
-    return get_type_hints(kind, include_extras=True)
+    hints = get_type_hints(kind, include_extras=True)
+    return {name: hint for name, hint in hints.items() if get_origin(hint) is not ClassVar}
 
 
 class Babbler:
