@@ -488,6 +488,7 @@ class Cluster:
         """
         from kvctl.facts.shape import known
 
+        began = time.monotonic()
         while True:
             for each, process in list(started.items()):
                 if not processes.alive(process):
@@ -497,7 +498,8 @@ class Cluster:
                 return
             try:
                 with self.client([self.node(name).address]) as client:
-                    told = client.admin.status(0.5)
+                    # On a busy machine half a second may never be enough for all reports.
+                    told = client.admin.status(0.5 + (time.monotonic() - began) / 10)
             except KvError as error:
                 # An empty founder can do no more while the nodes that it waits for are stopped.
                 if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
