@@ -32,6 +32,11 @@ test-all: setup  ## run every case and more seeds: up to an hour
 test-labs: setup
 	TEST_ALL=1 $(PYTEST) --dist load --maxschedchunk 1 -n 4 tests/live/test_labs.py
 
+# Clusters with keys on hosts that are network namespaces. Needs root, iproute2 and nftables.
+.PHONY: test-hosts
+test-hosts: setup
+	$(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) --timeout 400 -rfsP tests/hosts
+
 # Every example of the manual on real nodes: about three minutes.
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
