@@ -35,8 +35,8 @@ CLOCK_ENTRIES_FREE = 8
 with every owner, and no others."""
 
 CLOCK_ENTRIES_MAX = 192
-"""Actors in the past of a new version. A put that would need more is refused: if an entry were
-dropped, the versions that it covers would come back."""
+"""Room for actors in the past of a new version. A put that would need more entries than this and
+`AUTHORS_MAX` together is refused: if one were dropped, the versions that it covers would come back."""
 
 COPIED_BEFORE, COPIED_MAX = 4, 96
 """A past keeps settled actors for the sake of backups: those of the last half grace, and the first number
