@@ -1,7 +1,8 @@
 """A reader of the manual, who types each example of a page: in an empty directory, with an empty home.
 
 All examples of a page share one cluster. The page starts it with `kvctl up`, or else finds one of five
-nodes. The ports that pages name are exchanged for reserved ones, so no other cluster is ever reached.
+nodes and 32 partitions. The ports that pages name are exchanged for reserved ones, so no other
+cluster is ever reached.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ CTRL_C = "\x03"
 ON_A_TERMINAL = {
     r"kvctl dashboard": (r"\bn1\b", "q"),
     r"kvctl serve": (r"http://127", CTRL_C),
-    r"kvctl learn \S+( --plain)?$": (r"\?", CTRL_C),
+    r"kvctl learn \S+( --plain)?$": (r"[a-z]\?", CTRL_C),
     r"kvctl status --watch": (r"nodes up", CTRL_C),
     r"kvnode run": (r"serving|serves|listen", CTRL_C),
 }

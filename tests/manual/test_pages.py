@@ -118,7 +118,7 @@ def test_no_command_hides_from_the_test_of_examples() -> None:
 def test_a_command_inside_a_sentence_exists_with_its_flags() -> None:
     """Those are not run, because they stand for many or need a broken cluster."""
     wrong = []
-    for page in (*user_pages(), *filter(pages, ON_HOSTS), "ARCHITECTURE.md", "CHANGELOG.md"):
+    for page in (*user_pages(), *ON_HOSTS, "ARCHITECTURE.md", "CHANGELOG.md"):
         for line in re.findall(r"`kvctl\s([a-z][^`]*)`", FENCE.sub("", read(page))):
             words = line.split()
             name = " ".join(words[:2]) if " ".join(words[:2]) in commands() else words[0]
@@ -142,7 +142,7 @@ def test_no_page_keeps_a_diary() -> None:
 def test_the_readme_leads_to_every_page() -> None:
     """Its table is the index of the manual."""
     readme = read("README.md")
-    assert [page for page in user_pages()[1:] if f"]({page}" not in readme] == []
+    assert [page for page in (*user_pages()[1:], *ON_HOSTS) if f"]({page}" not in readme] == []
 
 
 def test_the_changelog_begins_with_this_version() -> None:
