@@ -143,6 +143,10 @@ class Routes:
                 places = (*places, *self.members)
         return next((place for place in places if place not in call.tried), places[0])
 
+    def not_avoided(self, now: float) -> list[str]:
+        """The addresses of the members against which nothing is known."""
+        return [place for place in self.members if self.avoided.get(place, 0.0) <= now]
+
     def _untried(self, places: tuple[str, ...], call: Call, now: float) -> list[str]:
         tried, avoided = call.tried, self.avoided
         return [p for p in places if p not in tried and avoided.get(p, 0.0) <= now]

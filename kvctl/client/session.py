@@ -355,6 +355,9 @@ class Session:
             if call.address == address:
                 del self._pending[rid]
                 call.lost = True
+                if call.pinned and (others := self._routes.not_avoided(self.now)):
+                    # The node may have moved, and nobody else will answer this request to say so.
+                    self._follow(self._rng.choice(others))
                 self._retry_or_end(
                     call,
                     f"the connection to {self._named(address)} broke",

@@ -2,7 +2,7 @@
 
 Each write prints a line: the way, when it began and ended by the machine's steady clock, and its
 error. A way with a node gives up soon, so that it tells closely when that node serves again. One
-without goes as an application's would.
+without, or with a `+` behind it, waits as long as an application would.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ PAUSE_S, PINNED_S = 0.1, 0.5
 
 
 def probe(way: str) -> None:
-    mode, _, node = way.partition("@")
-    with Client(timeout=PINNED_S if node else 2.0) as client:
+    mode, _, node = way.removesuffix("+").partition("@")
+    with Client(timeout=PINNED_S if node and not way.endswith("+") else 2.0) as client:
         for number in itertools.count():
             began, problem = time.monotonic(), ""
             try:

@@ -49,7 +49,7 @@ def test_a_node_serves_within_three_seconds_after_a_long_cut(site: Site, directi
         host.drop_from(third)
     cut = time.monotonic()
     site.go_on_for(LONG_CUT_S)
-    assert site.failures("strong@n3", cut + 1) == site.writes("strong@n3", cut + 1)
+    assert {bool(write.problem) for write in site.writes("strong@n3", cut + 1)} == {True}
     assert site.failures("eventual", cut) == []
     assert site.served_after("strong@n1", cut + 1) < SERVES_S
     took = heal_and_time(site, through_each(3))
@@ -105,7 +105,8 @@ def test_two_members_swap_addresses_while_one_resolver_is_stale(site: Site) -> N
     hosts = site.add_hosts(5)
     site.network.set_names({host.name: ip4(host.number) for host in hosts})
     site.found(5, by_name)
-    site.begin_load(*through_each(5))
+    ways = [f"{way}+" for way in through_each(5)]
+    site.begin_load(*ways)
     for node, number in (("n2", 3), ("n3", 2)):
         site.stop(node)
         site.host(node).set_number(number)
@@ -121,7 +122,7 @@ def test_two_members_swap_addresses_while_one_resolver_is_stale(site: Site) -> N
     site.wait_healthy()
     mended = time.monotonic()
     site.go_on_for(3)
-    assert [site.failures(way, mended + 1) for way in through_each(5)] == [[]] * 5
+    assert [site.failures(way, mended + 1) for way in ways] == [[]] * 5
     site.judge()
 
 

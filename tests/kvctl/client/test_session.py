@@ -619,3 +619,13 @@ def test_the_first_request_after_an_idle_time_is_sent_once() -> None:
     s.tick(s.now + 60.0)
     address, ask = sent(s)
     assert (address, ask.retry) == (owners(b"k")[0], False)
+
+
+def test_a_client_that_asks_only_one_node_looks_for_a_new_ring_when_that_is_lost() -> None:
+    """The node may have moved to another address."""
+    s, address = session(), owners(b"k")[0]
+    s.start(Call(get(s), s.now + 2.0, address))
+    s.take()
+    s.lost(address)
+    ((other, (ask,)),) = s.take().items()
+    assert other != address and isinstance(ask, Hello)
