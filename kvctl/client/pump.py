@@ -123,10 +123,11 @@ class Pump:
         if session.ring is not links.ring:
             links.follow(session.ring)
         broken = links.send(out, now)
-        if not broken:
-            if links.dialling:
-                wait_s = min(wait_s, DIALLING_S)
-            self._receive(links.hear(links.poller.poll(int(wait_s * 1000))))
+        if broken:
+            wait_s = 0  # but what other nodes have said is read: it may be a new ring
+        elif links.dialling:
+            wait_s = min(wait_s, DIALLING_S)
+        self._receive(links.hear(links.poller.poll(int(wait_s * 1000))))
         if links.dialling:
             self._look(now)
         for address, untouched in broken.items():
