@@ -79,8 +79,8 @@ class Intent(Struct, frozen=True, array_like=True, gc=False):
 
     id: Actor
     """Random, and another one in each attempt at the transaction."""
-    began: WallMillis
-    """When its first attempt began. Of two that wait for each other, the older one goes on."""
+    began: Time
+    """When its first attempt began, with a random counter. In a conflict the older one goes on."""
     first: WireKey
     """The key whose intent is the commit record."""
     until: WallMillis = 0

@@ -47,7 +47,7 @@ from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
 from kvnode.core.registers.proposal import proposal_for
 from kvnode.core.registers.round import Round, no_majority, poll_for, refuse, value_of
 from kvnode.core.registers.stragglers import Missed, Stragglers
-from kvnode.core.registers.waiting import OpenPrepares, Waiters
+from kvnode.core.registers.waiting import OpenPrepares, Waiters, rank_of
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
@@ -126,7 +126,7 @@ class Proposer:
 
     def begin(self, one: Round) -> None:
         """Begin a round, or let it wait until an earlier write of its key is over."""
-        one.began = one.began or self._local.cluster_wall
+        one.began = one.began or rank_of(one.ask, self._local.cluster_wall)
         if isinstance(one.ask, Get):
             self._read(one)
         elif self._lanes.enter(one):

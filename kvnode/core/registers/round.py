@@ -28,7 +28,6 @@ from kvnode.protocol.types import (
     NodeId,
     Record,
     Time,
-    WallMillis,
     decode_record,
 )
 
@@ -56,8 +55,8 @@ class Round(Struct, gc=False):
     """How many ballots it has used."""
     reads: int = 0
     """How often the owners were asked what they hold."""
-    began: WallMillis = 0
-    """`started` by the cluster's clock. Of two nodes that write a key, the later request waits."""
+    began: Time = 0
+    """Its rank (`waiting.py`). Of two nodes that write a key, the later request waits."""
     yields: int = 0
     """For how many ticks it has let rounds of other nodes finish."""
     ballot: Ballot = NO_BALLOT

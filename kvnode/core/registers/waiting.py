@@ -10,8 +10,20 @@ from kvnode import config
 from kvnode.core.registers.intents import intent_of
 from kvnode.core.registers.round import Round
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Put
-from kvnode.protocol.types import Intent, Millis, NodeId, WallMillis
+from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES
+from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
+
+
+def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
+    """The place of a request among those that want one key: the lowest goes first.
+
+    A hold is as old as its transaction. What ends an intent lets all others go on, and waits for none.
+    """
+    intent = intent_of(ask) if isinstance(ask, Put) and ask.function in INTENT_WRITES else None
+    if intent is None:
+        return wall << 16
+    return intent.began if ask.function == HOLD else 1  # type: ignore[union-attr]
 
 
 class Waiters:
@@ -32,8 +44,10 @@ class Waiters:
         self.count += 1
 
     def take(self, key: bytes) -> list[Round]:
-        """Remove and return those that wait for this key."""
+        """Remove and return those that wait for this key, the oldest first."""
         rounds = self._rounds.pop(key, [])
+        if rounds:
+            rounds.sort(key=lambda one: one.began)
         self.count -= len(rounds)
         return rounds
 
@@ -68,7 +82,7 @@ def _patience(one: Round, intent: Intent, wall: WallMillis) -> Millis:
     older one that waits for a younger one. That one does not wait for long.
     """
     own = intent_of(one.ask) if isinstance(one.ask, Put) else None
-    wounds = own and own.first != one.ask.key and (own.began, own.id) < (intent.began, intent.id)
+    wounds = own and own.first != one.ask.key and own.began <= intent.began
     if wounds and not intent.committed:
         return config.INTENT_WAIT_MS_MIN
     return min(max(intent.until - wall, config.INTENT_WAIT_MS_MIN), config.INTENT_WAIT_MS_MAX)
@@ -83,10 +97,10 @@ class OpenPrepares:
 
     def __init__(self, local: Local) -> None:
         self._local = local
-        self._rounds: dict[bytes, dict[NodeId, tuple[WallMillis, Millis]]] = {}
+        self._rounds: dict[bytes, dict[NodeId, tuple[Time, Millis]]] = {}
         """Key -> node -> when its request began, and when it asked last. Invariant: none is empty."""
 
-    def note(self, key: bytes, node: NodeId, began: WallMillis) -> None:
+    def note(self, key: bytes, node: NodeId, began: Time) -> None:
         """Another node has asked for a promise. If it is outbid, it will ask again."""
         self._rounds.setdefault(key, {})[node] = began, self._local.now
 
@@ -97,7 +111,7 @@ class OpenPrepares:
             if not self._rounds[key]:
                 del self._rounds[key]
 
-    def older(self, key: bytes, began: WallMillis) -> bool:
+    def older(self, key: bytes, began: Time) -> bool:
         """Whether a round of this key is under way whose request began earlier."""
         if key not in self._rounds:
             return False

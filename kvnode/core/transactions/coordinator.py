@@ -85,7 +85,7 @@ class Transactions:
     ) -> Steps[None]:
         local = self._local
         wait = int(config.INTENT_WAIT_MS + config.INTENT_WAIT_MS_PER_KEY * len(keys))
-        intent = Intent(0, local.cluster_wall, min(keys), wait)
+        intent = Intent(0, local.cluster_wall << 16 | local.rng.getrandbits(16), min(keys), wait)
         for left in reversed(range(1 if ask.pipelined else config.TRANSACTION_TRIES)):
             intent = replace(intent, id=local.rng.getrandbits(63))
             attempt = Attempt(local, IntentWrites(local, self._rids, intent), ask, deadline)

@@ -211,9 +211,11 @@ def test_of_two_workers_that_rename_one_job_one_gets_it(seed) -> None:
     assert outcomes == {(b"OK", b"work"), (ErrorReply("ERR no such key"), b"before")}
 
 
-def test_transactions_that_wait_for_each_other_all_end() -> None:
+@pytest.mark.parametrize("seed", [1, 2])
+def test_transactions_that_wait_for_each_other_all_end(seed) -> None:
     """Each takes its own first key, and then the same others."""
-    world = world_of(3)
+    world = World(seed)
+    world.run(1_000)
     shared = [f"INCR {key}" for key in "uvwxyz"]
     told = [
         send(world.node(name).door.connect(), "MULTI", f"INCR {name}:{n}", *shared, "EXEC")
