@@ -249,14 +249,17 @@ def test_a_write_goes_on_to_the_next_owner_under_the_name_it_had(ask: m.Put) -> 
 
 
 def test_a_strong_write_without_a_name_whose_owner_was_lost_is_not_sent_to_another() -> None:
-    """Each proposer would name it otherwise, and write it once more."""
+    """Each proposer would write it once more. Its client is told at the deadline, until which the
+    owner may go on.
+    """
     hand = Hand(FIVE)
     key, owners = foreign(hand)
     onward(hand.hear(CLIENT, put(key, mode=STRONG)), owners[0])
-    sent = hand.lose(owners[0])
+    assert not hand.lose(owners[0])
+    sent = hand.wait(hand.local.settings.deadline_ms + 100)
     failed = one(CLIENT, sent, m.Failed)
     assert (failed.error, failed.maybe_applied) == (m.Error.INDETERMINATE, True)
-    assert len(sent) == 1
+    assert not [message for _, message in sent if isinstance(message, m.Put)]
 
 
 def test_losing_another_peer_does_not_disturb_what_is_forwarded() -> None:

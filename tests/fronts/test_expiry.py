@@ -27,7 +27,8 @@ def test_a_value_that_the_owners_show_has_not_expired_by_the_clock_of_the_door()
         desk.connection.receive(line)
         (ask,) = desk.take(WALL).messages
         assert isinstance(ask, Get)
-        desk.hear([Got(ask.rid, 1, blob(version(1, 0, expires_at=WALL + 1_000)))], WALL + 2_000)
+        record = blob(version(1, 0, expires_at=WALL + 1_000))
+        desk.hear([Got(ask.rid, 1, record, register=True)], WALL + 2_000)
         output += desk.take(WALL).output
 
     assert output == b"$1\r\nv\r\n:1\r\n"

@@ -265,7 +265,7 @@ def test_nonsense_is_answered_and_ends_the_connection() -> None:
 
 
 def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
-    """Page by page. A key of mode `eventual` refuses a delete in mode `strong`, and gets another one."""
+    """Page by page."""
     connection = RedisConnection(1)
     connection.receive(b"FLUSHALL\r\n")
     asked: list[Question] = []
@@ -273,8 +273,7 @@ def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
         Ask(b"FLUSHALL"): OK,
         Walk(0, config.FLUSH_KEYS): (7, (b"a", b"b")),
         Run(b"a", b"DEL"): 1,
-        Run(b"b", b"DEL"): Problem("ERR this key has versions"),
-        Run(b"b", b"DEL", (), EVENTUAL): 1,
+        Run(b"b", b"DEL"): 1,
         Walk(7, config.FLUSH_KEYS): (0, ()),
     }
     while not (due := connection.take()).output:

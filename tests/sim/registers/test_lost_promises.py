@@ -9,7 +9,7 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import EMPTY, Register, decode_register, encode_register
-from kvnode.protocol.messages import Condition, Written
+from kvnode.protocol.messages import Condition, Explain, Written
 from kvnode.protocol.types import Ballot, Version, encode_record
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
@@ -54,6 +54,7 @@ def test_one_of_five_owners_learns_what_it_may_have_promised(
     else:
         world.disk("n2").write_registers({b"k": world.disk("n3").register(b"k")})
         world.disk("n2").damage_register(b"k")
+        world.ask("n2", Explain(world.clients.next_number(), b"k", 300))  # meets the damage
         world.run_until(lambda: not world.disk("n2").damaged_registers)
     world.crash("n3")
     shown = get(world, "n4").values

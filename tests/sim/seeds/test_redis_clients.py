@@ -62,11 +62,11 @@ def test_redis_clients_are_judged_in_no_other_mode() -> None:
 
 
 def test_a_connection_lives_at_its_node() -> None:
-    """It goes by that node's clock, stands still with it, and dies with it."""
+    """It stands still with that node, and dies with it. Times to live go by the median clock."""
     world = world_of(3)
     assert ask(world, "n1", "SET k v EX 100") == b"OK"
     world.wall_skew("n2", 5_000)
-    assert (ask(world, "n1", "TTL k"), ask(world, "n2", "TTL k")) == (100, 95)
+    assert (ask(world, "n1", "TTL k"), ask(world, "n2", "TTL k")) == (100, 100)
     world.pause("n2")
     told = send(world, "n2", "PING")
     world.run(100)
@@ -95,4 +95,5 @@ def test_a_first_write_that_is_half_done_is_no_value_of_another_mode(
     world.node("n2").send([(N1, [half])])
     world.run(5)
     assert ask(world, "n1", line) == nothing
+    world.run(150)
     assert accepted(world) == [True, False, False]

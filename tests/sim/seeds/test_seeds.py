@@ -153,8 +153,10 @@ def a_retry_covers_what_it_finds(patch: pytest.MonkeyPatch) -> None:
     """docs/internals/requests.md "Retries"."""
     mint = Minter.mint
 
-    def covering(self: Minter, held: Held | None, past: Past | None, *more: Any) -> Mint:
-        return mint(self, held, past or None, *more)
+    def covering(
+        self: Minter, held: Held | None, past: Past | None, *more: Any, **named: Any
+    ) -> Mint:
+        return mint(self, held, past or None, *more, **named)
 
     patch.setattr(Minter, "mint", covering)
 
