@@ -373,7 +373,8 @@ class Operations:
             kv.convert("leader", keep="strong")    drops a value of mode "eventual" beside it
 
         Different values raise `Conflict`, unless `keep` is "strong", or "eventual" for the last one
-        of that mode. So does a value that is written meanwhile: it is not lost.
+        of that mode. So does a value that is written meanwhile: it is not lost. `timeout` is for
+        all steps together.
         """
         from kvctl.client.admin import conversion
 

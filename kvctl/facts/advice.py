@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 
-_NODE = r"([\w.-]+)"
 _ELSEWHERE = (
-    (rf"kvctl node start {_NODE}", r"start kvnode on the host of \1"),
-    (rf"kvctl node logs {_NODE}", r"read the log of \1 on its host"),
+    (r"kvctl node start ([\w.-]+)", r"start kvnode on the host of \1"),
+    (r"kvctl node logs ([\w.-]+)", r"read the log of \1 on its host"),
     (r"kvctl node add(?: [\w.-]+)?, or (?=kvnode run)", ""),
     (r"kvctl node add(?=,|$)", "kvnode run --join HOST:PORT on a new host"),
     (

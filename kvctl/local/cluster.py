@@ -505,6 +505,10 @@ class Cluster:
                 if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
                     return
             else:
+                if name in told.ring.former and any(o.member.id == name for o in told.outside):
+                    # On an empty disk a former member is a new node, which nobody has asked for.
+                    self.end(name)
+                    continue
                 reports = {str(r.id): r.epoch for _, r in known(told) if r is not None}
                 gone = told.ring.former - {name}
                 if wanted <= reports.keys() | gone and len(set(reports.values())) == 1:

@@ -17,11 +17,12 @@ import signal
 import sys
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 
 import msgspec
 
 from kvctl.client.endpoints import home
-from kvctl.client.errors import LaunchFailed
+from kvctl.client.errors import KvError, LaunchFailed
 from kvctl.local import processes
 from kvctl.local.cluster import Cluster
 from kvctl.local.faultlog import ACTIVE, Fault, FaultLog, write_whole
@@ -101,6 +102,8 @@ def stop(cluster: Cluster, target: str) -> bool:
 
 def heal(cluster: Cluster, fault_id: str, *, own_timer: bool = False) -> bool:
     """End a fault. Returns False if it is over already. `own_timer` says that its timer calls."""
+    wiped = next((f for f in cluster.faults().faults if (f.id, f.kind) == (fault_id, "wipe")), None)
+    gone = wiped is not None and _has_left(cluster, wiped.target)
     with cluster.changing() as log:
         fault = next((f for f in log.faults if f.id == fault_id), None)
         if fault is None:
@@ -109,8 +112,20 @@ def heal(cluster: Cluster, fault_id: str, *, own_timer: bool = False) -> bool:
             log.drop(fault)
         else:
             _forget(log, fault)
-        _start_again(cluster, log, fault.target)
-        return True
+        if not gone:
+            _start_again(cluster, log, fault.target)
+    if gone:
+        cluster.forget(fault.target)
+    return True
+
+
+def _has_left(cluster: Cluster, name: str) -> bool:
+    """Whether a node that does not run was removed. On an empty disk it would start as a new one."""
+    running = cluster.running()
+    if running and name not in running:
+        with suppress(KvError):
+            return name in cluster.former([cluster.node(each).address for each in running])
+    return False
 
 
 def _start_again(cluster: Cluster, log: FaultLog, target: str) -> Process:

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from binascii import crc_hqx
 from collections.abc import Collection
-from hashlib import blake2b
 from typing import NamedTuple, NewType
 
 from msgspec import Struct
@@ -125,6 +124,8 @@ class Ring(Struct, frozen=True, array_like=True):
         order, and a member that leaves changes nobody else's place. Members that are leaving are
         not among them.
         """
+        from hashlib import blake2b  # it brings OpenSSL along, which `kvctl get` does not need
+
         rest = [m.id for m in self.members if m.id not in holders and m.id not in self.leaving]
         rest.sort(key=lambda node: blake2b(f"{partition} {node}".encode(), digest_size=8).digest())
         return tuple(rest)

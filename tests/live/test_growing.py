@@ -190,17 +190,17 @@ def test_a_dead_node_is_replaced_and_the_copies_are_whole_again(grown: Kvctl) ->
 
 
 def test_healing_what_killed_a_former_member_brings_nobody_back(grown: Kvctl) -> None:
-    """Its fault is over; it ends by itself, told that it is none of this cluster any more."""
+    """Its fault is over, and `kvctl up` forgets it."""
     healed = grown("fault", "heal", "--all")
     assert healed.code == 0, healed.errors
     assert "n3" not in members(grown)
 
 
-def test_a_removed_name_never_returns(grown: Kvctl) -> None:
+def test_a_local_cluster_does_not_use_a_removed_name_again(grown: Kvctl) -> None:
     """Neither as a new node, nor with its old disk."""
     again = grown("node", "add", "n3")
     assert again.code == 9 and ("never returns" in again.errors or "has had" in again.errors)
-    assert grown("cluster", "join", "n3").code == 9
+    assert grown("cluster", "join", "n3").code == 5, "no such node waits outside"
     assert grown("node", "start", "n3").code == 5, "kvctl up has forgotten it"
 
 

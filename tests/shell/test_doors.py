@@ -20,7 +20,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.tally import Tally
-from kvnode.protocol.messages import Put, Written
+from kvnode.protocol.messages import Transact, Written
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
@@ -74,20 +74,21 @@ def test_commands_that_were_received_are_carried_out_after_their_client_has_gone
     doors = Doors(Random(1), lambda connection, ask: None)
     doors.open("memcached", "127.0.0.1", port, lambda n: MemcachedConnection(n, Tally()))
     with socket.create_connection(("127.0.0.1", port), 10) as client:
-        client.sendall(b"set n 0 0 1\r\n0\r\n" + b"incr n 1 noreply\r\n" * 50)
+        client.sendall(b"set n 0 0 1\r\n0\r\n" + b"gats 0 n\r\n" + b"incr n 1 noreply\r\n" * 49)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    puts: list[Put] = []
+    done: list[object] = []
 
     def served() -> bool:
         for name, messages in list(doors.receive(0, 0)):
-            for put in messages:
-                assert isinstance(put, Put)
-                puts.append(put)
-                doors.hear(name, [Written(put.rid, 1, 2, 2, 1, 1, {}, reply=pack_reply(1))])
-        return bool(puts) and not doors.guests
+            for ask in messages:
+                steps = ask.steps if isinstance(ask, Transact) else ()
+                done.extend(steps or [ask])
+                reply = pack_reply((1,) * len(steps) or None)
+                doors.hear(name, [Written(ask.rid, 1, 2, 2, 1, 1, {}, reply=reply)])
+        return bool(done) and not doors.guests
 
     assert eventually(served)
-    assert (len(puts), doors.bugs) == (51, [])
+    assert (len(done), doors.bugs) == (51, [])
     doors.close()
 
 

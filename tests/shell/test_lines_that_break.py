@@ -19,8 +19,10 @@ sys.stdin.read()
 """
 NODE = f"""
 import signal, subprocess, sys, time
+from kvnode.core.placement.founding import found, parse_members
 from kvnode.shell.transport import Transport
 transport = Transport("n1", 1, "127.0.0.1:0")
+transport.join_ring(found("lines", parse_members("n1=127.0.0.1:1"), 1, 16))
 command = [sys.executable, "-c", {PEER!r}, transport.router.last_endpoint.decode().removeprefix("tcp://")]
 for _ in range(2):
     peers = [subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) for _ in range(4)]

@@ -76,10 +76,10 @@ def test_a_name_may_stand_for_several_machines(
     """As that of a headless service does in Kubernetes. One of them answers."""
     port = int(three("status", "-o", "json").json["nodes"][0]["address"].rpartition(":")[2])
 
-    def resolve(host: str, port: str, **_: object) -> list[tuple[object, ...]]:
+    def resolve(host: str, port: None, **_: object) -> list[tuple[object, ...]]:
         if host != "kv":
             raise socket.gaierror(host)
-        return [(socket.AF_INET, 1, 6, "", (ip, int(port))) for ip in ("127.9.9.9", "127.0.0.1")]
+        return [(socket.AF_INET, 1, 6, "", (ip, 0)) for ip in ("127.9.9.9", "127.0.0.1")]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
 

@@ -44,7 +44,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("get -r ", "one quorum all"),
         ("wait ", "ring-ready hints-drained converged"),
         ("config use ", "prod"),
-        ("config set ", "connect output timeout"),
+        ("config set ", "connect output timeout key"),
         ("down --name ", "local"),
         ("simulate --profile ", "calm rough hostile"),
         ("scenario run every", "everything"),

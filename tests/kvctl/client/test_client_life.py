@@ -30,6 +30,8 @@ CALLS: dict[str, Callable[[Any], Any]] = {
     "get_merged": lambda kv: kv.get_merged("k"),
     "update": lambda kv: kv.update("k", lambda old: old),
     "incr": lambda kv: kv.incr("n"),
+    "convert": lambda kv: kv.convert("k"),
+    "transaction": lambda kv: kv.transaction(["k", "l"], lambda old: old),
     "get_many": lambda kv: kv.get_many(["k", "l"]),
     "put_many": lambda kv: kv.put_many({"k": b"v", "l": b"w"}),
     "delete_many": lambda kv: kv.delete_many(["k", "l"]),
