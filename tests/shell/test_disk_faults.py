@@ -157,11 +157,11 @@ def test_promises_and_votes_are_synced_at_every_durability(durability: str, tmp_
 @needs_strace
 @pytest.mark.parametrize("error", ["EIO", *later("ENOSPC")])
 def test_a_failed_sync_of_the_log_is_never_an_acknowledgement(error: str, tmp_path: Path) -> None:
-    """One fdatasync fails, once: the turn is not durable, nor is any later one, though the disk
+    """One sync fails, once: the turn is not durable, nor is any later one, though the disk
     works again.
     """
     died_well(
-        run(tmp_path / "n1", inject=f"fdatasync:error={error}:when=12", only="log.db-wal"),
+        run(tmp_path / "n1", inject=f"fdatasync,fsync:error={error}:when=12", only="log.db-wal"),
         tmp_path / "n1",
     )
 
@@ -190,7 +190,7 @@ def test_a_disk_that_stays_full_is_never_an_acknowledgement(tmp_path: Path) -> N
 @needs_strace
 @pytest.mark.parametrize("only", ["table.db", *later("table.db-wal")])
 @pytest.mark.parametrize(
-    ("inject", "when"), [("fdatasync:error=EIO", 16), ("pwrite64:error=ENOSPC", 50)]
+    ("inject", "when"), [("fdatasync,fsync:error=EIO", 16), ("pwrite64:error=ENOSPC", 50)]
 )
 def test_a_failed_flush_or_checkpoint_of_the_table_stops_the_node(
     inject: str, when: int, only: str, tmp_path: Path

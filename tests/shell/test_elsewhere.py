@@ -25,7 +25,8 @@ for place, names in (
     (socket, "TCP_INFO SO_PEERCRED TCP_USER_TIMEOUT"),
 ):
     for name in names.split():
-        delattr(place, name)
+        if hasattr(place, name):
+            delattr(place, name)
 sys.argv = sys.argv[3:]
 runpy.run_module("kvnode", run_name="__main__")
 """

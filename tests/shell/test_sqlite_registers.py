@@ -14,7 +14,8 @@ from kvnode.core.values.hashtree import LEAVES, NOTHING, Span, leaf_of
 from kvnode.core.values.store import Aside, Unreadable
 from kvnode.shell.disk.directory import TABLE
 from kvnode.shell.disk.format import encode_meta
-from kvnode.shell.engines import ENGINES, open_engine
+from kvnode.shell.engines import open_engine
+from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.sqlite import NO_FLUSH, edit, meta, opening, settle
 from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
 
@@ -30,7 +31,7 @@ def registers(**kept: bytes | None) -> Aside:
     )
 
 
-@pytest.mark.parametrize("name", ENGINES)
+@pytest.mark.parametrize("name", ENGINE_CASES)
 def test_a_register_is_no_version_of_its_key(name: str, tmp_path: Path) -> None:
     """Read at once, alone in its turn or beside writes; no scan shows it, tree and counters do;
     pages join.
@@ -55,7 +56,7 @@ def test_a_register_is_no_version_of_its_key(name: str, tmp_path: Path) -> None:
     engine.close()
 
 
-@pytest.mark.parametrize("name", ENGINES)
+@pytest.mark.parametrize("name", ENGINE_CASES)
 def test_a_reaped_register_is_gone_and_a_promise_changes_no_tree(name: str, tmp_path: Path) -> None:
     """The tree names what was accepted under which ballot; with the register its entry goes."""
     engine = open_engine(

@@ -15,15 +15,16 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version
-from kvnode.shell.engines import ENGINES, open_engine
+from kvnode.shell.engines import open_engine
 from kvnode.shell.store import DURABILITIES, Engine
 from tests.harness.cases import later
+from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.store import SMALL, assert_tree_is_exact, everything, held, wait
 
 Open = Callable[[], Engine]
 
 
-@pytest.fixture(params=ENGINES)
+@pytest.fixture(params=ENGINE_CASES)
 def engine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Engine]:
     path = None if request.param == "memory" else tmp_path / "node"
     opened = open_engine(request.param, path, "n1", "fsync", SMALL)
@@ -240,7 +241,7 @@ def test_closing_twice_is_closing(engine: Engine) -> None:
 
 
 @pytest.mark.parametrize("durability", DURABILITIES)
-@pytest.mark.parametrize("name", ENGINES)
+@pytest.mark.parametrize("name", ENGINE_CASES)
 def test_every_durability_reports_its_turns(name: str, durability: str, tmp_path: Path) -> None:
     """fsync, os and none differ in what a power cut costs, never in what the caller sees."""
     engine = open_engine(name, tmp_path / "node", "n1", durability, SMALL)

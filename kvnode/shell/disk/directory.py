@@ -143,7 +143,8 @@ class Directory:
             elif frames.commits or not frames.sound:
                 raise StoreFailed(f"{file} is empty, but its WAL is not. {WAY_OUT}")
             connection.execute(f"PRAGMA page_size={PAGE_BYTES[name]}")
-            connection.execute("PRAGMA journal_mode=WAL")
+            # It commits after its row: only reading to the end raises a failed commit.
+            connection.execute("PRAGMA journal_mode=WAL").fetchall()
             for statement in (*SCHEMAS[name], META):
                 connection.execute(statement)
             undo.pop_all()

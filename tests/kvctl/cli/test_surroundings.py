@@ -119,10 +119,21 @@ HEAVY = ("typer", "rich", "asyncio", "inspect", "hashlib", "tomllib", "kvnode.pr
 
 
 def test_a_get_loads_nothing_that_it_does_not_need() -> None:
-    """Most of the time of a `kvctl get` goes into loading modules."""
-    loads = "import sys, kvctl.cli.keys.get, kvctl.client.blocking"
+    """Most of the time of a `kvctl get` goes into loading modules.
+
+    What zmq loads by itself does not count: some builds of it load `inspect`.
+    """
+    loads = (
+        "import sys, zmq; theirs = set(sys.modules); "
+        "import kvctl.cli.keys.get, kvctl.client.blocking"
+    )
     ended = subprocess.run(
-        [sys.executable, "-S", "-c", f"{loads}; print({{*{HEAVY}}} & sys.modules.keys())"],
+        [
+            sys.executable,
+            "-S",
+            "-c",
+            f"{loads}; print({{*{HEAVY}}} & (sys.modules.keys() - theirs))",
+        ],
         env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
         capture_output=True,
         text=True,
