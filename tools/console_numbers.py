@@ -9,6 +9,7 @@ watched   what a node pays for being looked at; how far behind the nodes' own wo
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import pty
 import select
@@ -43,7 +44,7 @@ from kvctl.local import cluster as local
 from kvnode.protocol.messages import ClusterReport, PeerView
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
-from tests.conftest import Kvctl, eventually
+from tests.conftest import DEFAULT_GC_THRESHOLD, Kvctl, eventually
 from tests.harness.kvctl.pilot import STORY
 from tests.harness.kvctl.reports import report
 
@@ -175,6 +176,7 @@ class Simulated:
 
 async def large() -> None:
     """CPU share and frames on each of four screens; keys to paint."""
+    gc.set_threshold(*DEFAULT_GC_THRESHOLD)  # as in the console; importing the tests raised it
     frames: list[tuple[float, float]] = []
     painted = asyncio.Event()
     renew, refresh = Page.renew, Screen._compositor_refresh

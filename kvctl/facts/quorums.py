@@ -13,6 +13,7 @@ votes yet: a quorum with it serves mode `eventual`, and fails the other modes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from operator import ge
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -55,7 +56,7 @@ class Quorums(Struct, frozen=True):
     @property
     def served(self) -> int:
         """How many partitions have a quorum on some side."""
-        return sum(have >= need for have, need in zip(self.live, self.need, strict=True))
+        return sum(map(ge, self.live, self.need))
 
     @property
     def lost(self) -> int:

@@ -51,7 +51,7 @@ def clean(text: str) -> str:
     """Return a text that can be drawn: on one line, without controls, and not too long to measure."""
     if len(text) > TEXT_CHARS_MAX:
         text = text[:TEXT_CHARS_MAX] + CUT
-    return text if plain(text) else escape(text)
+    return text if text.isprintable() else escape(text)
 
 
 def plain(text: str) -> bool:
