@@ -11,6 +11,7 @@ from enum import IntEnum
 from typing import TypeAlias
 
 from kvnode.protocol import messages as m
+from kvnode.protocol.redis.commands import SPECS
 
 
 class Role(IntEnum):
@@ -48,11 +49,7 @@ _MESSAGES: dict[Role, tuple[type, ...]] = {
 
 _COMMANDS: dict[tuple[str, Role], str] = {
     (REDIS, Role.READ): """
-        get mget strlen getrange substr lcs getbit bitcount bitpos
-        exists touch type randomkey keys scan ttl pttl expiretime pexpiretime dbsize wait
-        object object|encoding object|freq object|idletime object|refcount object|help
-        hget hmget hgetall hkeys hvals hlen hexists hstrlen hscan
-        multi exec discard watch unwatch
+        randomkey keys scan dbsize wait object object|help multi exec discard unwatch
         ping echo quit reset hello auth select time info readonly readwrite asking
         client client|id client|getname client|setname client|setinfo client|info client|no-evict
         client|no-touch client|reply client|tracking client|getredir client|help
@@ -60,13 +57,7 @@ _COMMANDS: dict[tuple[str, Role], str] = {
         command command|count command|docs command|info command|list command|getkeys command|help
         cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
         cluster|myid cluster|countkeysinslot cluster|help
-        kv.mode kv.order kv.explain kv.story kv.siblings
-    """,
-    (REDIS, Role.WRITE): """
-        set setnx setex psetex getset getdel getex mset msetnx append setrange setbit
-        incr decr incrby decrby incrbyfloat
-        del unlink rename renamenx copy expire pexpire expireat pexpireat persist
-        hset hmset hsetnx hdel hincrby hincrbyfloat
+        kv.mode kv.order kv.story
     """,
     (REDIS, Role.ADMIN): """
         flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
@@ -78,10 +69,16 @@ _COMMANDS: dict[tuple[str, Role], str] = {
     """,
     (MEMCACHED, Role.ADMIN): "flush_all stats|reset stats|detail slabs cache_memlimit",
 }
-"""A subcommand stands behind its command and a bar."""
+"""A subcommand stands behind its command and a bar. Redis commands on keys are not listed: their
+flags tell whether they write."""
 
 NEEDS: dict[Action, Role] = {
     **{kind: role for role, kinds in _MESSAGES.items() for kind in kinds},
+    **{
+        (REDIS, name): Role.WRITE if "write" in spec.flags else Role.READ
+        for name, spec in SPECS.items()
+        if spec.first or spec.numkeys
+    },
     **{(door, name): role for (door, role), names in _COMMANDS.items() for name in names.split()},
 }
 """Action -> the least role that may do it."""

@@ -12,7 +12,7 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     connection.py    what all connections have in common, as the shell sees it
     redis.py         one connection of a Redis client
     guarded.py       connections of a node with keys: each command passes the guard first
-    commands.py      the table of Redis commands: arguments, keys, flags
+    commands.py      a Redis command's row in the table of `protocol/redis`; COMMAND and HELP
     keyed.py         Redis commands on keys, as requests to the node
     transaction.py   MULTI and EXEC as one request
     answers.py       replies that need neither node nor connection: settings, users, names

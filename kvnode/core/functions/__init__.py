@@ -43,6 +43,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.patterns import matches
 from kvnode.core.functions.together import pack_step
+from kvnode.protocol.redis.commands import SPECS
 
 __all__ = [
     "FUNCTIONS",
@@ -91,11 +92,11 @@ STORED = b"kv:stored"
 """Carries out the function that its first argument names. The reply is that function's, and then what
 `mc:get` shows of the value that it has left: with its cas, which no later read could tell for sure."""
 
-READS = frozenset(
-    b"GET STRLEN GETRANGE SUBSTR GETBIT BITCOUNT BITPOS EXISTS TOUCH TYPE OBJECT TTL PTTL EXPIRETIME "
-    b"PEXPIRETIME HGET HMGET HGETALL HKEYS HVALS HLEN HEXISTS HSTRLEN HSCAN kv:version kv:read "
-    b"mc:get".split()
-)
+READS = frozenset((b"OBJECT", b"kv:version", b"kv:read", b"mc:get")) | {
+    name
+    for name in _SINGLE
+    if (spec := SPECS.get(name.decode().lower())) and "readonly" in spec.flags
+}
 """Functions that never change anything."""
 
 UNKNOWN = Outcome(Problem("ERR this node does not know that function"))

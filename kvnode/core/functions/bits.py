@@ -16,7 +16,7 @@ from kvnode.core.functions.content import (
     Outcome,
     Problem,
     Refused,
-    table,
+    commands,
 )
 from kvnode.core.functions.numbers import integer
 from kvnode.core.functions.strings import string
@@ -56,7 +56,7 @@ def setbit(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 def _unit(args: Sequence[bytes]) -> int:
     """How many bits the ends of a range count: 8 unless the word BIT stands behind them."""
     unit = args[0].upper() if args else b"BYTE"
-    if unit not in {b"BIT", b"BYTE"}:
+    if unit not in {b"BIT", b"BYTE"} or args[1:]:
         raise Refused(SYNTAX)
     return 1 if unit == b"BIT" else 8
 
@@ -116,9 +116,11 @@ def bitpos(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(-1 if wanted or len(args) > 2 else len(value) * 8)
 
 
-FUNCTIONS: dict[bytes, Function] = table(
-    (b"GETBIT", getbit, 1, 1),
-    (b"SETBIT", setbit, 2, 2),
-    (b"BITCOUNT", bitcount, 0, 3),
-    (b"BITPOS", bitpos, 1, 4),
+FUNCTIONS: dict[bytes, Function] = commands(
+    {
+        "getbit": getbit,
+        "setbit": setbit,
+        "bitcount": bitcount,
+        "bitpos": bitpos,
+    }
 )

@@ -15,12 +15,13 @@ it the reply. Without that, every second line of a command would hand an error o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.protocol.redis.commands import SPECS
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
 from kvnode.protocol.types import version_token
@@ -105,6 +106,18 @@ def table(*rows: tuple[bytes, Function, int, int | None]) -> dict[bytes, Functio
     arguments it takes; None for any number.
     """
     return {name: _framed(name, function, least, most) for name, function, least, most in rows}
+
+
+def commands(functions: Mapping[str, Function]) -> dict[bytes, Function]:
+    """The same for Redis commands of one key, whose arguments are counted as their rows in
+    `protocol/redis/commands.py` say. One with the flag `random` gets a seed before them.
+    """
+    rows = []
+    for name, function in functions.items():
+        spec = SPECS[name]
+        least = abs(spec.arity) - 2 + ("random" in spec.flags)
+        rows.append((name.upper().encode(), function, least, least if spec.arity > 0 else None))
+    return table(*rows)
 
 
 def _framed(name: bytes, function: Function, least: int, most: int | None) -> Function:

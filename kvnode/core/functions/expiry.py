@@ -15,7 +15,7 @@ from kvnode.core.functions.content import (
     Outcome,
     Problem,
     Refused,
-    table,
+    commands,
 )
 from kvnode.core.functions.numbers import INT_MAX, INT_MIN, integer
 
@@ -137,14 +137,16 @@ def persist(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(1, content._replace(expires_at=0))
 
 
-FUNCTIONS: dict[bytes, Function] = table(
-    (b"EXPIRE", _expire("expire", 1000, relative=True), 1, None),
-    (b"PEXPIRE", _expire("pexpire", 1, relative=True), 1, None),
-    (b"EXPIREAT", _expire("expireat", 1000, relative=False), 1, None),
-    (b"PEXPIREAT", _expire("pexpireat", 1, relative=False), 1, None),
-    (b"TTL", _left(1000, relative=True), 0, 0),
-    (b"PTTL", _left(1, relative=True), 0, 0),
-    (b"EXPIRETIME", _left(1000, relative=False), 0, 0),
-    (b"PEXPIRETIME", _left(1, relative=False), 0, 0),
-    (b"PERSIST", persist, 0, 0),
+FUNCTIONS: dict[bytes, Function] = commands(
+    {
+        "expire": _expire("expire", 1000, relative=True),
+        "pexpire": _expire("pexpire", 1, relative=True),
+        "expireat": _expire("expireat", 1000, relative=False),
+        "pexpireat": _expire("pexpireat", 1, relative=False),
+        "ttl": _left(1000, relative=True),
+        "pttl": _left(1, relative=True),
+        "expiretime": _left(1000, relative=False),
+        "pexpiretime": _left(1, relative=False),
+        "persist": persist,
+    }
 )

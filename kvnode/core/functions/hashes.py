@@ -24,7 +24,7 @@ from kvnode.core.functions.content import (
     Pairs,
     Problem,
     Refused,
-    table,
+    commands,
     wrong_number,
 )
 from kvnode.core.functions.numbers import added, cursor_in, integer, real, real_sum
@@ -179,20 +179,22 @@ def hincrbyfloat(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(total, _set(content, (args[0], total))[1])
 
 
-FUNCTIONS: dict[bytes, Function] = table(
-    (b"HGET", hget, 1, 1),
-    (b"HMGET", hmget, 1, None),
-    (b"HGETALL", hgetall, 0, 0),
-    (b"HKEYS", hkeys, 0, 0),
-    (b"HVALS", hvals, 0, 0),
-    (b"HLEN", hlen, 0, 0),
-    (b"HEXISTS", hexists, 1, 1),
-    (b"HSTRLEN", hstrlen, 1, 1),
-    (b"HSCAN", hscan, 1, None),
-    (b"HSET", hset, 2, None),
-    (b"HMSET", hmset, 2, None),
-    (b"HSETNX", hsetnx, 2, 2),
-    (b"HDEL", hdel, 1, None),
-    (b"HINCRBY", hincrby, 2, 2),
-    (b"HINCRBYFLOAT", hincrbyfloat, 2, 2),
+FUNCTIONS: dict[bytes, Function] = commands(
+    {
+        "hget": hget,
+        "hmget": hmget,
+        "hgetall": hgetall,
+        "hkeys": hkeys,
+        "hvals": hvals,
+        "hlen": hlen,
+        "hexists": hexists,
+        "hstrlen": hstrlen,
+        "hscan": hscan,
+        "hset": hset,
+        "hmset": hmset,
+        "hsetnx": hsetnx,
+        "hdel": hdel,
+        "hincrby": hincrby,
+        "hincrbyfloat": hincrbyfloat,
+    }
 )

@@ -20,7 +20,7 @@ from kvnode.core.functions.content import (
     Outcome,
     Problem,
     Refused,
-    table,
+    commands,
 )
 from kvnode.core.functions.expiry import UNITS, chosen_expiry, options
 from kvnode.core.functions.numbers import INT_MIN, added, integer, real, real_sum
@@ -177,23 +177,25 @@ def incrbyfloat(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(total, content._replace(value=total))
 
 
-FUNCTIONS: dict[bytes, Function] = table(
-    (b"GET", get, 0, 0),
-    (b"STRLEN", strlen, 0, 0),
-    (b"GETRANGE", getrange, 2, 2),
-    (b"SUBSTR", getrange, 2, 2),
-    (b"SET", set_value, 1, None),
-    (b"SETNX", setnx, 1, 1),
-    (b"SETEX", setex, 2, 2),
-    (b"PSETEX", psetex, 2, 2),
-    (b"GETSET", getset, 1, 1),
-    (b"GETDEL", getdel, 0, 0),
-    (b"GETEX", getex, 0, None),
-    (b"APPEND", append, 1, 1),
-    (b"SETRANGE", setrange, 2, 2),
-    (b"INCR", incr, 0, 0),
-    (b"DECR", decr, 0, 0),
-    (b"INCRBY", incrby, 1, 1),
-    (b"DECRBY", decrby, 1, 1),
-    (b"INCRBYFLOAT", incrbyfloat, 1, 1),
+FUNCTIONS: dict[bytes, Function] = commands(
+    {
+        "get": get,
+        "strlen": strlen,
+        "getrange": getrange,
+        "substr": getrange,
+        "set": set_value,
+        "setnx": setnx,
+        "setex": setex,
+        "psetex": psetex,
+        "getset": getset,
+        "getdel": getdel,
+        "getex": getex,
+        "append": append,
+        "setrange": setrange,
+        "incr": incr,
+        "decr": decr,
+        "incrby": incrby,
+        "decrby": decrby,
+        "incrbyfloat": incrbyfloat,
+    }
 )

@@ -1,0 +1,4 @@
+"""What nodes and clients know alike of Redis.
+
+commands.py   the table of commands: arguments, keys, and whether each writes
+"""

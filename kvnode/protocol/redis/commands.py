@@ -1,0 +1,201 @@
+"""The table of Redis commands: how many arguments each takes, where its keys are, whether it writes.
+
+Promises: the figures are those of Redis 7.2, because client libraries route and check by them. A
+command is declared here alone: the arity of its function, whether that needs a round of consensus,
+and the role for a command on keys follow from its row. Never: says what a command does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class Spec(NamedTuple):
+    """One row of the table."""
+
+    name: str
+    """In lower case; a subcommand stands behind its command and a bar."""
+    arity: int
+    """How many words it has, with its name; negative for at least so many."""
+    flags: tuple[str, ...]
+    first: int
+    """Where the first key is; 0 without keys."""
+    last: int
+    """Where the last one is; -1 for the end."""
+    step: int
+    group: str
+    summary: str
+    numkeys: int = 0
+    """Where a number stands that says how many further keys follow it; 0 without one."""
+
+    def counts(self, command: Sequence[bytes]) -> bool:
+        """Whether a command has the right number of words."""
+        return len(command) == self.arity or len(command) >= -self.arity > 0
+
+    def keys(self, command: Sequence[bytes]) -> list[bytes]:
+        """The keys in a command."""
+        end = self.last + 1 if self.last >= 0 else len(command) + self.last + 1
+        keys = list(command[self.first : end : self.step]) if self.first else []
+        if self.numkeys and (count := command[self.numkeys]).isdigit() and len(count) < 10:
+            keys += command[self.numkeys + 1 : self.numkeys + 1 + int(count)]
+        return keys
+
+
+TABLE = """
+get           2 readonly,fast  1  1 1 string      The value of a key
+set          -3 write          1  1 1 string      Sets a value, with conditions and a time to live
+setnx         3 write,fast     1  1 1 string      Sets a value where there is none
+setex         4 write          1  1 1 string      Sets a value that lives for some seconds
+psetex        4 write          1  1 1 string      Sets a value that lives for some milliseconds
+getset        3 write,fast     1  1 1 string      Sets a value and returns the old one
+getdel        2 write,fast     1  1 1 string      Deletes a value and returns it
+getex        -2 write,fast     1  1 1 string      Returns a value and changes its time to live
+mget         -2 readonly,fast  1 -1 1 string      The values of several keys
+mset         -3 write          1 -1 2 string      Sets several keys at once
+msetnx       -3 write          1 -1 2 string      Sets several keys if none has a value
+append        3 write,fast     1  1 1 string      Adds to the end of a value
+strlen        2 readonly,fast  1  1 1 string      The length of a value
+getrange      4 readonly       1  1 1 string      A part of a value
+substr        4 readonly       1  1 1 string      A part of a value
+setrange      4 write          1  1 1 string      Overwrites a part of a value
+incr          2 write,fast     1  1 1 string      Adds one
+decr          2 write,fast     1  1 1 string      Subtracts one
+incrby        3 write,fast     1  1 1 string      Adds a number
+decrby        3 write,fast     1  1 1 string      Subtracts a number
+incrbyfloat   3 write,fast     1  1 1 string      Adds a number with a fraction
+lcs          -3 readonly       1  2 1 string      What two values have in common
+setbit        4 write          1  1 1 bitmap      Sets a bit and returns the old one
+getbit        3 readonly,fast  1  1 1 bitmap      One bit of a value
+bitcount     -2 readonly       1  1 1 bitmap      Counts the bits that are set
+bitpos       -3 readonly       1  1 1 bitmap      Finds the first bit that is 0 or 1
+del          -2 write          1 -1 1 generic     Deletes keys
+unlink       -2 write,fast     1 -1 1 generic     Deletes keys
+exists       -2 readonly,fast  1 -1 1 generic     Counts the keys that have a value
+touch        -2 readonly,fast  1 -1 1 generic     Counts the keys that have a value
+type          2 readonly,fast  1  1 1 generic     The type of a value
+rename        3 write          1  2 1 generic     Moves a value to another key
+renamenx      3 write,fast     1  2 1 generic     Moves a value to a key that has none
+copy         -3 write          1  2 1 generic     Copies a value to another key
+randomkey     1 readonly       0  0 0 generic     Some key
+keys          2 readonly       0  0 0 generic     All keys that match a pattern
+scan         -2 readonly       0  0 0 generic     The keys, page by page
+expire       -3 write,fast     1  1 1 generic     Sets a time to live in seconds
+pexpire      -3 write,fast     1  1 1 generic     Sets a time to live in milliseconds
+expireat     -3 write,fast     1  1 1 generic     Sets when a value ends, in seconds
+pexpireat    -3 write,fast     1  1 1 generic     Sets when a value ends, in milliseconds
+ttl           2 readonly,fast  1  1 1 generic     How many seconds a value has left
+pttl          2 readonly,fast  1  1 1 generic     How many milliseconds a value has left
+expiretime    2 readonly,fast  1  1 1 generic     When a value ends, in seconds
+pexpiretime   2 readonly,fast  1  1 1 generic     When a value ends, in milliseconds
+persist       2 write,fast     1  1 1 generic     Removes a time to live
+wait          3 -              0  0 0 generic     How many copies have the writes of this connection
+object       -2 -              0  0 0 generic     What Redis would tell about a value
+object|encoding 3 readonly     2  2 1 generic     How Redis would store a value
+object|freq     3 readonly     2  2 1 generic     An error, because no frequency is kept
+object|idletime 3 readonly     2  2 1 generic     Always 0
+object|refcount 3 readonly     2  2 1 generic     Always 1
+hset         -4 write,fast     1  1 1 hash        Sets fields
+hmset        -4 write,fast     1  1 1 hash        Sets fields
+hsetnx        4 write,fast     1  1 1 hash        Sets a field that is not there
+hget          3 readonly,fast  1  1 1 hash        The value of a field
+hmget        -3 readonly,fast  1  1 1 hash        The values of several fields
+hgetall       2 readonly       1  1 1 hash        All fields and values
+hkeys         2 readonly       1  1 1 hash        All fields
+hvals         2 readonly       1  1 1 hash        All values
+hlen          2 readonly,fast  1  1 1 hash        How many fields there are
+hexists       3 readonly,fast  1  1 1 hash        Whether there is a field
+hstrlen       3 readonly,fast  1  1 1 hash        The length of the value of a field
+hdel         -3 write,fast     1  1 1 hash        Deletes fields
+hincrby       4 write,fast     1  1 1 hash        Adds a number to a field
+hincrbyfloat  4 write,fast     1  1 1 hash        Adds a number with a fraction to a field
+hscan        -3 readonly       1  1 1 hash        The fields that match a pattern
+multi         1 fast           0  0 0 transactions Begins a transaction
+exec          1 -              0  0 0 transactions Carries out a transaction
+discard       1 fast           0  0 0 transactions Drops a transaction
+watch        -2 fast           1 -1 1 transactions Makes the next transaction depend on a key
+unwatch       1 fast           0  0 0 transactions Forgets all watched keys
+ping         -1 fast           0  0 0 connection  Answers PONG, or the argument
+echo          2 fast           0  0 0 connection  Answers the argument
+quit         -1 fast           0  0 0 connection  Closes the connection
+reset         1 fast           0  0 0 connection  Makes the connection as if it were new
+hello        -1 fast           0  0 0 connection  Chooses the version of the protocol
+auth         -2 fast           0  0 0 connection  Logs in, on a node with keys
+select        2 fast           0  0 0 connection  Chooses database 0, the only one
+client       -2 -              0  0 0 connection  What the node knows of its clients
+client|id       2 -            0  0 0 connection  The number of this connection
+client|getname  2 -            0  0 0 connection  The name of this connection
+client|setname  3 -            0  0 0 connection  Names this connection
+client|setinfo  4 -            0  0 0 connection  Tells which library the client uses
+client|list    -2 admin        0  0 0 connection  All connections of this node
+client|info     2 -            0  0 0 connection  This connection
+client|kill    -3 admin        0  0 0 connection  Closes connections
+client|no-evict 3 admin        0  0 0 connection  Accepted, and changes nothing
+client|no-touch 3 -            0  0 0 connection  Accepted, and changes nothing
+client|reply    3 -            0  0 0 connection  Turns replies on or off
+client|tracking -3 -           0  0 0 connection  Accepts OFF only
+client|getredir 2 -            0  0 0 connection  Always -1, because nothing is tracked
+dbsize        1 readonly,fast  0  0 0 server      How many keys there are
+time          1 fast           0  0 0 server      The time of day of the node
+info         -1 -              0  0 0 server      Facts about the node
+flushdb      -1 write          0  0 0 server      Deletes all keys, where the operator allows it
+flushall     -1 write          0  0 0 server      Deletes all keys, where the operator allows it
+debug        -2 admin          0  0 0 server      For tests, on nodes that allow faults
+config       -2 -              0  0 0 server      The settings that tools ask for
+config|get   -3 admin          0  0 0 server      Settings that match a pattern
+config|set   -4 admin          0  0 0 server      Accepts only what is set already
+config|resetstat 2 admin       0  0 0 server      Sets the counters of INFO to 0
+command      -1 -              0  0 0 server      The commands, as client libraries read them
+command|count   2 -            0  0 0 server      How many commands there are
+command|docs   -2 -            0  0 0 server      What commands do
+command|info   -2 -            0  0 0 server      Arguments and keys of commands
+command|list   -2 -            0  0 0 server      The names of all commands
+command|getkeys -3 -           0  0 0 server      The keys in a command
+function     -2 -              0  0 0 scripting   Functions of users, of which there are none
+function|flush -2 write        0  0 0 scripting   Deletes all of none
+function|list  -2 -            0  0 0 scripting   An empty list
+cluster      -2 -              0  0 0 cluster     Which node has which keys
+cluster|slots   2 -            0  0 0 cluster     Owners of each range of slots
+cluster|shards  2 -            0  0 0 cluster     Owners of each range of slots, with more about them
+cluster|nodes   2 -            0  0 0 cluster     All nodes, a line for each
+cluster|info    2 -            0  0 0 cluster     The state of the cluster
+cluster|keyslot 3 -            0  0 0 cluster     The slot of a key
+cluster|myid    2 -            0  0 0 cluster     The name of this node
+cluster|countkeysinslot 3 -    0  0 0 cluster     How many keys a slot has
+readonly      1 fast           0  0 0 cluster     Answers reads here, whichever node is the better one
+readwrite     1 fast           0  0 0 cluster     Takes READONLY back
+asking        1 fast           0  0 0 cluster     Accepted, and changes nothing
+kv.mode      -1 fast           0  0 0 kv          The mode of this connection, or another one
+kv.order     -1 fast           0  0 0 kv          Whether commands on different keys keep their order
+kv.explain    2 readonly       1  1 1 kv          Where a key lives, and what each owner holds of it
+kv.story      1 -              0  0 0 kv          How the last command of this connection went
+kv.siblings   2 readonly       1  1 1 kv          All values that concurrent writes left under a key
+"""
+"""Name, arity, flags, first key, last key, step, group, and what it does. `keys@2` stands for the flag
+`movablekeys`, with the place of the number of keys."""
+
+
+def _spec(line: str) -> Spec:
+    name, arity, flags, first, last, step, group, summary = line.split(maxsplit=7)
+    flags, _, numkeys = flags.replace("keys@", "movablekeys@").partition("@")
+    return Spec(
+        name=name,
+        arity=int(arity),
+        flags=() if flags == "-" else tuple(flags.split(",")),
+        first=int(first),
+        last=int(last),
+        step=int(step),
+        group=group,
+        summary=summary,
+        numkeys=int(numkeys or 0),
+    )
+
+
+SPECS = {spec.name: spec for spec in map(_spec, TABLE.strip().splitlines())}
+TOP = {name: spec for name, spec in SPECS.items() if "|" not in name}
+"""Without the subcommands."""
+PARENTS = {name.partition("|")[0] for name in SPECS if "|" in name}
+SPECS |= {
+    f"{name}|help": _spec(f"{name}|help 2 - 0 0 0 {TOP[name].group} These lines")
+    for name in PARENTS
+}
