@@ -17,6 +17,7 @@ import re
 import sys
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
 from typing import Any, Generic, TextIO, TypeAlias, TypeVar
 
 import msgspec
@@ -140,6 +141,10 @@ def word(raw: bytes) -> str:
     )
 
 
+DATABASE = ContextVar("database", default=0)
+"""The `--db` of the running command, which the commands that it suggests have, too."""
+
+
 def suggest(template: str, *values: object) -> str:
     """A command for the user to paste, such as that of a `next:` line.
 
@@ -158,9 +163,14 @@ def suggest(template: str, *values: object) -> str:
     assert len(words) == template.count("{}"), template
     parts = re.fullmatch(r"(.*?kvctl(?: \w[\w-]*)+ )(\{\}.*?)((?: --?[\w-]+ [\w{}]+)*)", template)
     if parts is None or "{}" in parts[1] or not re.match(r"(\$?')?-.", words[0]):
-        return filled(template)
-    command, arguments, options = map(filled, parts.groups())
-    return f"{command.rstrip()}{options} -- {arguments}"
+        line = filled(template)
+    else:
+        command, arguments, options = map(filled, parts.groups())
+        line = f"{command.rstrip()}{options} -- {arguments}"
+    about_keys = re.search("kvctl (get|put|delete|scan|convert|explain|why|watch) ", template)
+    if about_keys and DATABASE.get() and "--db" not in template:
+        return line.replace(about_keys[0], f"{about_keys[0]}--db {DATABASE.get()} ", 1)
+    return line
 
 
 def lines_of(text: str) -> str:

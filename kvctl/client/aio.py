@@ -14,6 +14,7 @@ The operations on keys are in `operations_async.py`.
 from __future__ import annotations
 
 import asyncio
+import copy
 import time
 from collections.abc import Callable, Iterable
 from types import TracebackType
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING, Concatenate, ParamSpec, Self, TypeVar
 from kvctl.client import endpoints as where
 from kvctl.client import requests
 from kvctl.client.call import Call
-from kvctl.client.errors import KvError
+from kvctl.client.errors import Invalid, KvError
 from kvctl.client.operations_async import AsyncOperations
 from kvctl.client.pool_async import AsyncPool
 from kvctl.client.requests import Key
@@ -58,8 +59,10 @@ class AsyncClient(AsyncOperations):
         *,
         session: bool = True,
         key: KeyPath = None,
+        db: int = 0,
     ) -> None:
         """Name the nodes to connect to. The arguments are those of `Client`."""
+        self._db = requests.database_of(db)
         self._timeout = timeout
         self._times = requests.times_of(timeout)
         found = where.resolve(endpoints)
@@ -68,6 +71,11 @@ class AsyncClient(AsyncOperations):
 
     async def __aenter__(self) -> Self:
         await self._pool.open()
+        try:
+            self.database(self._db)
+        except Invalid:
+            self._pool.close()
+            raise
         return self
 
     async def __aexit__(
@@ -81,6 +89,18 @@ class AsyncClient(AsyncOperations):
     async def close(self) -> None:
         """Close the connections. A second call does nothing."""
         self._pool.close()
+
+    @property
+    def db(self) -> int:
+        """The database of this client's keys."""
+        return self._db
+
+    def database(self, db: int) -> Self:
+        """A client for another database. It shares these connections: closing one closes both."""
+        other = copy.copy(self)
+        self._pool.check()
+        other._db = requests.database_of(db, self._pool.session)
+        return other
 
     def typed(
         self, kind: type[T], *, mode: str | None = None, join: Callable[[list[T]], T] | None = None
@@ -110,7 +130,7 @@ class AsyncClient(AsyncOperations):
         """
         from kvctl.client.admin.cluster_async import AsyncAdmin
 
-        return AsyncAdmin(self._pool, self._times)
+        return AsyncAdmin(self._pool, self._times, self._db)
 
     # ---- inside ----------------------------------------------------------------------------
 
@@ -144,6 +164,7 @@ class AsyncClient(AsyncOperations):
         self._pool.check()
         seconds, grace, ms = self._times if timeout is None else requests.times_of(timeout)
         session = self._pool.session
+        session.db = self._db
         ask = make(session, ms, *args, **options)
         pinned = requests.pin(session, via) if via else ""
         call = Call(ask, time.monotonic() + seconds, pinned, None, grace)

@@ -15,6 +15,7 @@ This file adds the connection, and many keys at once.
 
 from __future__ import annotations
 
+import copy
 import time
 from collections.abc import Callable, Iterable
 from types import TracebackType
@@ -23,7 +24,7 @@ from typing import TYPE_CHECKING, Concatenate, ParamSpec, Self, TypeVar
 from kvctl.client import endpoints as where
 from kvctl.client import requests
 from kvctl.client.call import Call
-from kvctl.client.errors import KvError
+from kvctl.client.errors import Invalid, KvError
 from kvctl.client.operations import Operations
 from kvctl.client.pool import Pool
 from kvctl.client.pump import CONNECT_S, POLL_MS
@@ -67,14 +68,17 @@ class Client(Operations, DeprecatedMembers):
         *,
         session: bool = True,
         key: KeyPath = None,
+        db: int = 0,
     ) -> None:
         """Connect to any of the nodes `HOST:PORT,...`. Raises `NoEndpoint` after two seconds.
 
         Without `endpoints` the client connects where the command line would. `timeout` is for each
         call, in seconds. With `session=False` each write stands alone, as if it came from a client
         of its own. `key` is the key file for a cluster with keys; without it the client takes the
-        one that the command line would. Raises `Refused` if the nodes do not accept it.
+        one that the command line would. Raises `Refused` if the nodes do not accept it. `db` is the
+        database of its keys, from 0 to 15.
         """
+        self._db = requests.database_of(db)
         self._timeout = timeout
         self._times = requests.times_of(timeout)
         found = where.resolve(endpoints)
@@ -82,8 +86,23 @@ class Client(Operations, DeprecatedMembers):
         self._pool = Pool(
             where.dialled(found.addresses), ordered=session, key=find_key(key, found.addresses)
         )
-        with self._pool.take(CONNECT_S):
-            pass
+        try:
+            self.database(db)
+        except Invalid:
+            self.close()
+            raise
+
+    @property
+    def db(self) -> int:
+        """The database of this client's keys."""
+        return self._db
+
+    def database(self, db: int) -> Self:
+        """A client for another database. It shares these connections: closing one closes both."""
+        other = copy.copy(self)
+        with self._pool.take(CONNECT_S) as pump:
+            other._db = requests.database_of(db, pump.session)
+        return other
 
     def typed(
         self, kind: type[T], *, mode: str | None = None, join: Callable[[list[T]], T] | None = None
@@ -113,7 +132,7 @@ class Client(Operations, DeprecatedMembers):
         """
         from kvctl.client.admin.cluster import Admin
 
-        return Admin(self._pool, self._times)
+        return Admin(self._pool, self._times, self._db)
 
     # ---- many keys -------------------------------------------------------------------------
 
@@ -130,6 +149,7 @@ class Client(Operations, DeprecatedMembers):
         seconds, grace, ms = self._times if timeout is None else requests.times_of(timeout)
         with self._pool.take(seconds) as pump:
             session = pump.session
+            session.db = self._db
             pinned = requests.pin(session, via)
             for key in keys:
                 try:
@@ -163,6 +183,7 @@ class Client(Operations, DeprecatedMembers):
         seconds, grace, ms = self._times if timeout is None else requests.times_of(timeout)
         with self._pool.take(seconds) as pump:
             session = pump.session
+            session.db = self._db
             ask = make(session, ms, *args, **options)
             pinned = requests.pin(session, via) if via else ""
             call = Call(ask, time.monotonic() + seconds, pinned, None, grace)

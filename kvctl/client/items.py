@@ -13,6 +13,7 @@ from functools import cached_property
 from msgspec import Struct
 
 from kvctl.client.errors import Conflict, KvError
+from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import Story
 from kvnode.protocol.types import (
     HASH,
@@ -23,6 +24,12 @@ from kvnode.protocol.types import (
     time_to_wall,
     unpack_meta,
 )
+
+
+def _context(db: int, key: bytes, past: Past) -> str:
+    from kvnode.protocol.context import encode_context
+
+    return encode_context(stored_key(db, key) if db else key, past)
 
 
 class Sibling(Struct, frozen=True):
@@ -58,9 +65,16 @@ class Item:
     """What a read found under a key."""
 
     def __init__(
-        self, key: bytes, record: bytes, story: Story | None = None, *, register: bool = False
+        self,
+        key: bytes,
+        record: bytes,
+        story: Story | None = None,
+        *,
+        register: bool = False,
+        db: int = 0,
     ) -> None:
         self.key = key
+        self.db = db
         self.story = story
         self.register = register
         """Whether the key was found to belong to mode `strong`. A scan, or a read that names another
@@ -119,9 +133,9 @@ class Item:
     @cached_property
     def context(self) -> str:
         """What this read has seen. Give it to the next put or delete of the key."""
-        from kvnode.protocol.context import encode_context, join
+        from kvnode.protocol.context import join
 
-        return encode_context(self.key, join(self.record))
+        return _context(self.db, self.key, join(self.record))
 
     def __repr__(self) -> str:
         values = [sibling.value for sibling in self.siblings]
@@ -152,8 +166,10 @@ class Written:
         story: Story | None = None,
         *,
         register: bool = False,
+        db: int = 0,
     ) -> None:
         self.key = key
+        self.db = db
         self.acked = acked
         self.w = w
         self.story = story
@@ -164,9 +180,7 @@ class Written:
     @cached_property
     def context(self) -> str:
         """A context that covers this write and everything it replaced."""
-        from kvnode.protocol.context import encode_context
-
-        return encode_context(self.key, self._past)
+        return _context(self.db, self.key, self._past)
 
     def __repr__(self) -> str:
         return f"Written({self.key!r}, acked={self.acked}, w={self.w})"

@@ -18,6 +18,7 @@ from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.limits import meta_problem, pair_problem
+from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.transactions import KeyStep, Transact, transaction_problem
@@ -61,6 +62,16 @@ def key_bytes(key: Key) -> bytes:
     if len(raw) > config.KEY_BYTES_MAX:
         raise Invalid(f"the key is {len(raw)} bytes long, the most is {config.KEY_BYTES_MAX}")
     return raw
+
+
+def database_of(db: int, session: Session | None = None) -> int:
+    """The number of a database. Raises `Invalid` if it is none, or the session's nodes lack it."""
+    if type(db) is not int or not 0 <= db < config.DATABASES:
+        raise Invalid(f"a database is a number from 0 to {config.DATABASES - 1}, not {db!r}")
+    if session is not None and session.welcome is not None and db >= session.welcome.databases:
+        text = f"{session.welcome.node} runs version {session.welcome.version}"
+        raise Invalid(f"{text}, which has only database 0", "upgrade the nodes")
+    return db
 
 
 def count_of(asked: Count, letter: str) -> int:
@@ -211,6 +222,7 @@ def get(
         timeout_ms=timeout_ms,
         story=story,
         follow=mode is None and count in (DEFAULT, MAJORITY),
+        db=session.db,
     )
 
 
@@ -260,7 +272,7 @@ def put(
         lasts_ms = min(max(1, expires_at - session.wall_ms()), config.TTL_MS_MAX)
     # A register orders its writes itself, and needs only an id that no other write has.
     strong = mode == "strong"
-    past = {} if strong or if_absent or siblings else _past_of(raw, encoded)
+    past = {} if strong or if_absent or siblings else _past_of(session.db, raw, encoded)
     name = session.name(raw, past, alone=strong)
     ask = m.Put(
         rid=session.next_rid(),
@@ -279,6 +291,7 @@ def put(
         meta=meta,
         expires_at=expires_at if ttl is None else 0,
         follow=mode is None and count in (DEFAULT, MAJORITY) and not siblings,
+        db=session.db,
     )
     problem = session.welcome and pair_problem(ask, session.welcome.max_pair_bytes)
     if problem and meta and problem == meta_problem(ask.value, meta):
@@ -318,7 +331,7 @@ def _ttl_ms(ttl: float) -> int:
     return max(1, int(ttl * 1000))
 
 
-def _past_of(key: bytes, token: bytes) -> Past | None:
+def _past_of(db: int, key: bytes, token: bytes) -> Past | None:
     """The versions that a context covers, None without a context.
 
     A token that is no context of this key covers nothing. The node will refuse it and say why.
@@ -328,7 +341,7 @@ def _past_of(key: bytes, token: bytes) -> Past | None:
     from kvnode.protocol.context import BadContext, decode_context
 
     try:
-        return decode_context(key, token)
+        return decode_context(stored_key(db, key) if db else key, token)
     except BadContext:
         return {}
 
@@ -340,7 +353,9 @@ def item_of(call: Call) -> Item:
     if isinstance(outcome, KvError):
         raise outcome.about(call.ask.key)
     assert isinstance(outcome, m.Got)
-    return Item(call.ask.key, outcome.record, outcome.story, register=outcome.register)
+    return Item(
+        call.ask.key, outcome.record, outcome.story, register=outcome.register, db=call.ask.db
+    )
 
 
 def found(item: Item) -> Item:
@@ -361,7 +376,9 @@ def written_of(call: Call) -> Written:
     if call.ask.author:
         past[call.ask.author] = call.ask.number
     strong = outcome.register or call.ask.mode == STRONG
-    return Written(call.ask.key, outcome.acked, outcome.w, past, outcome.story, register=strong)
+    return Written(
+        call.ask.key, outcome.acked, outcome.w, past, outcome.story, register=strong, db=call.ask.db
+    )
 
 
 def several(keys: Iterable[Key]) -> Iterable[Key]:
@@ -415,7 +432,7 @@ class Transacting:
     def read(self, session: Session, timeout_ms: int) -> Transact:
         """The request for the version and the value of each key."""
         steps = [KeyStep(k, f) for k in self._keys.values() for f in (b"kv:version", b"kv:read")]
-        return Transact(session.next_rid(), tuple(steps), timeout_ms)
+        return Transact(session.next_rid(), tuple(steps), timeout_ms, db=session.db)
 
     def values(self, call: Call) -> dict[Key, bytes | None]:
         """What that request has found. Raises the error it failed with."""
@@ -440,7 +457,7 @@ class Transacting:
             steps.append(KeyStep(self._keys[key], b"kv:write", (a_value(value), *numbers)))
             if problem := meta_problem(value, kind):
                 raise Invalid(problem).about(self._keys[key])
-        return Transact(session.next_rid(), tuple(steps), timeout_ms, self._versions)
+        return Transact(session.next_rid(), tuple(steps), timeout_ms, self._versions, db=session.db)
 
     @staticmethod
     def replies(call: Call) -> list[Any] | None:
@@ -464,11 +481,13 @@ class Pages:
             raise Invalid(f"limit is a number of keys, not {limit!r}")
         self._left = limit
         self._after = key_bytes(after) if after else b""
+        self._db = 0
         self.done = limit is not None and limit <= 0
 
     def ask(self, session: Session, timeout_ms: int) -> m.Scan:
         """The request for the next page."""
         page = config.SCAN_PAGE_MAX if self._left is None else min(self._left, config.SCAN_PAGE_MAX)
+        self._db = session.db
         return m.Scan(
             rid=session.next_rid(),
             after=self._after,
@@ -476,6 +495,7 @@ class Pages:
             limit=page,
             r=self._r,
             timeout_ms=timeout_ms,
+            db=session.db,
         )
 
     def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:
@@ -486,7 +506,10 @@ class Pages:
             raise outcome
         assert isinstance(outcome, m.Scanned)
         registers = set(outcome.registers)
-        items = [Item(row.key, row.record, register=row.key in registers) for row in outcome.rows]
+        items = [
+            Item(row.key, row.record, register=row.key in registers, db=self._db)
+            for row in outcome.rows
+        ]
         items = [item for item in items if deleted or item.found]
         if self._left is not None:
             items = items[: self._left]

@@ -68,6 +68,8 @@ class Session:
     def __init__(self, endpoints: tuple[str, ...], first_rid: int, author: Author) -> None:
         """`author` is who this client is to the replicas: it gives each write its name."""
         self.author = author
+        self.db = 0
+        """The database of the requests that are made now."""
         self.now = 0.0
         """The time, in seconds of any steady clock."""
         self.ring: Ring | None = None

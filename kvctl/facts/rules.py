@@ -135,7 +135,7 @@ def findings(
     return advised
 
 
-def modes(strays: Sequence[bytes], unseen: str = "") -> Finding:
+def modes(strays: Sequence[bytes], unseen: str = "", db: int = 0) -> Finding:
     """The rule that no strong key has a value of mode `eventual` beside it. This alone is judged by
     a scan. unseen: which keys that scan has left out.
     """
@@ -144,7 +144,8 @@ def modes(strays: Sequence[bytes], unseen: str = "") -> Finding:
         return Finding("modes", OK, f"no strong key has a value of mode eventual beside it{rest}")
     names = ", ".join(map(show, strays[:STRAYS_NAMED])) + ", ..." * (len(strays) > STRAYS_NAMED)
     text = f"values of mode eventual stand beside {tally(len(strays), 'strong key')}: {names}{rest}"
-    return Finding("modes", WARN, text, suggest("kvctl convert {}", strays[0]))
+    option = f" --db {db}" if db else ""
+    return Finding("modes", WARN, text, suggest("kvctl convert {}" + option, strays[0]))
 
 
 def worst_first(found: Iterable[Finding]) -> list[Finding]:

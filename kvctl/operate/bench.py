@@ -285,6 +285,7 @@ class Bench:
             r=self._plan.r,
             mode=self._mode,
             timeout_ms=self._timeout_ms,
+            db=self._client.db,
         )
 
     def _put(self, index: int, read: Item | None = None) -> m.Put:
@@ -298,6 +299,7 @@ class Bench:
             w=self._plan.w,
             mode=self._mode,
             timeout_ms=self._timeout_ms,
+            db=self._client.db,
             context=b"" if read is None else read.context.encode(),
             author=name.author,
             number=name.number,
@@ -330,7 +332,7 @@ class Bench:
         """Send the second half of a read-modify-write."""
         if not isinstance(call.outcome, m.Got) or not isinstance(call.ask, m.Get):
             return self._ended(call)
-        read = Item(call.ask.key, call.outcome.record)
+        read = Item(call.ask.key, call.outcome.record, db=call.ask.db)
         second = Call(self._put(self._index(call.ask.key), read), call.deadline, notify=self._ended)
         second.due = call.due
         return self._session.start(second)

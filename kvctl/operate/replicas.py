@@ -23,6 +23,8 @@ def explain_sides(client: Client, key: bytes) -> list[Explained]:
     """
     ring = client.admin.ring()
     owners = ring.owner_ids(partition_of(key, ring.q))
-    replies = client.admin.ask_each(lambda rid, _: Explain(rid, key, GATHER_MS), owners, ANSWER_S)
+    replies = client.admin.ask_each(
+        lambda rid, _: Explain(rid, key, GATHER_MS, client.db), owners, ANSWER_S
+    )
     sides = [reply for owner in owners if isinstance(reply := replies.get(owner), Explained)]
     return sides or [client.admin.explain(key)]

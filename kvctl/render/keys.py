@@ -239,6 +239,8 @@ def export_line(item: Item, beside: Sequence[Sibling] = ()) -> Object:
     line: Object = {"key": key["key"]}
     if key["key_encoding"] != "utf-8":
         line["key_encoding"] = key["key_encoding"]
+    if item.db:
+        line["db"] = item.db
     if item.register:
         line["register"] = True
     values = [export_value(sibling) for sibling in item.siblings]

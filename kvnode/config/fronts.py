@@ -15,9 +15,6 @@ FRONT_TIMEOUT_MS = 2_000
 """How long a node works on a command. After that its client is told that the outcome is unknown, or
 that too few owners answered."""
 
-CURSORS_MAX = 10_000
-"""Places of scans that a node remembers. A client that comes back later has to begin anew."""
-
 UNSENT_BYTES_MAX = 1024 * 1024
 """A client that leaves more replies than this unread is not listened to until it reads them."""
 

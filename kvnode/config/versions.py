@@ -11,6 +11,15 @@ from __future__ import annotations
 KEY_BYTES_MAX = 1024
 """Longest key. A longer one is refused as invalid."""
 
+DATABASES = 16
+"""How many databases there are, numbered from 0."""
+
+KEY_HEADER_BYTES = 6
+"""What a key of another database than 0 is stored with (`protocol/redis/databases.py`)."""
+
+STORED_KEY_BYTES_MAX = KEY_BYTES_MAX + KEY_HEADER_BYTES
+"""Longest key that a decoder accepts."""
+
 PAIR_BYTES_CEILING = 1_000_000
 """Greatest `max_pair_bytes` that an operator may set: it bounds the size of frames."""
 

@@ -7,6 +7,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     node.py        the door: `begin`, `receive` once a message, `end`. Start reading here
     driver.py      runs one turn after another, on real and on simulated disks and wires
     judge.py       drops messages that cannot be true, before any mechanism sees them
+    databases.py   gives the requests of clients their stored keys
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key
     shaping.py     wires the mechanisms of `topology`

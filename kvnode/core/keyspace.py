@@ -32,6 +32,7 @@ from kvnode.core.state.modes import strong_value
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import as_read, held_of, merge
 from kvnode.protocol.messages import Condition, Error, Failed, Get, Got, Put
+from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, Address, Millis, Record
 
@@ -127,9 +128,10 @@ def _in_strong(ask: Get | Put) -> Get | Put:
     return replace(ask, mode=STRONG, condition=condition, follow=follow, force=False)
 
 
-def _convert(key: bytes) -> str:
+def _convert(stored: bytes) -> str:
     """The command that converts a key. A transaction has several keys, so it names this one."""
-    text = key.decode("utf-8", "surrogateescape")
+    db, key = split_key(stored)
+    text, option = key.decode("utf-8", "surrogateescape"), f"--db {db} " * bool(db)
     if not text.isprintable() or "KEY" in text:
-        return "kvctl convert KEY"
-    return f"kvctl convert {'-- ' * text.startswith('-')}{shlex.quote(text)}"
+        return f"kvctl convert {option}KEY"
+    return f"kvctl convert {option}{'-- ' * text.startswith('-')}{shlex.quote(text)}"

@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from kvnode import config
+from kvnode.core.databases import ABOUT_KEYS, with_stored_keys
 from kvnode.core.healing.differing import Differing
 from kvnode.core.healing.hints import Hints
 from kvnode.core.healing.wiring import Healing
@@ -383,6 +384,8 @@ class Node:
                 handler = self._from_node.get(kind)
             else:
                 handler = self._from_client.get(kind)
+                if kind in ABOUT_KEYS and not (message := with_stored_keys(local, sender, message)):
+                    continue
             if handler is None:
                 local.ignore("out_of_place")
                 continue

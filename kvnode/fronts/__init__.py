@@ -14,6 +14,8 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     guarded.py       connections of a node with keys: each command passes the guard first
     commands.py      a Redis command's row in the table of `protocol/redis`; COMMAND and HELP
     keyed.py         Redis commands on keys, as requests to the node
+    scans.py         commands about all keys: SCAN, KEYS, DBSIZE, FLUSHDB
+    databases.py     the stored keys of a command; MOVE and COPY
     transaction.py   MULTI and EXEC as one request
     answers.py       replies that need neither node nor connection: settings, users, names
     resp.py          the Redis protocol: bytes to commands, replies to bytes

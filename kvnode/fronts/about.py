@@ -40,6 +40,7 @@ class Visitor(NamedTuple):
     name: bytes
     address: str
     library: Mapping[bytes, bytes]
+    db: int = 0
 
 
 class Guests(Protocol):
@@ -236,4 +237,4 @@ def _line(visitor: Visitor) -> str:
     name = visitor.name.decode("latin-1")
     told = [b"%b=%b" % (word, visitor.library.get(word, b"")) for word in (b"lib-name", b"lib-ver")]
     library = b" ".join(told).decode("latin-1")
-    return f"id={visitor.number} addr={visitor.address} name={name} db=0 {library}\n"
+    return f"id={visitor.number} addr={visitor.address} name={name} db={visitor.db} {library}\n"

@@ -21,7 +21,7 @@ REDIS_VERSION = "7.2.4"
 SETTINGS = {
     "appendfsync": "always",
     "appendonly": "yes",
-    "databases": "1",
+    "databases": str(config.DATABASES),
     "maxmemory": "0",
     "maxmemory-policy": "noeviction",
     "proto-max-bulk-len": str(config.BULK_BYTES_MAX),
@@ -48,7 +48,6 @@ HTTP = {b"post", b"host:"}
 """Words that end a connection. Any web page can make a browser send a request here, and its body must
 not be taken for commands."""
 
-NO_DATABASE = Problem("ERR DB index is out of range")
 NO_PASSWORD = Problem(
     "ERR AUTH <password> called without any password configured for the default user. "
     "Are you sure your configuration is correct?"

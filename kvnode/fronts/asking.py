@@ -48,9 +48,12 @@ class Together(Struct, frozen=True, gc=False):
 
 
 class Walk(NamedTuple):
-    """One page of the keys. The answer is the next cursor, 0 at the end, and a tuple of keys."""
+    """One page of the keys. The answer is its last key, empty at the end, and a tuple of keys."""
 
+    db: int = 0
+    after: bytes = b""
     cursor: int = 0
+    """A client's cursor, in place of `after`."""
     most: int = 10
     """About how many keys to look at."""
     pattern: bytes = b"*"
@@ -58,9 +61,11 @@ class Walk(NamedTuple):
     kind: bytes = b""
     """Only keys of this type, as TYPE names it; empty for all."""
     anywhere: bool = False
-    """Begin at a random place instead of the cursor."""
+    """Begin at a random place instead."""
     shuffled: bool = False
     """Give the keys in random order."""
+    ends_alive: bool = False
+    """End the page with a key that has a value, if there is one: a tombstone may soon be gone."""
 
 
 class Ask(NamedTuple):

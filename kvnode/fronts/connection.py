@@ -37,6 +37,8 @@ class Connection(ABC):
         """Which connection of the node this is."""
         self.name = b""
         """What the client calls itself, if its protocol lets it."""
+        self.db = 0
+        """The database of its keys."""
         self.library: dict[bytes, bytes] = {}
         """What CLIENT SETINFO told: `lib-name` and `lib-ver`."""
         self._pipeline = Pipeline()

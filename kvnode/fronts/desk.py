@@ -7,7 +7,7 @@ clock.
     Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
     Run INCR     ─► Put, with the function ─► Written ─► what the function answered
     Together     ─► Transact              ─► Written  ─► the replies of all its runs
-    Walk         ─► Scan                  ─► Scanned  ─► a cursor and some keys
+    Walk         ─► Scan                  ─► Scanned  ─► some keys, and where to go on
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
 Reads and plain writes follow the mode of their key (`core/keyspace.py`). Of siblings a client is shown
@@ -31,6 +31,7 @@ from kvnode.fronts import stories
 from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
+from kvnode.protocol.redis.databases import STORED, key_problem
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
@@ -51,36 +52,6 @@ Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 ToNode: TypeAlias = m.Get | m.Put | m.Transact | m.Scan | m.Explain
 
 
-class Cursors:
-    """Where the scans of all clients of a node are. A cursor is a number, and a place is a key."""
-
-    def __init__(self, rng: Random) -> None:
-        self._rng = rng
-        self._after: dict[int, bytes] = {}
-
-    def mark(self, after: bytes) -> int:
-        """A cursor for the keys after this one. The oldest cursors are forgotten."""
-        if len(self._after) >= config.CURSORS_MAX:
-            del self._after[next(iter(self._after))]
-        cursor = self._rng.getrandbits(48) | 1
-        self._after[cursor] = after
-        return cursor
-
-    def after(self, cursor: int) -> bytes | None:
-        """Where a cursor is; None for one that is not known here."""
-        return self._after.get(cursor) if cursor else b""
-
-    def random_place(self) -> bytes:
-        """A place to begin anywhere. Every second time that is the beginning: most keys are text, and
-        many places lie behind the last one.
-        """
-        return self._rng.choice((b"", self._rng.randbytes(2)))
-
-    def shuffled(self, keys: list[bytes]) -> list[bytes]:
-        """These keys in random order."""
-        return self._rng.sample(keys, len(keys))
-
-
 class Errand(Struct, frozen=True, gc=False):
     """What is to be done for a client now."""
 
@@ -93,9 +64,9 @@ class Errand(Struct, frozen=True, gc=False):
 class Desk:
     """The questions of one connection to the node."""
 
-    def __init__(self, connection: Connection, cursors: Cursors, tell: Tell) -> None:
+    def __init__(self, connection: Connection, rng: Random, tell: Tell) -> None:
         self.connection = connection
-        self._cursors = cursors
+        self._rng = rng
         self._tell = tell
         self._asked: dict[int, tuple[Question, Reply]] = {}
         """Request id -> the question, and its reply if that is known already."""
@@ -161,10 +132,10 @@ class Desk:
         match question:
             case Ask(b"KV.SIBLINGS" | b"KV.EXPLAIN", (key,)) if problem := no_key(key):
                 return problem
-            case Walk(cursor, most):
-                after = self._rest(cursor, question)
-                if after is None:
-                    return Problem("ERR invalid cursor")
+            case Walk(db, after, cursor, most):
+                if question.anywhere:
+                    # Half the time the beginning: most keys are text, and most places lie behind it.
+                    after = self._rng.choice((b"", self._rng.randbytes(2)))
                 limit = min(max(most, 1), config.SCAN_PAGE_MAX)
                 message: ToNode = m.Scan(
                     rid=rid,
@@ -173,13 +144,20 @@ class Desk:
                     limit=limit,
                     r=DEFAULT,
                     timeout_ms=config.FRONT_TIMEOUT_MS,
+                    db=db,
+                    cursor=cursor,
                 )
             case Ask(b"KV.SIBLINGS", (key,)):
                 message = m.Get(
-                    rid=rid, key=key, r=DEFAULT, mode=EVENTUAL, timeout_ms=config.FRONT_TIMEOUT_MS
+                    rid=rid,
+                    key=key,
+                    r=DEFAULT,
+                    mode=EVENTUAL,
+                    timeout_ms=config.FRONT_TIMEOUT_MS,
+                    db=STORED,
                 )
             case Ask(b"KV.EXPLAIN", (key,)):
-                message = m.Explain(rid=rid, key=key, timeout_ms=config.FRONT_TIMEOUT_MS)
+                message = m.Explain(rid=rid, key=key, timeout_ms=config.FRONT_TIMEOUT_MS, db=STORED)
             case Ask(b"KV.STORY"):
                 self._remembers = True
                 return stories.told(self._story)
@@ -190,8 +168,8 @@ class Desk:
 
     def _run(self, rid: int, run: Run, wall: WallMillis) -> ToNode | Reply:
         """The same for one function of one key."""
-        if not 0 < len(run.key) <= config.KEY_BYTES_MAX:
-            return no_key(run.key)
+        if not 0 < len(run.key) <= config.KEY_BYTES_MAX and (problem := no_key(run.key)):
+            return problem
         known: Reply = None
         if run.function in READS:
             message: ToNode = m.Get(
@@ -202,6 +180,7 @@ class Desk:
                 timeout_ms=config.FRONT_TIMEOUT_MS,
                 story=self._remembers,
                 follow=run.mode == STRONG,
+                db=STORED,
             )
         elif run.mode == STRONG:
             message = self._put(rid, run)
@@ -225,6 +204,7 @@ class Desk:
             timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) // 2,
             watched=together.watched,
             pipelined=together.pipelined,
+            db=STORED,
         )
         if problem := next(filter(None, map(no_key, ask.keys)), None):
             return problem
@@ -253,6 +233,7 @@ class Desk:
                 args=tuple(run.args),
                 story=self._remembers,
                 follow=True,
+                db=STORED,
             )
         return m.Put(
             rid=rid,
@@ -265,10 +246,8 @@ class Desk:
             if content.expires_at
             else 0,
             story=self._remembers,
+            db=STORED,
         )
-
-    def _rest(self, cursor: int, walk: Walk) -> bytes | None:
-        return self._cursors.random_place() if walk.anywhere else self._cursors.after(cursor)
 
     # ---- what came back --------------------------------------------------------------------
 
@@ -290,23 +269,24 @@ class Desk:
                 return Problem("ERR the node gave an answer that nobody expected")
 
     def _page(self, told: m.Scanned, walk: Walk, wall: WallMillis) -> Reply:
-        found = []
+        found, last = [], told.after
         for row in told.rows:
             content = newest(row.record, wall)
+            if walk.ends_alive and content.value is not None:
+                last = row.key
             kind = apply(b"TYPE", (), content, wall).reply
             wanted = not walk.kind or getattr(kind, "text", "").encode() == walk.kind
             if wanted and content.value is not None and matches(walk.pattern, row.key):
                 found.append(row.key)
         if walk.shuffled:
-            found = self._cursors.shuffled(found)
-        return (self._cursors.mark(told.after) if told.more else 0, tuple(found))
+            self._rng.shuffle(found)
+        return (last if told.more else b"", tuple(found))
 
 
 def no_key(key: bytes) -> Problem | None:
-    """Why these bytes cannot be a key; None if they can."""
-    if 0 < len(key) <= config.KEY_BYTES_MAX:
-        return None
-    return Problem(f"ERR a key has 1 to {config.KEY_BYTES_MAX} bytes here, this one has {len(key)}")
+    """Why these bytes cannot be a stored key; None if they can."""
+    problem = key_problem(STORED, key)
+    return Problem(f"ERR {problem}") if problem else None
 
 
 def as_given(run: Run, record: bytes, wall: WallMillis) -> Reply:

@@ -27,10 +27,11 @@ from kvnode.fronts.asking import (
     problem_among,
 )
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.keyed import flush
+from kvnode.fronts.databases import in_database
 from kvnode.fronts.memctext import CommandLine, Lines, error_line
 from kvnode.fronts.meta import META
 from kvnode.fronts.pipeline import Packer
+from kvnode.fronts.scans import flush
 from kvnode.fronts.tally import Tally
 
 MEMCACHED_VERSION = "1.6.18"
@@ -73,6 +74,8 @@ class MemcachedConnection(Connection):
             self._pipeline.add(self._stats(tuple(line.words[1:])), show)
         else:
             request, packer = _read(line)
+            if line.words[:1] != [b"flush_all"]:  # which has stored keys already
+                request = in_database(request, 0)
             self._pipeline.add(request, partial(self._counted, request, packer))
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
@@ -226,7 +229,7 @@ def _with_number(function: bytes) -> Callable[[Words], Request]:
 def _flush_all(words: Words) -> Request:
     if words and signed(words[0], BAD_EXPIRY) != 0:
         return Known(NO_DELAY)
-    return flush()
+    return flush(0)
 
 
 def _verbosity(words: Words) -> Request:

@@ -20,14 +20,15 @@ from kvnode import config
 from kvnode.core.functions import FUNCTIONS, Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer
-from kvnode.fronts import answers
+from kvnode.fronts import answers, databases, scans
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, first_problem
 from kvnode.fronts.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.keyed import SPECIAL, count_in_slot, flush, in_mode, request_of
+from kvnode.fronts.keyed import SPECIAL, in_mode, request_of
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.resp import NULL_ARRAY, Command, Requests, pack
 from kvnode.fronts.transaction import transaction
+from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import MODES, STRONG
 
@@ -44,8 +45,6 @@ ASKED = {
     "config",
     "debug",
     "info",
-    "kv.explain",
-    "kv.siblings",
     "kv.story",
     "time",
     "wait",
@@ -103,6 +102,7 @@ class RedisConnection(Connection):
         """The state of a new connection, and after RESET."""
         self.name = b""
         self.library = {}
+        self.db = 0
         self.version = 2
         """Of the protocol."""
         self.mode = self._first_mode
@@ -149,7 +149,10 @@ class RedisConnection(Connection):
         plain = PLAIN.get(command[0])
         if plain and self._queue is None and plain.counts(command):
             # The short way for nearly all commands; what follows would come to the same.
-            run: Request = Run(command[1], command[0].upper(), tuple(command[2:]), self.mode)
+            key = command[1]
+            if self.db or key >= MARK:
+                key = stored_key(self.db, key)
+            run: Request = Run(key, command[0].upper(), tuple(command[2:]), self.mode)
             if self.mode != STRONG and "readonly" not in plain.flags:
                 run = in_mode(run, self.mode, reads=False)
             self._pipeline.add(run, self._packer())
@@ -206,7 +209,7 @@ class RedisConnection(Connection):
                 return Known(help_of(parent))
             if parent in ASKED:
                 return Ask(parent.upper().encode(), tuple(command[1:]))
-            request = request_of(spec, command[1:])
+            request = databases.in_database(request_of(spec, command[1:]), self.db)
             return in_mode(request, self.mode, reads="readonly" in spec.flags)
         try:
             return own(command[1 + ("|" in spec.name) :])
@@ -252,12 +255,20 @@ class RedisConnection(Connection):
             "command|info": lambda args: Known(describe((b"INFO", *args))),
             "command|list": lambda args: Known(describe((b"LIST", *args))),
             "command|getkeys": lambda args: Known(describe((b"GETKEYS", *args))),
-            "flushall": self._flush,
-            "flushdb": self._flush,
+            "flushall": lambda args: self._flush(args, STORED),
+            "flushdb": lambda args: self._flush(args, self.db),
+            "scan": lambda args: scans.scan(args, self.db),
+            "keys": lambda args: scans.keys(args, self.db),
+            "dbsize": lambda args: scans.dbsize(args, self.db),
+            "randomkey": lambda args: scans.randomkey(args, self.db),
+            "copy": lambda args: in_mode(databases.copy(args, self.db), self.mode, reads=False),
+            "move": lambda args: in_mode(databases.move(args, self.db), self.mode, reads=False),
+            "kv.explain": lambda args: Ask(b"KV.EXPLAIN", (stored_key(self.db, args[0]),)),
+            "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
             "function|flush": lambda args: Known(OK),
             "function|list": lambda args: Known(()),
             "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
-            "cluster|countkeysinslot": lambda args: count_in_slot(integer(args[0])),
+            "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
             "cluster|slots": lambda args: self._follow(b"SLOTS"),
             "cluster|shards": lambda args: self._follow(b"SHARDS"),
             "readonly": lambda args: self._read(anywhere=True),
@@ -309,7 +320,8 @@ class RedisConnection(Connection):
             raise Refused(answers.NO_PASSWORD if user is None else answers.WRONG_PASSWORD)
 
     def _select(self, args: Args) -> Request:
-        return Known(OK if integer(args[0]) == 0 else answers.NO_DATABASE)
+        self.db = databases.database_in(args[0])
+        return Known(OK)
 
     def _set_name(self, args: Args) -> Request:
         answers.check_name(args[0], "Client names")
@@ -346,11 +358,11 @@ class RedisConnection(Connection):
         self._follows = True
         return Ask(b"CLUSTER", (word,))
 
-    def _flush(self, args: Args) -> Request:
+    def _flush(self, args: Args, db: int) -> Request:
         """FLUSHALL and FLUSHDB [ASYNC|SYNC]: it has ended when it answers, in any case."""
         if len(args) > 1 or (args and args[0].upper() not in {b"ASYNC", b"SYNC"}):
             return Known(SYNTAX)
-        return flush()
+        return scans.flush(db)
 
     def _read(self, *, anywhere: bool) -> Request:
         self._reads_anywhere = anywhere
@@ -403,7 +415,8 @@ class RedisConnection(Connection):
         if self._queue is not None:
             return Known(Problem("ERR WATCH inside MULTI is not allowed"))
         watched = self._watched
-        keys = [key for key in dict.fromkeys(args) if key not in watched]
+        named = dict.fromkeys([stored_key(self.db, key) for key in args])
+        keys = [key for key in named if key not in watched]
         if not keys:
             return Known(OK)
         watched.update(dict.fromkeys(keys))

@@ -101,7 +101,7 @@ class CopyRegisters(Wire, frozen=True, tag=73):
     """Asks for the registers above a key that both members keep, because the sender lost its own."""
 
     rid: Rid
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
     partitions: Partitions = ()
     """The partitions whose registers were lost; empty for all that both share."""
 
@@ -128,7 +128,7 @@ class RegistersCopied(Wire, frozen=True, tag=74):
 
     rid: Rid
     rows: Annotated[tuple[RegisterRow, ...], Meta(max_length=config.REGISTERS_PAGE)]
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
     floors: tuple[Floor, ...] = ()
     """The floors of these partitions: on the last page, and on each one where owners are many."""
     lost: Partitions = ()

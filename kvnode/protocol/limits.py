@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
+from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import HASH, LEASE_BITS, STRING, unpack_meta
@@ -15,7 +16,9 @@ from kvnode.protocol.types import HASH, LEASE_BITS, STRING, unpack_meta
 
 def pair_problem(ask: Put, limit: int) -> str:
     """What is wrong with a key and its value, as a sentence; empty when they can be stored."""
-    size = len(ask.key) + (len(ask.value) if ask.value is not None else 0)
+    size = len(ask.key if ask.db >= 0 else client_key(ask.key)) + (
+        len(ask.value) if ask.value is not None else 0
+    )
     if size > limit:
         return f"key and value are {size} bytes together, the most is {limit}"
     return meta_problem(ask.value, ask.meta) if ask.meta else ""

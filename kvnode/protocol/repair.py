@@ -122,8 +122,8 @@ class CompareKeys(Wire, frozen=True, tag=57):
     """Asks for every record that is different, even if the sender's looks newer."""
     registers: Annotated[tuple[Accepting, ...], Meta(max_length=config.EXCHANGE_KEYS_MAX)] = ()
     """All registers that the sender holds there."""
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)] = b""
-    until: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)] = b""
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
+    until: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
     """If these are not empty, only keys above the first and up to the second are compared: there
     are too many for one message."""
 

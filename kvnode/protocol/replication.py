@@ -115,10 +115,12 @@ class ScanReplica(Wire, frozen=True, tag=46):
 
     rid: Rid
     epoch: int
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
-    prefix: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
+    prefix: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
     limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
     strays: bool = False
+    cursor: Annotated[int, Meta(ge=0)] = 0
+    """Ask for no page, but for the key that this cursor names, as `end`."""
 
 
 class ReplicaScanned(Wire, frozen=True, tag=47):
@@ -129,7 +131,7 @@ class ReplicaScanned(Wire, frozen=True, tag=47):
     more: bool
     """Whether there may be more after this page."""
     registers: Annotated[tuple[RegisterRow, ...], Meta(max_length=config.SCAN_PAGE_MAX)] = ()
-    end: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)] = b""
+    end: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
     """If there may be more: the last key of the page, shown or not. Empty for that of the last row.
     """
     lost: Partitions = ()

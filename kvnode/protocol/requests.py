@@ -14,6 +14,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
+from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.transactions import Transact
@@ -48,6 +49,8 @@ class Get(Wire, frozen=True, tag=2):
     """Use the mode of the key. `mode` is then for a key that has none yet (`core/keyspace.py`)."""
     force: bool = False
     """Act on the versions, or in mode `strong` on the register, whatever mode the key has."""
+    db: Database = 0
+    """The database of the key (`redis/databases.py`)."""
 
 
 class Put(Wire, frozen=True, tag=3):
@@ -91,7 +94,8 @@ class Put(Wire, frozen=True, tag=3):
     for nodes that do not know this field."""
     follow: bool = False
     force: bool = False
-    """These two are as in `Get`."""
+    db: Database = 0
+    """These three are as in `Get`."""
 
     def expiry(self, wall: int) -> int:
         """When the value expires if it is written at this wall time; 0 for never."""
@@ -102,13 +106,16 @@ class Scan(Wire, frozen=True, tag=4):
     """Asks for one page of keys in byte order, each merged from `r` owners."""
 
     rid: Rid
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
-    prefix: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)]
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
+    prefix: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
     limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
     r: int
     timeout_ms: Count
     strays: bool = False
     """Ask for no rows, but for the strong keys that have values of mode `eventual`, too."""
+    db: Database = 0
+    cursor: Count = 0
+    """In place of `after`: a cursor of Redis' SCAN. If it names no key, the scan begins anew."""
 
 
 class Explain(Wire, frozen=True, tag=5):
@@ -117,6 +124,7 @@ class Explain(Wire, frozen=True, tag=5):
     rid: Rid
     key: WireKey
     timeout_ms: Count
+    db: Database = 0
 
 
 class Status(Wire, frozen=True, tag=6):
@@ -301,6 +309,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """The node's steady clock, in which a client gives the deadline of a put."""
     date_ms: Count = 0
     """The time of day, which dates the names of writes; 0 if this node does not know it now."""
+    databases: Count = 1
+    """How many it has. A node that has one ignores `db` in a request."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

@@ -191,7 +191,7 @@ class AskBatch(Wire, frozen=True, tag=89):
     partition: Count
     leaf: Count
     bytes_max: Count
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)] = b""
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
     """The last key of that leaf that the sender has already; empty for none."""
 
 
@@ -210,7 +210,7 @@ class Batch(Wire, frozen=True, tag=90):
     """About how many bytes come after this batch."""
     damaged: tuple[WireKey, ...] = ()
     """Keys in these leaves whose registers the source cannot read."""
-    after: Annotated[bytes, Meta(max_length=config.KEY_BYTES_MAX)] = b""
+    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
     """If `leaf` is too large for one batch: its last key in this one."""
 
 

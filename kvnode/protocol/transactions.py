@@ -11,6 +11,7 @@ from typing import Annotated, ClassVar
 from msgspec import Meta, Struct, field
 
 from kvnode import config
+from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.types import STRONG, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
@@ -47,6 +48,7 @@ class Transact(Wire, frozen=True, tag=35):
     pipelined: bool = False
     """The steps need only take effect in their order, and the client can send them one by one if they
     are refused. So reads take no lock, and a conflict is not tried again."""
+    db: Database = 0
 
     mode: ClassVar[int] = STRONG
 

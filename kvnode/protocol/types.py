@@ -63,7 +63,7 @@ NO_BALLOT = Ballot(0, 0)
 AUTHOR_BIT = 1 << 63
 """Set in the id of every author, and of no actor."""
 
-WireKey: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=config.KEY_BYTES_MAX)]
+WireKey: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=config.STORED_KEY_BYTES_MAX)]
 Value: TypeAlias = Annotated[bytes, Meta(max_length=config.PAIR_BYTES_CEILING)]
 
 EVENTUAL, QUORUM, STRONG = 0, 1, 2

@@ -22,7 +22,7 @@ from random import Random
 from kvnode import config
 from kvnode.fronts.about import Visitor
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.desk import Cursors, Desk, Tell
+from kvnode.fronts.desk import Desk, Tell
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
@@ -143,7 +143,9 @@ class Guest:
         except OSError:
             host, port = "gone", 0
         address = address_text(host, port)
-        return Visitor(connection.number, connection.name, address, connection.library)
+        return Visitor(
+            connection.number, connection.name, address, connection.library, connection.db
+        )
 
 
 class Doors:
@@ -164,7 +166,7 @@ class Doors:
         self.guests: dict[ClientId, Guest] = {}
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
-        self._cursors = Cursors(rng)
+        self._rng = rng
         self._admit = admit
         self._tell = tell
         self._number = 0
@@ -284,7 +286,7 @@ class Doors:
                 tune(connection)
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
-            desk = Desk(door.speaks(self._number), self._cursors, self._tell)
+            desk = Desk(door.speaks(self._number), self._rng, self._tell)
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)

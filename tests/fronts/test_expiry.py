@@ -9,7 +9,7 @@ from random import Random
 from kvnode.config import TTL_MS_MAX
 from kvnode.core.functions import Problem, Simple
 from kvnode.core.functions.packing import unpack_reply
-from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.desk import Desk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Get, Got
 from kvnode.protocol.types import decode_record
@@ -21,7 +21,7 @@ def test_a_value_that_the_owners_show_has_not_expired_by_the_clock_of_the_door()
     """The node that is asked is two seconds ahead. By way of another node the same client would be
     given the value a moment later.
     """
-    desk = Desk(RedisConnection(1), Cursors(Random(1)), lambda *_: Problem("ERR"))
+    desk = Desk(RedisConnection(1), Random(1), lambda *_: Problem("ERR"))
     output = b""
     for line in (b"GET k\r\n", b"STRLEN j\r\n"):
         desk.connection.receive(line)

@@ -15,8 +15,11 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
+from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.resp import pack
+from kvnode.protocol.redis.databases import STORED
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict
 
@@ -271,10 +274,10 @@ def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
     asked: list[Question] = []
     answers = {
         Ask(b"FLUSHALL"): OK,
-        Walk(0, config.FLUSH_KEYS): (7, (b"a", b"b")),
+        Walk(STORED, most=config.FLUSH_KEYS): (b"b", (b"a", b"b")),
         Run(b"a", b"DEL"): 1,
         Run(b"b", b"DEL"): 1,
-        Walk(7, config.FLUSH_KEYS): (0, ()),
+        Walk(STORED, b"b", most=config.FLUSH_KEYS): (b"", ()),
     }
     while not (due := connection.take()).output:
         for number, question in due.questions:
@@ -288,7 +291,7 @@ def test_a_flush_that_fails_after_its_first_page_does_not_say_that_nothing_was_d
     """Some keys are gone."""
     connection = RedisConnection(1)
     connection.receive(b"FLUSHALL\r\n")
-    for number, answer in enumerate([OK, (7, (b"a",)), 1, DOWN]):
+    for number, answer in enumerate([OK, (b"a", (b"a",)), 1, DOWN]):
         connection.take()
         connection.answer(number, answer)
     assert connection.take().output.startswith(b"-UNSURE")
@@ -310,7 +313,7 @@ def test_a_scan_passes_over_what_is_deleted() -> None:
     """Ever larger steps until a key is found, but never without end: the client asks again then."""
     connection = RedisConnection(1)
 
-    def scan(*pages: tuple[int, tuple[bytes, ...]]) -> tuple[list[int], bytes]:
+    def scan(*pages: tuple[bytes, tuple[bytes, ...]]) -> tuple[list[int], bytes]:
         """How many keys the node was asked to look at, and the reply."""
         connection.receive(b"SCAN 0\r\n")
         looked = []
@@ -321,29 +324,27 @@ def test_a_scan_passes_over_what_is_deleted() -> None:
             connection.answer(number, page)
         return looked, connection.take().output
 
-    assert scan((5, ()), (6, ()), (7, (b"a",))) == (
-        [10, 40, 160],
-        b"*2\r\n$1\r\n7\r\n*1\r\n$1\r\na\r\n",
-    )
-    assert scan((5, ()), (0, ())) == ([10, 40], b"*2\r\n$1\r\n0\r\n*0\r\n")
-    looked, reply = scan(*[(5, ())] * 5)
-    assert (looked[-1], reply) == (config.WALK_KEYS, b"*2\r\n$1\r\n5\r\n*0\r\n")
+    cursor = b"%d" % cursor_of(b"c")
+    assert scan((b"a", ()), (b"b", ()), (b"c", (b"c",))) == ([10, 40, 160], pack((cursor, (b"c",))))
+    assert scan((b"a", ()), (b"", ())) == ([10, 40], b"*2\r\n$1\r\n0\r\n*0\r\n")
+    looked, reply = scan(*[(b"c", ())] * 5)
+    assert (looked[-1], reply) == (config.WALK_KEYS, pack((cursor, ())))
 
 
 def test_a_random_key_is_found_wherever_the_keys_are() -> None:
     """Behind a random place there may be none, or only deleted ones."""
     connection = RedisConnection(1)
 
-    def ask(*pages: tuple[int, tuple[bytes, ...]]) -> bytes:
+    def ask(*pages: tuple[bytes, tuple[bytes, ...]]) -> bytes:
         connection.receive(b"RANDOMKEY\r\n")
         for page in pages:
             ((number, _),) = connection.take().questions
             connection.answer(number, page)
         return connection.take().output
 
-    assert ask((0, (b"b", b"a"))) == b"$1\r\nb\r\n"
-    assert ask((5, ()), (0, ()), (0, (b"a",))) == b"$1\r\na\r\n"
-    assert ask((0, ()), (0, ())) == b"$-1\r\n"
+    assert ask((b"", (b"b", b"a"))) == b"$1\r\nb\r\n"
+    assert ask((b"a", ()), (b"", ()), (b"", (b"a",))) == b"$1\r\na\r\n"
+    assert ask((b"", ()), (b"", ())) == b"$-1\r\n"
 
 
 # ---- commands that meet each other, or fail in part --------------------------------------------

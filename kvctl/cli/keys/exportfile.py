@@ -31,6 +31,7 @@ import msgspec
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.output import Json, Object, show, to_json, utc
+from kvnode import config
 from kvnode.protocol.types import decode_record
 
 if TYPE_CHECKING:
@@ -51,8 +52,18 @@ class Exported(NamedTuple):
     """Values that were written in another mode, if the key is a register."""
 
 
+def databases(client: Client) -> Iterator[Client]:
+    """A client for each database that the cluster has."""
+    for db in range(config.DATABASES):
+        try:
+            one = client.database(db)
+        except Invalid:  # nodes of a release with one database
+            return
+        yield one
+
+
 def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
-    """Every key with a value, in byte order. Raises the error of a key that cannot be read.
+    """Every key of a database with a value, in byte order. Raises the error of a key that cannot be read.
 
     A scan shows what a register accepted last, which may never be chosen. So registers are read
     again in mode `strong`. So are tombstones: one may be such a proposal, over a chosen value.
@@ -70,7 +81,7 @@ def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
                 yield Exported(chosen, _plain_values(client, item))
             elif item.register:
                 if plain := _plain_values(client, item):
-                    item = Item(item.key, b"")
+                    item = Item(item.key, b"", db=item.db)
                     item.siblings = plain
                     yield Exported(item)
             elif item.found:

@@ -32,7 +32,7 @@ DEPTH_MAX = 64
 EXCERPT = 60
 """How many characters of a bad line are shown."""
 VALUE_FIELDS = ("value", "encoding", "expires_at", "kind", "flags", "lease")
-COLUMNS = ("key", "key_encoding", "register", *VALUE_FIELDS)
+COLUMNS = ("key", "key_encoding", "db", "register", *VALUE_FIELDS)
 FIELDS = (*COLUMNS, "siblings", "beside")
 KINDS = {"string": STRING, "hash": HASH}
 _TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
@@ -49,6 +49,7 @@ class Line(Struct, frozen=True):
     """Whether the key is to be written in mode `strong`."""
     beside: int = 0
     """How many values of another mode stood beside the register. They cannot be written."""
+    db: int = 0
 
 
 class Members(tuple[tuple[str, Any], ...]):
@@ -161,7 +162,7 @@ def _line(key: bytes, fields: Mapping[str, object], wall_ms: int) -> Line:
             f"it has {len(values)} siblings; puts can leave {config.SIBLINGS_MAX} at most"
         )
     alive = tuple(each for each in values if not 0 < each.expires_at <= wall_ms)
-    return Line(key, alive, register, len(beside))
+    return Line(key, alive, register, len(beside), _database(fields.get("db")))
 
 
 def _values(fields: Mapping[str, object], name: str, shared: Mapping[str, object]) -> list[Sibling]:
@@ -211,6 +212,13 @@ def _bytes(text: str, encoding: object, what: str) -> bytes:
                 raise Invalid(f"the {what} is not base64: {error}") from None
         case other:
             raise Invalid(f"the {what}'s encoding must be utf-8 or base64, not {excerpt(other)!r}")
+
+
+def _database(given: object) -> int:
+    text = "0" if given is None else str(given).removesuffix(".0")
+    if text not in map(str, range(config.DATABASES)):
+        raise Invalid(f"db is a number from 0 to {config.DATABASES - 1}, not {excerpt(text)!r}")
+    return int(text)
 
 
 def _truth(given: object) -> bool:

@@ -55,16 +55,25 @@ def export(
         ),
     ] = None,
 ) -> None:
-    """Print keys and values as JSON Lines, for `kvctl import`. They are in byte order."""
-    from kvctl.cli.keys.exportfile import exported, write_export
+    """Print keys and values as JSON Lines, for `kvctl import`. They are in byte order.
+
+    Without --db it prints all databases, one after the other.
+    """
+    from kvctl.cli.keys.exportfile import databases, exported, write_export
     from kvctl.render.keys import export_line, scan_row, scan_table
 
     if file == "":
         raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
+    sources = list(databases(client)) if ctl.shared.db is None else [client]
+    if file is None and ctl.form_given in ("table", "wide", "tsv", "name"):
+        for other in sources[1:]:
+            if any(other.scan(key_bytes(prefix), 1)):
+                ctl.note(f"database {other.db} is left out: a table shows one, as --db says")
+        del sources[1:]
 
     def counted(tick: Callable[[int], None]) -> Iterator[Exported]:
-        for one in exported(client, key_bytes(prefix)):
+        for one in (one for source in sources for one in exported(source, key_bytes(prefix))):
             if one.beside:
                 what = "a register with values of another mode beside it, which import cannot write"
                 ctl.note(f"key '{show(one.item.key)}': {what}")
@@ -111,11 +120,12 @@ def import_(
     """Write the keys of an export, a JSON array, or a CSV or TSV file. It may be gzipped.
 
     Bad lines are reported and skipped: exit 9. What has expired is not written. After Ctrl-C,
-    --from goes on.
+    --from goes on. Each key goes to the database that its line names; with --db the keys of one
+    database go to that one.
     """
     from kvctl.cli.keys.importfile import entries
 
-    work = Importing(None if dry_run else ctl.client(), begin)
+    work = Importing(None if dry_run else ctl.client(), begin, ctl.shared.db)
     started = time.monotonic()
     failed, kind, maybe_applied = 0, KvError, False
     with ExitStack() as stack:
@@ -140,9 +150,9 @@ def import_(
             error.message = f"{'stdin' if file == '-' else file}: {error.message} ({done})"
             raise
         except KeyboardInterrupt:
-            ctl.note(
-                f"stopped: {suggest('kvctl import {} --from {}', file, work.next_line)} goes on"
-            )
+            option = "" if ctl.shared.db is None else f" --db {ctl.shared.db}"
+            again = suggest("kvctl import {} --from {}" + option, file, work.next_line)
+            ctl.note(f"stopped: {again} goes on")
             raise
     show_summary(ctl, work, failed, dry_run, round((time.monotonic() - started) * 1000))
     if failed:
@@ -182,7 +192,11 @@ def show_summary(ctl: Ctl, work: Importing, failed: int, dry_run: bool, took_ms:
 class Importing:
     """An import under way: which lines are written, and which is the next one."""
 
-    def __init__(self, client: Client | None, begin: int) -> None:
+    def __init__(self, client: Client | None, begin: int, target: int | None = None) -> None:
+        """`target` is the database for all keys; None for that of each line."""
+        self._target = target
+        self._db: int | None = None
+        """The database that the last line named."""
         self._client = client
         """None for a trial, which writes nothing."""
         self._begin = begin
@@ -203,6 +217,14 @@ class Importing:
             except Invalid as error:
                 yield entry, error
                 continue
+            if self._db not in (None, line.db):
+                if self._target is not None:
+                    text = f"it is of database {line.db}, and earlier lines are of {self._db}"
+                    yield entry, Invalid(f"{text}: --db takes the keys of one").about(line.key)
+                    continue
+                yield from self._flush()
+                self.next_line = entry.line
+            self._db = line.db
             if not line.values and not line.beside:
                 self.expired += 1
                 yield entry, None
@@ -234,11 +256,14 @@ class Importing:
         """
         errors: dict[bytes, KvError] = {}
         place = 0
-        while self._client is not None and lines:
+        if self._client is None or not lines:
+            return errors
+        client = self._client.database(lines[0].db if self._target is None else self._target)
+        while lines:
             lines = [line for line in lines if place < len(line.values) and line.key not in errors]
             for mode, strong in (("eventual", False), ("strong", True)):
                 pairs = {line.key: line.values[place] for line in lines if line.register == strong}
-                results = self._client.put_many(pairs, mode=mode, siblings=place > 0)
+                results = client.put_many(pairs, mode=mode, siblings=place > 0)
                 errors |= {key: e for key in pairs if isinstance(e := results[key], KvError)}
             place += 1
         return errors

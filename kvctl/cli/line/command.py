@@ -1,6 +1,6 @@
 """How a function becomes a command, with the options that all commands share.
 
-Promises: `-o`, `--json`, `--connect` and `--timeout` work before and after every command, and
+Promises: `-o`, `--json`, `--connect`, `--timeout` and `--db` work before and after every command, and
 always mean the same.
 
     @command(app)                                  the decorator adds the shared options, and takes
@@ -40,6 +40,7 @@ CONNECT = Annotated[
 TIMEOUT = Annotated[
     str | None, typer.Option("--timeout", metavar="TIME", help="Deadline of a request: 2s, 500ms.")
 ]
+DB = Annotated[str | None, typer.Option("--db", metavar="N", help="The database of keys: 0 to 15.")]
 HEADER = Annotated[
     bool | None,
     typer.Option("--header/--no-header", help="Name the columns (default: on a terminal)."),
@@ -52,6 +53,7 @@ SHARED = {
     "as_json": JSON,
     "connect": CONNECT,
     "timeout": TIMEOUT,
+    "db": DB,
     "header": HEADER,
 }
 
@@ -131,10 +133,11 @@ def group(help_text: str) -> typer.Typer:
         as_json: JSON = False,
         connect: CONNECT = None,
         timeout: TIMEOUT = None,
+        db: DB = None,
         header: HEADER = None,
     ) -> None:
         given = {"output": output, "as_json": as_json, "connect": connect, "timeout": timeout}
-        settled(context, given | {"header": header})
+        settled(context, given | {"header": header, "db": db})
 
     before.__annotations__ = {"context": typer.Context} | SHARED
     app.callback()(before)

@@ -17,6 +17,7 @@ from kvctl.cli.line.settings import Setting, read_setting
 from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client.endpoints import NoHome, home, raise_if_stopped, resolve
 from kvctl.client.errors import Refused
+from kvnode.config import DATABASES
 
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
@@ -60,6 +61,7 @@ class Shared:
         self.output: str | None = None
         self.connect: str | None = None
         self.timeout: str | None = None
+        self.db: int | None = None
         self.coordinator = ""
         """The node that answered for the last request about a key, as far as it was told."""
         self.header: bool | None = None
@@ -73,6 +75,7 @@ class Shared:
         connect: str | None,
         timeout: str | None,
         header: bool | None = None,
+        db: str | None = None,
     ) -> None:
         """Take the options of one place in the command line. Raises `Usage`."""
         if as_json and output not in (None, "json"):
@@ -82,6 +85,10 @@ class Shared:
         self.connect = connect if connect is not None else self.connect
         self.timeout = timeout if timeout is not None else self.timeout
         self.header = header if header is not None else self.header
+        if db is not None:
+            if db not in map(str, range(DATABASES)):
+                raise Usage(f"--db is a number from 0 to {DATABASES - 1}, not {db!r}")
+            self.db = int(db)
 
 
 class Ctl:
@@ -91,6 +98,7 @@ class Ctl:
         self.shared = shared
         self._client: Client | None = None
         self._shown = False
+        output.DATABASE.set(shared.db or 0)
 
     @property
     def form_given(self) -> str | None:
@@ -154,12 +162,12 @@ class Ctl:
         The first call connects it, to `connect` if that is given. Raises `NoEndpoint`.
         """
         if self._client is None:
-            endpoints = connect or self.endpoints()
+            endpoints, db = connect or self.endpoints(), self.shared.db or 0
             if self.shared.kept is not None:
-                return self.shared.kept.client(endpoints, self.timeout_s)
+                return self.shared.kept.client(endpoints, self.timeout_s).database(db)
             from kvctl.client.blocking import Client
 
-            self._client = Client(endpoints, self.timeout_s)
+            self._client = Client(endpoints, self.timeout_s, db=db)
         return self._client
 
     def endpoints(self) -> str:

@@ -15,7 +15,7 @@ from typer.exceptions import Abort, TyperException
 
 from kvctl.cli.commands import MODULES, needed, place_of_command, wants_json
 from kvctl.cli.line.aliases import TOO_MANY, instead_of, translated
-from kvctl.cli.line.command import CONNECT, HEADER, JSON, OUTPUT, TIMEOUT, settled
+from kvctl.cli.line.command import CONNECT, DB, HEADER, JSON, OUTPUT, TIMEOUT, settled
 from kvctl.cli.line.conversion import quicken
 from kvctl.cli.line.help import SETTINGS, Root
 from kvctl.cli.line.running import Shared
@@ -36,12 +36,13 @@ def _before(
     as_json: JSON = False,
     connect: CONNECT = None,
     timeout: TIMEOUT = None,
+    db: DB = None,
     header: HEADER = None,
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
     ] = False,
 ) -> None:
-    given = {"output": output, "as_json": as_json, "connect": connect, "timeout": timeout}
+    given = {"output": output, "as_json": as_json, "connect": connect, "timeout": timeout, "db": db}
     settled(context, given | {"header": header})
 
 

@@ -59,15 +59,24 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 
 
 def _findings(ctl: Ctl) -> list[Finding]:
+    from kvctl.cli.keys.exportfile import databases
     from kvctl.facts.rules import findings, modes
     from kvctl.output import show
 
     found = findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
+    unseen = []
     try:
-        strays, end = ctl.client().admin.strays()
+        for client in databases(ctl.client()):
+            strays, end = client.admin.strays()
+            if end:
+                unseen.append(
+                    f"keys after {show(end)}" + f" in database {client.db}" * (client.db > 0)
+                )
+            if strays:
+                break
     except KvError as error:
         return [*found, modes((), f"any key, because {error.message}")]
-    return [*found, modes(strays, f"keys after {show(end)}" if end else "")]
+    return [*found, modes(strays, ", ".join(unseen), client.db)]
 
 
 def wait(

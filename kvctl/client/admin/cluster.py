@@ -39,17 +39,18 @@ Make: TypeAlias = Callable[[int, NodeId], m.ClientRequest]
 class Admin:
     """The cluster of a client: `kv.admin`. Its methods are for operators, and for their tools."""
 
-    def __init__(self, pool: Pool, times: Times) -> None:
+    def __init__(self, pool: Pool, times: Times, db: int = 0) -> None:
         """`pool` has the connections of the client, and `times` are those of its calls."""
         self._pool = pool
         self._times = times
+        self._db = db
 
     # ---- the cluster -----------------------------------------------------------------------
 
     def explain(self, key: Key) -> m.Explained:
         """Ask which nodes own a key, and what each of them holds."""
         raw = requests.key_bytes(key)
-        return self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms))
+        return self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
 
     def strays(self, timeout: float = 2.0) -> tuple[list[bytes], bytes]:
         """Find the strong keys that have values of mode `eventual`, too (`convert` resolves them).
@@ -59,7 +60,7 @@ class Admin:
         keys: list[bytes] = []
         left, after = Budget(timeout), b""
         while True:
-            page = self._ask(m.Scanned, partial(_ask_for_strays, after), 2 * EACH_S)
+            page = self._ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
             keys += page.strays
             after = page.after if page.more and not page.rows else b""  # an old node sends rows
             if not after or left.over:
@@ -212,5 +213,5 @@ class Admin:
         return call.outcome
 
 
-def _ask_for_strays(after: bytes, rid: int, ms: int) -> m.Scan:
-    return m.Scan(rid, after, b"", config.SCAN_PAGE_MAX, 1, ms, strays=True)
+def _ask_for_strays(db: int, after: bytes, rid: int, ms: int) -> m.Scan:
+    return m.Scan(rid, after, b"", config.SCAN_PAGE_MAX, 1, ms, strays=True, db=db)

@@ -30,17 +30,18 @@ Make: TypeAlias = Callable[[int, NodeId], m.ClientRequest]
 class AsyncAdmin:
     """The cluster of a client: `kv.admin`. Its methods are for operators, and for their tools."""
 
-    def __init__(self, pool: AsyncPool, times: Times) -> None:
+    def __init__(self, pool: AsyncPool, times: Times, db: int = 0) -> None:
         """`pool` has the connections of the client, and `times` are those of its calls."""
         self._pool = pool
         self._times = times
+        self._db = db
 
     # ---- the cluster -----------------------------------------------------------------------
 
     async def explain(self, key: Key) -> m.Explained:
         """Ask which nodes own a key, and what each of them holds."""
         raw = requests.key_bytes(key)
-        return await self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms))
+        return await self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
 
     async def strays(self, timeout: float = 2.0) -> tuple[list[bytes], bytes]:
         """Find the strong keys that have values of mode `eventual`, too (`convert` resolves them).
@@ -50,7 +51,7 @@ class AsyncAdmin:
         keys: list[bytes] = []
         left, after = Budget(timeout), b""
         while True:
-            page = await self._ask(m.Scanned, partial(_ask_for_strays, after), 2 * EACH_S)
+            page = await self._ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
             keys += page.strays
             after = page.after if page.more and not page.rows else b""  # an old node sends rows
             if not after or left.over:
@@ -203,5 +204,5 @@ class AsyncAdmin:
         return call.outcome
 
 
-def _ask_for_strays(after: bytes, rid: int, ms: int) -> m.Scan:
-    return m.Scan(rid, after, b"", config.SCAN_PAGE_MAX, 1, ms, strays=True)
+def _ask_for_strays(db: int, after: bytes, rid: int, ms: int) -> m.Scan:
+    return m.Scan(rid, after, b"", config.SCAN_PAGE_MAX, 1, ms, strays=True, db=db)

@@ -22,6 +22,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.protocol.redis.commands import SPECS
+from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
 from kvnode.protocol.types import version_token
@@ -157,4 +158,4 @@ def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
     A function knows neither the key nor the node's setting `max_pair_bytes`, so whoever proposes its
     result asks here.
     """
-    return TOO_LARGE if len(key) + len(content.value or b"") > limit else None
+    return TOO_LARGE if len(client_key(key)) + len(content.value or b"") > limit else None

@@ -10,6 +10,7 @@ from kvnode import config
 from kvnode.protocol.context import BadContext, decode_context
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import Condition, Get, Put
+from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.types import DEFAULT, MAJORITY, Record, WallMillis, time_to_wall
 
 
@@ -53,7 +54,7 @@ def strong_problem(ask: Get | Put, limit: int) -> str:
         return "in mode strong a context is a condition: give it as if_match (--if-match)"
     if ask.condition == Condition.MATCH:
         try:
-            decode_context(ask.key, ask.context)
+            decode_context(context_key(ask.key), ask.context)
         except BadContext as error:
             return str(error)
     return pair_problem(ask, limit)
@@ -64,7 +65,7 @@ def strong_condition_problem(ask: Put, current: Record) -> str:
     if ask.condition == Condition.ABSENT and any(v.value is not None for v in current):
         return "the key exists"
     if ask.condition == Condition.MATCH:
-        seen = decode_context(ask.key, ask.context)
+        seen = decode_context(context_key(ask.key), ask.context)
         there = [version for version in current if version.time]  # a lock alone is no change
         if not all(seen.get(v.actor) == v.time for v in there) or (seen and not there):
             return "the key has changed since that context"

@@ -10,13 +10,14 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.context import BadContext, decode_context, join
 from kvnode.protocol.messages import Put
+from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, Time
 
 
 def past_named(local: Local, ask: Put) -> tuple[Past | None, str]:
     """The past that a put's context names, or what is wrong with the context."""
     try:
-        past = decode_context(ask.key, ask.context)
+        past = decode_context(context_key(ask.key), ask.context)
     except BadContext as error:
         return None, str(error)
     ahead = {actor: time for actor, time in past.items() if _beyond(local, actor, time)}

@@ -12,6 +12,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.cursors import key_at
 from kvnode.core.values.store import is_hole
 from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.replication import ReplicaScanned, ScanReplica
@@ -25,6 +26,8 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
     Nothing of partitions in which it may lack what it once acknowledged, or hold what the others
     buried; None where those are all. Raises `Unreadable` where a damaged record would come.
     """
+    if ask.cursor:
+        return ReplicaScanned(ask.rid, (), more=False, end=key_at(local.store, ask.cursor)), False
     standing = local.standing
     lost = standing.recovering | standing.voteless
     if lost and lost.issuperset(

@@ -12,11 +12,14 @@ ticks.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import chain
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.requests.pages import part_of
@@ -28,13 +31,14 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, merge_held
 from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
+from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
 from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
 
-SettleRows = Callable[[Address, Scanned, dict[bytes, Record]], None]
-"""Sends a page once the rows that transactions have locked are read anew. It is given their keys, and
-the versions of other modes beside each register."""
+SettleRows = Callable[[Address, Scanned, dict[bytes, Record], Callable[[Scanned], Scanned]], None]
+"""Sends a page once the rows that transactions have locked are read anew. It is given their keys, the
+versions of other modes beside each register, and what makes the client's page of the result."""
 
 
 class ScanPage(Struct, gc=False):
@@ -83,20 +87,31 @@ class Scanner:
             deadline=local.now + timeout,
         )
         rid = self._rids.next()
+        after, prefix, _ = scan_range(ask.db, ask.after, ask.prefix)
         question = ScanReplica(
             rid=rid,
             epoch=local.routes.epoch,
-            after=ask.after,
-            prefix=ask.prefix,
+            after=after,
+            prefix=prefix,
             limit=ask.limit,
             strays=ask.strays,
+            cursor=ask.cursor,
         )
         self._read_own(question, page)
+        if ask.cursor and page.told[local.me].end:
+            return self._after_cursor(page)
         self._pages[rid] = page
         self._deadlines.add(rid, page.deadline)
         for peer in sorted(waiting):
             local.outbox.send(peer, question)
         return self._step(rid, page)
+
+    def _after_cursor(self, page: ScanPage) -> None:
+        """Ask for the page after the key that a cursor names, or for the first one."""
+        found = [split_key(part.end) for part in page.told.values() if part.end]
+        after = min((key for db, key in found if db == page.ask.db), default=b"")
+        ask = with_time_left(page.ask, max(1, page.deadline - self._local.now))
+        self.on_scan(page.client, replace(ask, after=after, cursor=0))
 
     def _read_own(self, question: ScanReplica, page: ScanPage) -> None:
         """This node's part of the page, unless it may lack what it once acknowledged."""
@@ -181,6 +196,8 @@ class Scanner:
         if page.waiting:
             return None
         del self._pages[rid]
+        if page.ask.cursor:
+            return self._after_cursor(page)
         both = page.told.keys() & page.silent
         assert not both, f"{both} told of their part, and count as silent"
         outbox, epoch = self._local.outbox, self._local.routes.epoch
@@ -194,8 +211,9 @@ class Scanner:
                 hint="kvctl status",
             )
             return outbox.send(page.client, failed)
+        shown = partial(_for_client, page.ask)
         if page.ask.strays:
-            return outbox.send(page.client, _strays(page))
+            return outbox.send(page.client, shown(_strays(page)))
         try:
             reply, locked = self._merge(page)
         except msgspec.MsgspecError:
@@ -205,8 +223,8 @@ class Scanner:
             )
             return outbox.send(page.client, failed)
         if locked:
-            return self._settle(page.client, reply, locked)
-        return outbox.reply(page.client, reply, volatile=page.volatile)
+            return self._settle(page.client, reply, locked, shown)
+        return outbox.reply(page.client, shown(reply), volatile=page.volatile)
 
     def _gap(self, page: ScanPage) -> str:
         """The first partition, or key, of which fewer than R owners told, as a sentence; empty if
@@ -244,7 +262,7 @@ class Scanner:
 
     def _merge(self, page: ScanPage) -> tuple[Scanned, dict[bytes, Record]]:
         told = page.told.values()
-        bound = _bound(page)
+        bound, beyond = _bound(page), scan_range(page.ask.db, b"", b"")[2]
         records: dict[bytes, Held] = {}
         for part in told:
             for row in part.rows:
@@ -264,15 +282,33 @@ class Scanner:
                     locked[key] = decode_record(beside) if beside else ()
                 records[key] = merge_held(records.get(key), held.blob)
         keys = sorted(records)
+        if beyond:
+            keys = keys[: bisect_left(keys, beyond)]
         kept = keys[: page.ask.limit]
         rows = tuple(Row(key, as_read(records[key], wall)) for key in kept)
         cut = len(kept) < len(keys)
-        after = bound if bound and not cut else kept[-1] if kept else page.ask.after
+        after = bound if bound and not cut else kept[-1] if kept else b""
         marked = tuple(key for key in kept if key in lives)
         scanned = Scanned(
             rid=page.ask.rid, rows=rows, after=after, more=cut or bool(bound), registers=marked
         )
         return scanned, {key: locked[key] for key in kept if key in locked}
+
+
+def _for_client(ask: Scan, page: Scanned) -> Scanned:
+    """A page with the keys that its client knows, and without those of other databases."""
+    beyond = scan_range(ask.db, b"", b"")[2]
+    if beyond and page.after >= beyond:
+        page = replace(page, after=page.rows[-1].key if page.rows else b"", more=False)
+    if ask.db == STORED or max((page.after, *page.strays)) < MARK:
+        return page if page.after or ask.strays else replace(page, after=ask.after)
+    return replace(
+        page,
+        rows=tuple([Row(client_key(row.key), row.record) for row in page.rows]),
+        after=client_key(page.after) or ask.after,
+        registers=tuple(map(client_key, page.registers)),
+        strays=tuple([client_key(key) for key in page.strays if split_key(key)[0] == ask.db]),
+    )
 
 
 def _strays(page: ScanPage) -> Scanned:

@@ -56,6 +56,7 @@ from kvnode.protocol.messages import (
     WriteReplica,
     Written,
 )
+from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.replication import STRONG_KEY
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import (
@@ -170,7 +171,7 @@ class Writer:
         record = read.held.record() if read.held is not None else ()
         # The context was judged when the request came; by now the wall clock may have been set
         # back.
-        past = decode_context(ask.key, ask.context) if ask.context else None
+        past = decode_context(context_key(ask.key), ask.context) if ask.context else None
         failed = condition_problem(ask, record, past, self._local.cluster_wall)
         if failed:
             hint = "kvctl get KEY shows what is there now"

@@ -136,14 +136,22 @@ class Transactions:
             yield from writes.release(others)
             self._finishing.discard(intent.id)
 
-    def send_settled(self, client: Address, page: Scanned, locked: Mapping[bytes, Record]) -> None:
-        """Send a page of a scan, once its locked rows are read anew."""
-        self.tasks.start(self._scan(client, page, locked))
+    def send_settled(
+        self,
+        client: Address,
+        page: Scanned,
+        locked: Mapping[bytes, Record],
+        shown: Callable[[Scanned], Scanned],
+    ) -> None:
+        """Send what `shown` makes of a page of a scan, once its locked rows are read anew."""
 
-    def _scan(self, client: Address, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[None]:
-        deadline = self._local.now + config.FRONT_TIMEOUT_MS
-        result = yield from Snapshots(self._local, self._rids, deadline).settled(page, locked)
-        self._local.outbox.ack(client, replace(result, rid=page.rid))
+        def steps() -> Steps[None]:
+            deadline = self._local.now + config.FRONT_TIMEOUT_MS
+            result = yield from Snapshots(self._local, self._rids, deadline).settled(page, locked)
+            reply = replace(result, rid=page.rid) if isinstance(result, Failed) else shown(result)
+            self._local.outbox.ack(client, reply)
+
+        self.tasks.start(steps())
 
     def on_tick(self, now: Millis) -> None:
         """Give up requests whose answers are lost."""

@@ -9,6 +9,7 @@ message, no time.
     marks.py       what a register is to the hash tree
     store.py       the port that every storage engine serves
     contents.py    a store in dicts: what the memory engine and the simulated disk have in common
+    cursors.py     numbers that name a key, for the SCAN of Redis
     order.py       the keys of a dict in byte order, for scans
 
 Laws (merge is commutative, associative, idempotent, and loses nothing) are tested with hypothesis.

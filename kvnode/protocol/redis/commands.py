@@ -77,6 +77,7 @@ type          2 readonly,fast  1  1 1 generic     The type of a value
 rename        3 write          1  2 1 generic     Moves a value to another key
 renamenx      3 write,fast     1  2 1 generic     Moves a value to a key that has none
 copy         -3 write          1  2 1 generic     Copies a value to another key
+move          3 write,fast     1  1 1 generic     Moves a value to another database
 randomkey     1 readonly       0  0 0 generic     Some key
 keys          2 readonly       0  0 0 generic     All keys that match a pattern
 scan         -2 readonly       0  0 0 generic     The keys, page by page
@@ -121,7 +122,7 @@ quit         -1 fast           0  0 0 connection  Closes the connection
 reset         1 fast           0  0 0 connection  Makes the connection as if it were new
 hello        -1 fast           0  0 0 connection  Chooses the version of the protocol
 auth         -2 fast           0  0 0 connection  Logs in, on a node with keys
-select        2 fast           0  0 0 connection  Chooses database 0, the only one
+select        2 fast           0  0 0 connection  Chooses a database, from 0 to 15
 client       -2 -              0  0 0 connection  What the node knows of its clients
 client|id       2 -            0  0 0 connection  The number of this connection
 client|getname  2 -            0  0 0 connection  The name of this connection
@@ -138,7 +139,7 @@ client|getredir 2 -            0  0 0 connection  Always -1, because nothing is 
 dbsize        1 readonly,fast  0  0 0 server      How many keys there are
 time          1 fast           0  0 0 server      The time of day of the node
 info         -1 -              0  0 0 server      Facts about the node
-flushdb      -1 write          0  0 0 server      Deletes all keys, where the operator allows it
+flushdb      -1 write          0  0 0 server      Deletes the keys of this database, if that is allowed
 flushall     -1 write          0  0 0 server      Deletes all keys, where the operator allows it
 debug        -2 admin          0  0 0 server      For tests, on nodes that allow faults
 config       -2 -              0  0 0 server      The settings that tools ask for

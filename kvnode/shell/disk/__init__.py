@@ -4,6 +4,7 @@ log.py         the commit log: one row and one fsync for each group of turns. Re
 memtable.py    recent writes in memory; `cache.py` holds records that were read
 format.py      rows and batches as bytes, with checksums
 directory.py   the data directory: locked, checked, numbered
+escaping.py    renames the keys of older directories that look like those of a database
 wal.py         recognises a damaged WAL file
 worker.py      one SQLite file, written through sqlitedict
 """

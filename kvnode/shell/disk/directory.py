@@ -57,6 +57,8 @@ ENDS_WITH = "ends_with"
 """Meta of the log: whose end may lose acknowledged writes, the process's or the machine's. It is
 empty at `fsync`, and after a clean end."""
 PROCESS = b"process"
+UNESCAPED, WITH_DATABASES = "unescaped", 3
+"""The meta value that is 1 until `escaping.py` is done with a directory of a format below this one."""
 
 
 class Directory:
@@ -74,6 +76,8 @@ class Directory:
         self.cut = 0
         """The last boot that began after an end which may have lost acknowledged writes; 0 for
         none."""
+        self.unescaped = False
+        """Whether it was made without databases, and its keys have not been looked at since."""
         self._outlives = {"fsync": b"", "os": life_of_machine(), "none": PROCESS}[durability]
         self.ring = b""
         """The ring last saved, encoded; empty in a new directory."""
@@ -175,7 +179,7 @@ class Directory:
             kept = connection.execute("SELECT key, value FROM meta").fetchall()
             if found == UNSEALED:
                 connection.execute("BEGIN IMMEDIATE")
-                kept = [(name, encode_meta(name, row)) for name, row in kept]
+                kept = [(name, encode_meta(name, row)) for name, row in [*kept, (UNESCAPED, b"1")]]
                 connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", kept)
                 connection.execute(
                     "INSERT OR REPLACE INTO meta VALUES ('format', ?)", (b"%d" % FORMAT,)
@@ -210,7 +214,10 @@ class Directory:
         self.ring = read_meta(log, "ring") or b""
         lacks = read_meta(log, ENDS_WITH) is not None and self._may_lack(log)
         self.cut = self.boot if lacks else int(read_meta(log, CUT) or b"0")
+        older = int(read_meta(log, "format") or FORMAT) < WITH_DATABASES
+        self.unescaped = older or read_meta(log, UNESCAPED) == b"1"
         ours = {
+            UNESCAPED: int(self.unescaped),
             "format": FORMAT,
             "node": self.node,
             "disk_id": self.disk_id,

@@ -28,7 +28,7 @@ from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.store import CUT, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
-from kvnode.shell.disk.directory import ENDS_WITH, LOG, WAY_OUT, Directory
+from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
@@ -116,6 +116,16 @@ class SqliteEngine:
         """Keep this ring; durable when it returns. Raises `StoreFailed`."""
         self._log.save_meta("ring", msgspec.msgpack.encode(ring))
         self.identity = msgspec.structs.replace(self.identity, ring=ring)
+
+    @property
+    def unescaped(self) -> bool:
+        """Whether the directory needs the migration of `escaping.py`."""
+        return self._directory.unescaped
+
+    def note_escaped(self) -> None:
+        """Remember that it needs it no more. Raises `StoreFailed`."""
+        self._log.save_meta(UNESCAPED, b"0")
+        self._directory.unescaped = False
 
     # ---- reading ---------------------------------------------------------------------------
 

@@ -16,7 +16,7 @@ from random import Random
 import hiredis
 
 from kvnode.core.functions import Problem
-from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.desk import Desk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
@@ -91,7 +91,6 @@ class SimDoor:
         self._trace = trace
         self._rng = rng
         self._wake = wake
-        self._cursors = Cursors(rng)
         self._number = 0
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
         self.due: list[tuple[Address, bytes | list[Message]]] = []
@@ -102,17 +101,16 @@ class SimDoor:
         self._number += 1
         name = b"front:%d" % self._number
         wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
-        desk = Desk(RedisConnection(self._number), self._cursors, lambda *_: NO_PROCESS)
+        desk = Desk(RedisConnection(self._number), self._rng, lambda *_: NO_PROCESS)
         self.guests[name] = desk, wire
         return wire
 
     def close(self) -> None:
-        """The process ends, and with it every connection and cursor."""
+        """The process ends, and with it every connection."""
         for _, wire in self.guests.values():
             wire.close()
         self.guests.clear()
         self.due.clear()
-        self._cursors = Cursors(self._rng)
 
     def receive(self, wall: WallMillis) -> list[tuple[Address, list[Message]]]:
         """What clients ask of the node now."""

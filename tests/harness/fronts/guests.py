@@ -7,7 +7,7 @@ from random import Random
 import hiredis
 
 from kvnode.core.functions import Problem
-from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.desk import Desk
 from kvnode.fronts.redis import RedisConnection
 from tests.harness.core.hand import CLIENT, Hand, ring_of
 
@@ -17,7 +17,7 @@ class Visit:
 
     def __init__(self) -> None:
         self._hand = Hand(ring_of("n1", n=1))
-        self._desk = Desk(RedisConnection(1), Cursors(Random(1)), lambda *_: Problem("ERR"))
+        self._desk = Desk(RedisConnection(1), Random(1), lambda *_: Problem("ERR"))
 
     def ask(self, line: str) -> list[str] | str:
         """The reply to a command."""

@@ -6,8 +6,10 @@ from collections.abc import Callable
 from random import Random
 
 from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple, apply, matches, several
+from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
+from kvnode.protocol.redis.databases import STORED, client_key, split_key
 
 
 class OneDict:
@@ -30,19 +32,25 @@ class OneDict:
                 return reply
             case Together(runs, watched):
                 return self._together(runs, watched)
-            case Walk(cursor, most, pattern, kind):
-                keys = sorted(key for key in self.contents if self._held(key))
-                page = keys[cursor : cursor + most]
-                following = cursor + most if cursor + most < len(keys) else 0
-                return (
-                    following,
-                    tuple(key for key in page if matches(pattern, key) and self._is(key, kind)),
-                )
+            case Walk():
+                return self._page(question)
             case Ask(b"FLUSHALL"):
-                self.contents.clear()  # so nothing is left for the walk that follows
                 return Simple("OK")
             case Ask(name):
                 return Problem(f"ERR nobody answers {name.decode()}")
+
+    def _page(self, walk: Walk) -> Reply:
+        stored = {
+            key if walk.db == STORED else client_key(key): key
+            for key in sorted(self.contents)
+            if walk.db in (STORED, split_key(key)[0])
+        }
+        named = (key for key in stored if walk.cursor and cursor_of(stored[key]) == walk.cursor)
+        after = next(named, walk.after)
+        keys = [key for key in stored if key > after and self._held(stored[key])]
+        page = keys[: walk.most]
+        found = [k for k in page if matches(walk.pattern, k) and self._is(stored[k], walk.kind)]
+        return page[-1] if len(keys) > len(page) else b"", tuple(found)
 
     def _write(self, changes):
         for key, content in changes.items():

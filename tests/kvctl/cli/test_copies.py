@@ -24,11 +24,11 @@ class Node:
 
     def __init__(self, kvctl: Kvctl) -> None:
         kvctl.up(1, "--fronts")
-        self._kvctl = kvctl
+        self.kvctl = kvctl
         self.address = kvctl("status", "-o", "json").json["nodes"][0]["address"]
 
     def __call__(self, *words: str, **more: Any) -> bytes:
-        ran = self._kvctl(*words, **more)
+        ran = self.kvctl(*words, **more)
         assert ran.code == 0, ran.errors
         return ran.out
 
@@ -149,3 +149,42 @@ def test_an_export_has_what_was_chosen_and_not_what_one_owner_accepted() -> None
         (b"deleted", b"ok", True, []),
         (b"plain", b"plain", False, []),
     ]
+
+
+def test_all_databases_are_exported_and_imported(node: Node) -> None:
+    """Each key comes back in its own, or with `--db` in another one."""
+    node("put", "db:k", "zero")
+    node("--db", "15", "put", "db:k", "last")
+    node.redis("SELECT 1\r\nHSET db:k f one")
+    whole, one = node("export", "db:"), node("export", "db:", "--db", "1")
+    assert [json.loads(line).get("db") for line in whole.splitlines()] == [None, 1, 15]
+    for db in ("0", "1", "15"):
+        node("delete", "db:k", "--db", db)
+    assert node("export", "db:") == b""
+
+    node("import", "-", stdin=whole)
+    assert node("export", "db:") == whole
+    node("import", "-", "--db", "2", stdin=one)
+    assert node.redis("SELECT 2\r\nHGET db:k f") == b"+OK\r\n$3\r\none\r\n"
+    mixed = node.kvctl("import", "-", "--db", "3", stdin=whole)
+    assert (mixed.code, node("get", "db:k", "--db", "3").strip()) == (9, b"zero")
+
+
+def test_a_client_has_a_database(node: Node) -> None:
+    """Its reads, contexts, scans and transactions are all of that one."""
+    with Client(node.address, 30, db=4) as kv:
+        kv.put("own", b"1", context=kv.put("own", b"0").context)
+        kv.update("own", lambda old: old + b"2")
+        kv.transaction(["x", "y"], lambda old: {"x": b"1", "y": b"2"})
+        assert [(i.key, i.value) for i in kv.scan()] == [
+            (b"own", b"12"),
+            (b"x", b"1"),
+            (b"y", b"2"),
+        ]
+        assert kv.admin.explain("own").replicas[0].state == "present"
+        assert not kv.database(0).exists("own")
+        with pytest.raises(Invalid, match="from 0 to 15"):
+            kv.database(16)
+    assert "kvctl convert --db 4 own" in node.redis("SELECT 4\r\nINCR own").decode()
+    node("put", "own", "other", "--siblings", "--db", "4")
+    assert "kvctl put --db 4 own MERGED" in node.kvctl("get", "own", "--db", "4").errors

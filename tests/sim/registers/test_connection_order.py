@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from kvnode.fronts.desk import Cursors, Desk
+from kvnode.fronts.desk import Desk
 from kvnode.fronts.memcached import MemcachedConnection
 from kvnode.protocol.messages import Put
 from kvnode.protocol.types import DEFAULT, STRONG
@@ -169,7 +169,7 @@ def test_a_read_is_answered_beside_writes_that_change_nothing() -> None:
 
 def say(world, line, between=lambda: None):
     """The reply to a memcached command. `between` runs after its write, before its client is told."""
-    desk = Desk(MemcachedConnection(1), Cursors(world.randomness("door")), lambda *_: None)
+    desk = Desk(MemcachedConnection(1), world.randomness("door"), lambda *_: None)
     desk.connection.receive(line)
     while not (errand := desk.take(world.wall_ms)).output:
         for request in errand.messages:

@@ -1,0 +1,48 @@
+"""Requests of clients, with stored keys in place of their database and keys.
+
+Promises: every request about keys passes here once, as it enters the node. So no mechanism knows of
+databases, but for the scanner, whose pages have keys. Never: touches what a member has sent.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Error, Explain, Failed, Get, Put, Scan, Transact
+from kvnode.protocol.redis.databases import MARK, STORED, key_problem, stored_key
+from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import Address
+
+ABOUT_KEYS = frozenset((Get, Put, Explain, Scan, Transact))
+AboutKeys = Get | Put | Explain | Scan | Transact
+
+
+def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys | None:
+    """A request as the mechanisms take it. None if one of its keys is none: the client is told so."""
+    if isinstance(ask, Transact):
+        keys = ask.keys
+    elif isinstance(ask, Scan):
+        keys = [key for key in (ask.after, ask.prefix) if len(key) > config.KEY_BYTES_MAX]
+    elif ask.db <= 0 and ask.key < MARK and len(ask.key) <= config.KEY_BYTES_MAX:
+        return ask
+    else:
+        keys = [ask.key]
+    db = ask.db
+    if db <= 0 and (not keys or (max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX)):
+        return ask
+    for key in keys:
+        if problem := key_problem(db, key):
+            local.outbox.send(client, Failed(ask.rid, local.routes.epoch, Error.INVALID, problem))
+            return None
+    if db == STORED or isinstance(ask, Scan):
+        return ask
+    if not isinstance(ask, Transact):
+        return replace(ask, key=stored_key(db, ask.key), db=STORED)
+    steps = [
+        KeyStep(stored_key(db, s.key), s.function, s.args, tuple(stored_key(db, k) for k in s.more))
+        for s in ask.steps
+    ]
+    watched = {stored_key(db, key): token for key, token in ask.watched.items()}
+    return replace(ask, steps=tuple(steps), watched=watched, db=STORED)

@@ -1,0 +1,89 @@
+"""Databases at the Redis door: the keys of a command become stored keys.
+
+Promises: commands are written without a thought of databases, and `in_database` maps every key that
+they ask for. Never: maps a key twice; MOVE and COPY, which name two databases, map their own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions.content import SYNTAX, Refused
+from kvnode.core.functions.numbers import integer
+from kvnode.fronts.asking import Fan, Known, Order, Request, Run, Then, Together
+from kvnode.protocol.redis.databases import MARK, stored_key
+
+Args = Sequence[bytes]
+
+NO_DATABASE = Problem("ERR DB index is out of range")
+NO_INT = Problem("ERR value is out of range, value must between -2147483648 and 2147483647")
+SAME_OBJECT = Problem("ERR source and destination objects are the same")
+
+
+def database_in(word: bytes) -> int:
+    """The database that an argument names. Raises `Refused`."""
+    number = integer(word)
+    if not -(1 << 31) <= number < 1 << 31:
+        raise Refused(NO_INT)
+    if not 0 <= number < config.DATABASES:
+        raise Refused(NO_DATABASE)
+    return number
+
+
+def in_database(request: Request, db: int) -> Request:
+    """The same request with the stored keys of a database."""
+    match request:
+        case Run():
+            return _stored(request, db)
+        case Fan(runs):
+            return request._replace(runs=tuple([_stored(run, db) for run in runs]))
+        case Together(runs, watched):
+            tokens = {stored_key(db, key): token for key, token in watched.items()}
+            return replace(request, runs=tuple([_stored(run, db) for run in runs]), watched=tokens)
+        case Then(first, then):
+            return Then(in_database(first, db), lambda reply: in_database(then(reply), db))
+        case _:
+            return request
+
+
+def _stored(run: Run, db: int) -> Run:
+    if not (db or run.more) and run.key < MARK:
+        return run
+    more = tuple([stored_key(db, key) for key in run.more])
+    return replace(run, key=stored_key(db, run.key), more=more)
+
+
+def copy(args: Args, db: int) -> Request:
+    """COPY key other [DB n] [REPLACE]."""
+    replaces, target = False, db
+    rest = iter(args[2:])
+    for word in rest:
+        match word.upper():
+            case b"REPLACE":
+                replaces = True
+            case b"DB" if (number := next(rest, None)) is not None:
+                target = database_in(number)
+            case _:
+                raise Refused(SYNTAX)
+    source, other = stored_key(db, args[0]), stored_key(target, args[1])
+    if source == other:
+        return Known(SAME_OBJECT)
+    run = Run(source, b"COPY", (b"REPLACE",) * replaces, more=(other,))
+    return Fan((run,), lambda replies: replies[0], Order.AT_ONCE)
+
+
+def move(args: Args, db: int) -> Request:
+    """MOVE key n: a RENAMENX into another database, for which a missing key is no error."""
+    target = database_in(args[1])
+    if target == db:
+        return Known(SAME_OBJECT)
+
+    def moved(replies: Sequence[Reply]) -> Reply:
+        return 0 if replies[0] == Problem("ERR no such key") else replies[0]
+
+    run = Run(stored_key(db, args[0]), b"RENAMENX", more=(stored_key(target, args[0]),))
+    return Fan((run,), moved, Order.AT_ONCE)

@@ -1,0 +1,73 @@
+"""Databases 0 to 15: the key under which a client's key is stored.
+
+Promises: no two pairs of database and key share a stored key. Keys keep their order and their hash
+slot, and each database is one range. Never: changes a key of database 0, unless it begins with `MARK`.
+
+    database 0, most keys     key
+    all others                FF FF FF, database, CRC16 of these four bytes, key
+
+The CRC16 of a header is 0, and no header has a `{`. So `hash_slot` need not know of headers.
+"""
+
+from __future__ import annotations
+
+from binascii import crc_hqx
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta
+
+from kvnode import config
+
+MARK = b"\xff\xff\xff"
+"""How a header begins. Nothing sorts higher, so `key >= MARK` tells whether a key begins with it."""
+HEADERS = tuple(
+    start + crc_hqx(start, 0).to_bytes(2)
+    for start in (MARK + bytes([db]) for db in range(config.DATABASES))
+)
+STORED = -1
+"""In place of a database: the keys of this message are stored keys, of any database."""
+Database: TypeAlias = Annotated[int, Meta(ge=STORED, le=config.DATABASES - 1)]
+
+
+def stored_key(db: int, key: bytes) -> bytes:
+    """The key under which a key of this database is stored. An empty key stays empty."""
+    if db == STORED or not key or (not db and key < MARK):
+        return key
+    return HEADERS[db] + key
+
+
+def split_key(stored: bytes) -> tuple[int, bytes]:
+    """The database of a stored key, and the key that clients see."""
+    if stored < MARK or not stored.startswith(HEADERS):
+        return 0, stored
+    return stored[len(MARK)], stored[config.KEY_HEADER_BYTES :]
+
+
+def client_key(stored: bytes) -> bytes:
+    """A stored key as clients see it."""
+    return stored if stored < MARK else split_key(stored)[1]
+
+
+def context_key(stored: bytes) -> bytes:
+    """The bytes to which the contexts of a stored key are bound: in database 0, the client's key."""
+    db, key = split_key(stored)
+    return stored if db else key
+
+
+def scan_range(db: int, after: bytes, prefix: bytes) -> tuple[bytes, bytes, bytes]:
+    """For a scan of one database: `after` and `prefix` among stored keys, and the least stored key
+    that is beyond it, or nothing if the prefix keeps it in bounds.
+    """
+    if db > 0:
+        return stored_key(db, after), HEADERS[db] + prefix, b""
+    return stored_key(db, after), stored_key(db, prefix), b"" if db else HEADERS[1]
+
+
+def key_problem(db: int, key: bytes) -> str:
+    """Why this is no key of a database, as a sentence; empty if it is one."""
+    own = client_key(key) if db == STORED else key
+    if not 0 < len(own) <= config.KEY_BYTES_MAX:
+        return f"a key has 1 to {config.KEY_BYTES_MAX} bytes here, this one has {len(own)}"
+    if db == STORED and key >= MARK and stored_key(*split_key(key)) != key:
+        return "this is not the stored key of any database"
+    return ""
