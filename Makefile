@@ -130,6 +130,7 @@ web-apps: setup
 
 fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
+	$(BIN)/python -m tests.backup.fuzz
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.kvctl.labfuzz
 	$(BIN)/python -m tests.harness.live.fuzz

@@ -8,6 +8,7 @@ Each folder may import those below it, and no other:
     console     the full-screen console
     scenarios   cases run on real processes and in the simulator
     render      replies as text and JSON
+    backup      backups: their file, and how they are taken and restored
     operate     what is done to a running cluster
     local       clusters on this machine
     facts       what reports say of a cluster, as pure functions

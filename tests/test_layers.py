@@ -52,7 +52,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode",)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
-        case ["kvctl", "render", "explain.py" | "why.py"]:
+        case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", "entries.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "client" | "local" | "credentials.py", *_] | [
             "kvctl",
@@ -67,7 +67,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
 
 def test_imports_go_down_the_layers_only() -> None:
     """protocol <- core <- fronts <- shell | sim <- kvnode.__main__; kvctl sees the protocol and
-    config, no more. Only `explain` and `why` also see how nodes merge copies, to foretell that.
+    config, no more. Only `explain`, `why` and backups also see how nodes merge copies.
     """
     wrong = [
         f"{path}:{line} imports {name}, not one of {allowed_in(path)}"
@@ -168,6 +168,7 @@ TOOLS = (
     "facts",
     "local",
     "operate",
+    "backup",
     "render",
     "scenarios",
     "labs",
@@ -215,7 +216,7 @@ def test_no_import_leads_back_to_its_module() -> None:
 
 MAPPED = (
     r"kvnode/\w+(/\w+)?|"
-    r"kvctl/(client|facts|local|operate|render|scenarios|labs|console/(model|text)|cli(/\w+)?)"
+    r"kvctl/(client|facts|local|operate|backup|render|scenarios|labs|console/(model|text)|cli(/\w+)?)"
 )
 """Folders whose first page is a map."""
 

@@ -11,6 +11,7 @@ from enum import IntEnum
 from typing import TypeAlias
 
 from kvnode.protocol import messages as m
+from kvnode.protocol.backup import restores, snapshots
 from kvnode.protocol.redis.commands import SPECS
 
 
@@ -38,11 +39,16 @@ Action: TypeAlias = type | tuple[str, str]
 REDIS, MEMCACHED = "redis", "memcached"
 
 _MESSAGES: dict[Role, tuple[type, ...]] = {
-    Role.READ: (m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
-    Role.WRITE: (m.Put, m.Transact),
+    # The steps of a backup or a restore need the random number with which an admin has begun it.
+    Role.READ: (
+        *(m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
+        *(snapshots.ReadSnapshot, snapshots.ReleaseSnapshot),
+    ),
+    Role.WRITE: (m.Put, m.Transact, restores.RestoreBlock),
     Role.ADMIN: (
         *(m.DeliverHints, m.DropHints, m.ThrottleHints, m.RunRepair, m.PauseRepair, m.WaiveVotes),
         *(m.SetFault, m.HealFault),
+        *(snapshots.OpenSnapshot, restores.AskRestore, restores.BeginRestore, restores.EndRestore),
         *(m.StageChange, m.ClearStaged, m.CommitPlan, m.CancelMoves, m.ThrottleMoves),
     ),
 }

@@ -14,6 +14,7 @@ socket.
     liveness.py     heartbeats, suspicion, and disks that others remember
     topology.py     how the next ring is chosen, and partitions move to their new owners
     storage.py      commits, flushes, the log
+    backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
     auth.py         keys and roles: connections without an identity, the log of refusals
     faults.py       faults that someone orders inside a node
@@ -25,6 +26,7 @@ a simulated run may take is no limit of a node: that stays in `kvnode.sim`.
 """
 
 from kvnode.config.auth import *
+from kvnode.config.backups import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *

@@ -68,6 +68,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     least twice the write deadline: a write that the tombstone does not cover may still be on its
     way."""
 
+    snapshot_bytes: int = 256 * 1024 * 1024
+    """Memory for the old values of keys that are written while a backup has not read them yet. Beyond
+    it the node drops out of that backup."""
+
     allow_flush: bool = False
     """Whether clients of Redis and memcached may delete all keys with FLUSHALL and `flush_all`."""
 
@@ -115,6 +119,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             "hint_age_ms",
             "repair_bytes_per_s",
             "transfer_bytes_per_s",
+            "snapshot_bytes",
         ):
             if getattr(self, name) < 0:
                 found.append(f"{name} must not be negative")

@@ -61,6 +61,8 @@ class Driver:
         self._waiting: deque[tuple[int, Sends]] = deque()
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
+        self._fence: int | None = None
+        """The fence of a snapshot that the last turn began with (`operations/snapshot.py`)."""
         self.lost: list[NodeId] = []
         """Peers that could not be reached; the node is told in the next turn."""
 
@@ -72,6 +74,8 @@ class Driver:
     @property
     def ready(self) -> bool:
         """Whether the next turn has something to do already."""
+        if self._fence is not None and self._fence != self.node.snapshots.fence:
+            return True
         return bool(self.lost) or self.node.ready
 
     def turn(
@@ -85,6 +89,9 @@ class Driver:
         sender.
         """
         node = self.node
+        self._fence = node.snapshots.fence if node.snapshots.open else None
+        if self._fence is not None:
+            durable = min(durable, self._fence)
         node.begin(now, wall, durable)
         due = self._committed(durable)
         for sender, messages in arrived:

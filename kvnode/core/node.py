@@ -27,9 +27,11 @@ from kvnode.core.judge import Judge
 from kvnode.core.liveness.membership import Membership
 from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import Tenures
+from kvnode.core.operations.backups import backup_rows
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
 from kvnode.core.operations.observer import Observer, Vitals
+from kvnode.core.operations.snapshot import OpenSnapshots
 from kvnode.core.reception import Reception
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.wiring import Requesting
@@ -108,7 +110,7 @@ class Node:
         self._at_tick = local.peers, self._admission, self._glances, *quick
         """Whose timers clients wait for."""
         self._at_slow_tick = (
-            self._reception.transactions,
+            *(self._reception.transactions, self.snapshots),
             *(self.membership, self._tenures, self._recovery, self._registering, *slow),
             *(self._roots, self._scrubber, self._reaper, self._registering.reaper),
         )
@@ -228,6 +230,8 @@ class Node:
 
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
         self.fault_desk = FaultDesk(self._local, breakable)
+        self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies, self._healer.heal_found)
+        self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().keys)
         self._observer = Observer(
             self._local,
             vitals,
@@ -260,6 +264,7 @@ class Node:
             from_client(m.HealFault, self.fault_desk.on_order),
             from_client(m.ListFaults, self.fault_desk.on_order),
             *self.shaping.rows_for_clients(),
+            *self._backup_rows,
         )
 
     def _node_table(self) -> dict[type, Handler]:
@@ -444,6 +449,8 @@ class Node:
             self._tick(local.now)
         self._glances.seal()
         turn = local.outbox.take()
+        if self.snapshots.open:
+            self.snapshots.on_turn(turn)
         self._stirred = bool(turn.sends or turn.acks)
         return turn
 
@@ -535,6 +542,7 @@ class Node:
         self._registering.rejoin.on_lost()
         self.shaping.on_lost()
         self.hints.on_lost()
+        self.snapshots.on_lost()
 
     def _waive(self, silent: frozenset[NodeId]) -> set[int]:
         """An operator gives up what these members alone know, which are down. In which
@@ -576,6 +584,7 @@ class Node:
             moves=self.shaping.view(),
             branch=routes.ring.branch,
             faults=self.fault_desk.faults,
+            writable=report.writable and not standing.restoring,
             problem=standing.refusal or report.problem,
             roots=tuple(m.RootHash(p, tree.hash(span_of(p, routes.ring.q))) for p in owned),
         )

@@ -10,6 +10,7 @@ consensus.py     registers, in mode `strong`
 transactions.py  commands on several registers at one moment
 liveness.py      heartbeats and gossip
 topology.py      changes of the ring, and moves of partitions
+backup/          snapshots of nodes, and the blocks of a restore
 faults.py        faults that someone orders inside a node
 wire.py          base and fields that all messages share, and the errors
 codec.py         frames: messages to bytes and back

@@ -13,6 +13,8 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
+from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -552,6 +554,8 @@ ClientRequest: TypeAlias = (
     | CommitPlan
     | CancelMoves
     | ThrottleMoves
+    | SnapshotRequest
+    | RestoreRequest
 )
 ClientReply: TypeAlias = (
     Welcome
@@ -567,6 +571,8 @@ ClientReply: TypeAlias = (
     | StagedNow
     | Planned
     | Committed
+    | SnapshotReply
+    | RestoreState
 )
 
 

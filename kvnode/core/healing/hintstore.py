@@ -144,6 +144,10 @@ class HintStore:
                     found = hint.held if found is None else merge_held(found, hint.held.blob)
         return found
 
+    def copies(self) -> list[dict[bytes, Hint]]:
+        """The hints for each owner, in dicts of their own."""
+        return [dict(kept.hints) for kept in self.of.values() if kept.hints]
+
     def owners_of(self, key: bytes) -> tuple[NodeId, ...]:
         """The owners that a hint of this key is kept for."""
         return tuple(owner for owner, kept in sorted(self.of.items()) if key in kept.hints)

@@ -9,6 +9,7 @@ each field has one mechanism that writes it.
     refusal             the reasons given     liveness                may it coordinate requests?
     known               itself                liveness/tenures.py     may it bring others up to date?
     maybe_flipped       itself                topology/lostring.py    may its ring name former owners?
+    restoring           itself                operations/restore.py   does it hold half of a backup?
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ class Standing:
         "maybe_flipped",
         "recovering",
         "refusal",
+        "restoring",
         "telling",
         "unheard",
         "voteless",
@@ -50,6 +52,8 @@ class Standing:
         self.maybe_flipped: set[int] = set()
         """Moving partitions that may have flipped in a ring which this disk has lost. An owner does
         not become whole there, and a taker neither copies, votes nor counts."""
+        self.restoring = False
+        """Whether a backup is being restored. Then `refusal` says so, too."""
         self.refusal = ""
         """Why this node coordinates no requests now; empty in good times."""
         self._reasons: dict[str, str] = {}

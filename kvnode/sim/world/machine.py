@@ -332,7 +332,7 @@ class SimNode:
             pid=1,
             uptime_ms=0,
             wall_ms=0,
-            keys=len(self.disk.keys),
+            keys=self.disk.live_keys,
             value_bytes=0,
             disk_bytes=0,
             durability="fsync",

@@ -1,0 +1,102 @@
+"""The entries of a backup, made from the copies that the nodes' snapshots have of each key.
+
+Promises: a transaction is in the entries whole or not at all, if the snapshots are those of one moment
+and the keys come in byte order. What readers are not shown is left out: tombstones, expired values,
+duplicates, locks.
+
+A transaction's commit record is the intent of its smallest key, and stays until all other keys are
+released. So it has come by before any key that still has an intent of that transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import reduce
+from operator import attrgetter
+
+from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.versions import live, merge
+from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.types import Record, WallMillis, decode_record
+
+Rows = dict[bytes, bytes]
+
+
+class EntryMerger:
+    """Merges one range of keys after the other."""
+
+    def __init__(self, wall: WallMillis) -> None:
+        """`wall`: the moment of the snapshots, by which values have expired or not."""
+        self._wall = wall
+        self._committed: set[int] = set()
+        """Transactions whose commit record has come by."""
+
+    def entries(self, records: Sequence[Rows], registers: Sequence[Rows]) -> list[BackupEntry]:
+        """The entries of the next range, in byte order, from each node's rows in it.
+
+        Raises `MsgspecError` for a row that is no record or no register.
+        """
+        versions, accepted = _distinct(records), _distinct(registers)
+        entries = []
+        for key in sorted(versions.keys() | accepted.keys()):
+            copies = versions.get(key)
+            alive = self._alive(copies) if copies else ()
+            register = self._register(accepted[key], alive) if key in accepted else None
+            if alive or register is not None:
+                siblings = tuple([BackupValue(v.value, v.expires_at, v.meta) for v in alive])
+                entries.append(BackupEntry(key, register, siblings))
+        return entries
+
+    def _alive(self, copies: list[bytes]) -> Record:
+        record = reduce(merge, map(decode_record, copies))
+        if len(record) == 1 and not record[0].expires_at:
+            return record if record[0].value is not None else ()
+        return live(record, self._wall)
+
+    def _register(self, copies: list[bytes], beside: Record) -> BackupValue | None:
+        """What a round would find in a register: the value that was accepted last.
+
+        beside: the key's live versions, which a deleted register hides unless they are newer.
+        """
+        blob = max(map(decode_register, copies), key=attrgetter("accepted")).value
+        if not blob:
+            return None
+        (version,) = decode_record(blob)
+        value, intent = BackupValue(version.value, version.expires_at, version.meta), version.intent
+        if intent is not None and intent.committed:
+            self._committed.add(intent.id)
+        elif intent is not None and intent.write is not None and intent.id in self._committed:
+            value = BackupValue(*intent.write)
+        if value.value is not None and not 0 < value.expires_at <= self._wall:
+            return value
+        hides = beside and (value.value is not None or beside[-1].time <= version.time)
+        return BackupValue(None, 0, 0) if hides else None
+
+
+def _distinct(nodes: Iterable[Rows]) -> dict[bytes, list[bytes]]:
+    """Key -> its different rows. Mostly all owners have the same one."""
+    found: dict[bytes, list[bytes]] = {}
+    for rows in nodes:
+        for key, row in rows.items():
+            known = found.get(key)
+            if known is None:
+                found[key] = [row]
+            elif row not in known:
+                known.append(row)
+    return found
+
+
+def entry_bytes(entry: BackupEntry) -> int:
+    """The bytes of a key and its values."""
+    size = len(entry.key) + (len(entry.register.value or b"") if entry.register else 0)
+    for sibling in entry.siblings:
+        size += len(sibling.value or b"")
+    return size
+
+
+def has_expired(entry: BackupEntry, wall: WallMillis) -> bool:
+    """Whether all values of a key have expired."""
+    for value in (entry.register, *entry.siblings):
+        if value is not None and value.value is not None and not 0 < value.expires_at <= wall:
+            return False
+    return True

@@ -1,0 +1,275 @@
+"""The file of a backup: a header, blocks of entries, a manifest and a trailer.
+
+Promises: a file under its final name is whole and on disk. A reader notices any cut and any flipped
+bit, and tells a newer format from damage. Never: holds more than one block in memory.
+
+    header     "KVBACKUP", format, crc32 of both
+    block      length, crc32, zlib of a msgpack list of entries        any number of these
+    manifest   JSON: counts, and the SHA-256 of header and blocks
+    trailer    length and crc32 of the manifest, "KVBACKUP"
+
+Numbers have 4 bytes, big-endian. The header is the same in every format.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+import struct
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+from kvctl.backup.entries import entry_bytes
+from kvctl.client.errors import Invalid, KvError
+from kvctl.output import show, suggest
+from kvnode import config
+from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.wire import Count
+
+MAGIC, FORMAT = b"KVBACKUP", 1
+COMPRESSION = 1
+_HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
+_entries = msgspec.msgpack.Decoder(
+    Annotated[list[BackupEntry], Meta(min_length=1, max_length=config.BACKUP_BLOCK_KEYS_MAX)]
+)
+ANOTHER = "use another backup"
+
+
+class BackupCounts(Struct, kw_only=True):
+    """What a backup holds."""
+
+    blocks: Count = 0
+    keys: Count = 0
+    strong_keys: Count = 0
+    keys_with_siblings: Count = 0
+    keys_with_expiry: Count = 0
+    value_bytes: Count = 0
+    """Bytes of keys and values, not compressed."""
+    largest_pair_bytes: Count = 0
+
+    def add(self, block: list[BackupEntry]) -> None:
+        """Count one more block."""
+        self.blocks += 1
+        self.keys += len(block)
+        for entry in block:
+            register, values = entry.register, entry.siblings
+            size = pair = entry_bytes(entry)
+            if register is not None:
+                self.strong_keys += 1
+                values = (register, *values)
+            if len(values) > 1:
+                self.keys_with_siblings += 1
+                self.keys_with_expiry += any(value.expires_at for value in values)
+                pair = len(entry.key) + max(len(value.value or b"") for value in values)
+            elif values and values[0].expires_at:
+                self.keys_with_expiry += 1
+            self.value_bytes += size
+            if pair > self.largest_pair_bytes:
+                self.largest_pair_bytes = pair
+
+
+class BackupSource(Struct, frozen=True, kw_only=True):
+    """Where and when a backup was taken."""
+
+    cluster: str
+    taken_ms: Annotated[int, Meta(ge=0, le=1 << 47)]
+    version: str
+    """Of the kvctl that took it."""
+    max_pair_bytes: Count
+    nodes: tuple[str, ...]
+    absent: tuple[str, ...]
+    """The members that did not take part to its end."""
+
+
+class Manifest(Struct, frozen=True, kw_only=True):
+    """What a backup says about itself."""
+
+    format: int
+    source: BackupSource
+    counts: BackupCounts
+    sha256: str
+
+
+def _header(number: int) -> bytes:
+    return _HEADER.pack(MAGIC, number, zlib.crc32(MAGIC + number.to_bytes(4, "big")))
+
+
+class BackupWriter:
+    """Writes entries, which come in byte order, as blocks."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._digest = hashlib.sha256()
+        self._counts = BackupCounts()
+        self._block: list[BackupEntry] = []
+        self._block_bytes = 0
+        self._write(_header(FORMAT))
+
+    def add(self, entries: Iterable[BackupEntry]) -> None:
+        """Add the next entries."""
+        for entry in entries:
+            self._block.append(entry)
+            self._block_bytes += entry_bytes(entry)
+            full = len(self._block) == config.BACKUP_BLOCK_KEYS_MAX
+            if full or self._block_bytes >= config.BACKUP_BLOCK_BYTES:
+                self._end_block()
+
+    def finish(self, source: BackupSource) -> Manifest:
+        """Write the last block, the manifest and the trailer."""
+        self._end_block()
+        manifest = Manifest(
+            format=FORMAT, source=source, counts=self._counts, sha256=self._digest.hexdigest()
+        )
+        text = msgspec.json.encode(manifest)
+        self._file.write(text + _TRAILER.pack(len(text), zlib.crc32(text), MAGIC))
+        return manifest
+
+    def _end_block(self) -> None:
+        if self._block:
+            packed = zlib.compress(msgspec.msgpack.encode(self._block), COMPRESSION)
+            self._write(_BLOCK.pack(len(packed), zlib.crc32(packed)) + packed)
+            self._counts.add(self._block)
+            self._block, self._block_bytes = [], 0
+
+    def _write(self, data: bytes) -> None:
+        self._digest.update(data)
+        self._file.write(data)
+
+
+@contextmanager
+def new_backup(path: Path) -> Iterator[BackupWriter]:
+    """A writer whose file gets this name once it is whole and on disk. Only its owner can read it."""
+    target = path.resolve()
+    draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
+    try:
+        descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        try:
+            with open(descriptor, "wb") as file:
+                yield BackupWriter(file)
+                file.flush()
+                os.fsync(descriptor)
+            draft.replace(target)
+        finally:
+            draft.unlink(missing_ok=True)
+        folder = os.open(target.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+    except OSError as error:
+        text = f"no backup was taken: {show(str(path))} cannot be written: {error.strerror}"
+        raise KvError(text) from error
+
+
+class BackupReader:
+    """A backup whose header, trailer and manifest are sound. `blocks` checks the rest."""
+
+    def __init__(self, file: IO[bytes], name: str) -> None:
+        """Raises `Invalid`."""
+        self._file = file
+        self._path, self.name = name, show(name)
+        self.size = file.seek(0, os.SEEK_END)
+        self._read_header()
+        self.manifest, self._end = self._read_manifest()
+
+    def _read_header(self) -> None:
+        header = self._read(0, _HEADER.size)
+        if not header or not MAGIC.startswith(header[: len(MAGIC)]):
+            if self.size > len(MAGIC) and self._read(self.size - len(MAGIC), len(MAGIC)) == MAGIC:
+                raise self._damaged("its header is not that of a backup")
+            exported = header.startswith((b"{", b"\x1f\x8b"))
+            hint = (
+                suggest("kvctl import {}", self._path) + ", if it is an export" if exported else ""
+            )
+            raise Invalid(f"{self.name} is not a backup{'' if header else ': it is empty'}", hint)
+        if len(header) < _HEADER.size:
+            raise self._cut()
+        number = _HEADER.unpack(header)[1]
+        if header != _header(number) or not number:
+            raise self._damaged("its header fails its checksum")
+        if number > FORMAT:
+            text = f"{self.name} has format {number}; this kvctl reads format {FORMAT}"
+            raise Invalid(text, "use the kvctl that wrote it, or a newer one")
+
+    def _read_manifest(self) -> tuple[Manifest, int]:
+        """The manifest, and where it begins."""
+        end = self.size - _TRAILER.size
+        if end < _HEADER.size:
+            raise self._cut()
+        length, crc, magic = _TRAILER.unpack(self._read(end, _TRAILER.size))
+        if magic != MAGIC:
+            raise self._cut()
+        fits = length <= min(end - _HEADER.size, config.BACKUP_MANIFEST_BYTES_MAX)
+        text = self._read(end - length, length) if fits else b""
+        if not text or zlib.crc32(text) != crc:
+            raise self._damaged("its manifest fails its checksum")
+        try:
+            return msgspec.json.decode(text, type=Manifest), end - length
+        except (ValueError, RecursionError) as error:
+            raise self._damaged(f"its manifest cannot be read ({error})") from error
+
+    def blocks(self) -> Iterator[list[BackupEntry]]:
+        """Each block, once its own checksum fits. Raises `Invalid`, at the latest after the last."""
+        at, digest, counts, last = (
+            _HEADER.size,
+            hashlib.sha256(_header(FORMAT)),
+            BackupCounts(),
+            b"",
+        )
+        while at < self._end:
+            where = f"block {counts.blocks + 1}, at byte {at:,},"
+            head = self._read(at, _BLOCK.size).ljust(_BLOCK.size, b"\0")
+            length, crc = _BLOCK.unpack(head)
+            fits = length <= min(self._end - at - _BLOCK.size, config.BACKUP_BLOCK_BYTES_MAX)
+            packed = self._read(at + _BLOCK.size, length) if fits else b""
+            if not packed or zlib.crc32(packed) != crc:
+                raise self._damaged(f"{where} fails its checksum")
+            block = self._unpack(packed, where)
+            for entry in block:
+                if entry.key <= last:
+                    raise self._damaged(f"{where} has a key that is out of order")
+                last = entry.key
+            digest.update(head + packed)
+            counts.add(block)
+            at += _BLOCK.size + length
+            yield block
+        if (digest.hexdigest(), counts) != (self.manifest.sha256, self.manifest.counts):
+            raise self._damaged("its blocks are not those that its manifest names")
+
+    def _unpack(self, packed: bytes, where: str) -> list[BackupEntry]:
+        try:
+            return _entries.decode(
+                zlib.decompressobj().decompress(packed, config.BACKUP_BLOCK_BYTES_MAX)
+            )
+        except (zlib.error, ValueError, RecursionError) as error:
+            raise self._damaged(f"{where} cannot be read ({error})") from error
+
+    def _read(self, at: int, count: int) -> bytes:
+        try:
+            self._file.seek(at)
+            return self._file.read(count)
+        except OSError as error:
+            raise KvError(f"{self.name} cannot be read: {error.strerror}") from error
+
+    def _cut(self) -> Invalid:
+        text = f"{self.name} is cut off, or damaged at its end: {self.size:,} bytes, and no trailer"
+        return Invalid(text, f"copy it again, or {ANOTHER}")
+
+    def _damaged(self, what: str) -> Invalid:
+        return Invalid(f"{self.name} is damaged: {what}", ANOTHER)
+
+
+@contextmanager
+def open_backup(path: str) -> Iterator[BackupReader]:
+    """A reader of this file. Raises `Invalid`, or `OSError` if there is no such file."""
+    if not stat.S_ISREG(os.stat(path).st_mode):
+        raise Invalid(f"{show(path)} is not a backup: it is not a regular file")
+    with open(path, "rb") as file:
+        yield BackupReader(file, path)

@@ -1,0 +1,189 @@
+"""Restoring a backup: each block goes straight to all owners of its keys.
+
+Promises: nothing is written into a cluster that has live keys. No node serves a client until every
+node has every block. The same call goes on after any interruption, by what the nodes have noted.
+
+    AskRestore ─► BeginRestore ─► RestoreBlock, RestoreBlock, ... ─► EndRestore     each to all members
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from kvctl.backup.entries import entry_bytes, has_expired
+from kvctl.backup.file import Manifest
+from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
+from kvctl.client.errors import Invalid, KvError, Refused, Unavailable
+from kvctl.output import tally
+from kvnode import config
+from kvnode.protocol.backup.restores import (
+    STAMP_BITS,
+    AskRestore,
+    BackupEntry,
+    BeginRestore,
+    EndRestore,
+    RestoreBlock,
+    RestoreProgress,
+    RestoreState,
+)
+from kvnode.protocol.requests import Done
+from kvnode.protocol.ring import Ring, hash_slot, shift_of
+from kvnode.protocol.types import NodeId, WallMillis, time_to_wall
+
+if TYPE_CHECKING:
+    from kvctl.client.admin.cluster import Make
+
+Reply = TypeVar("Reply")
+LOOK_S = 0.25
+WIPE = "start its nodes on empty data directories"
+
+
+class RestorePlan(NamedTuple):
+    """What a restore would do now."""
+
+    ring: Ring
+    progress: RestoreProgress
+    """Its `blocks` are those that every node has already."""
+    wall_ms: WallMillis
+    """Keys that have expired by then are left out."""
+
+
+def plan_restore(members: MemberAccess, manifest: Manifest) -> RestorePlan:
+    """Look at the cluster, and change nothing. Raises `KvError` if it cannot take this backup."""
+    deadline = members.now() + config.RESTORE_WAIT_S
+    while True:
+        report = members.look()
+        ring = report.ring
+        down = [m.id for m, r in zip(ring.members, report.reports, strict=True) if r is None]
+        if down:
+            text = f"a restore needs every member, and {', '.join(down)} did not answer"
+            raise Unavailable(text, "kvctl status")
+        states = _ask_all(members, ring, RestoreState, lambda rid, _: AskRestore(rid))
+        progress = _resumed(states, manifest, ring) or _fresh(members, states, manifest, ring)
+        _check_size(states, manifest)
+        waiting = {node: state.waiting for node, state in states.items() if state.waiting}
+        if not waiting:
+            earliest = min(state.time for state in states.values())
+            return RestorePlan(ring, progress, time_to_wall(earliest))
+        if members.now() >= deadline:
+            raise Unavailable(f"the cluster is not ready. {reasons(waiting)}", "kvctl check")
+        members.sleep(LOOK_S)
+
+
+def _resumed(
+    states: dict[NodeId, RestoreState], manifest: Manifest, ring: Ring
+) -> RestoreProgress | None:
+    """The restore that was interrupted after its first block; None if there is none."""
+    noted = [state.progress for state in states.values() if state.progress is not None]
+    loading = {each.stamp for each in noted if each.loading}
+    found = next((each for each in noted if each.stamp in loading and not each.finished), None)
+    if found is None:
+        return None
+    if found.backup != manifest.sha256:
+        text = (
+            f"the restore of another backup, with SHA-256 {found.backup[:16]}..., is not finished"
+        )
+        raise Refused(text, f"restore that one again, or {WIPE}")
+    same = [each for each in noted if each.stamp == found.stamp]
+    if any(each.finished and each.loading for each in same):
+        return replace(found, blocks=manifest.counts.blocks, loading=True, finished=True)
+    known = len(same) == len(states) and all(each.epoch == ring.epoch for each in same)
+    blocks = min(each.blocks for each in same) if known else 0
+    return replace(found, epoch=ring.epoch, blocks=blocks, loading=True)
+
+
+def _fresh(
+    members: MemberAccess, states: dict[NodeId, RestoreState], manifest: Manifest, ring: Ring
+) -> RestoreProgress:
+    if copies := sum(state.keys for state in states.values()):
+        keys = tally(-(-copies // len(ring.owners[0])), "key")
+        text = f"cluster {ring.cluster} is not empty: it has {keys}"
+        noted = [state.progress for state in states.values()]
+        if all(each and each.loading and each.backup == manifest.sha256 for each in noted):
+            text += ", and this backup has been restored into it"
+        raise Refused(text, f"restore into another cluster, or {WIPE}")
+    time = max(state.time for state in states.values())
+    return RestoreProgress(manifest.sha256, members.draw(STAMP_BITS), time, ring.epoch)
+
+
+def _check_size(states: dict[NodeId, RestoreState], manifest: Manifest) -> None:
+    """A cluster with the limit of the backup's own takes whatever that one stored."""
+    needed = min(manifest.counts.largest_pair_bytes, manifest.source.max_pair_bytes)
+    node, limit = min(((n, s.max_pair_bytes) for n, s in states.items()), key=lambda n: n[1])
+    if limit < needed:
+        text = f"the backup has a pair of {needed:,} bytes; the limit of {node} is {limit:,}"
+        raise Invalid(f"{text} (max_pair_bytes)", f"start all nodes with max_pair_bytes = {needed}")
+
+
+def restore(
+    members: MemberAccess,
+    plan: RestorePlan,
+    blocks: Iterable[list[BackupEntry]],
+    bytes_per_s: int = 0,
+    done: Callable[[int], None] = lambda _: None,
+) -> int:
+    """Load these blocks, and have the nodes serve. Returns how many keys had expired.
+
+    `done` is told the keys of each block that is stored. Raises `KvError`.
+    """
+    ring, progress = plan.ring, plan.progress
+    if not progress.finished:
+        _begin(members, plan)
+    limit, expired = RateLimit(members, bytes_per_s), 0
+    try:
+        for number, block in enumerate(blocks):
+            wanted = [entry for entry in block if not has_expired(entry, plan.wall_ms)]
+            expired += len(block) - len(wanted)
+            if number >= progress.blocks:
+                _send(members, plan, number, wanted)
+                members.sleep(limit.pause(sum(map(entry_bytes, wanted))))
+            done(len(block))
+        _ask_all(members, ring, Done, lambda rid, _: EndRestore(rid, progress.stamp))
+    except KvError as error:
+        error.message = f"the restore is not finished. {error.message}"
+        error.hint = "remove the cause, and run the same command again: it goes on from here"
+        raise
+    return expired
+
+
+def _begin(members: MemberAccess, plan: RestorePlan) -> None:
+    progress = plan.progress
+    try:
+        _ask_all(members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress))
+    except KvError as error:
+        if not progress.loading:
+            nodes = [member.id for member in plan.ring.members]
+            members.ask(lambda rid, _: EndRestore(rid, progress.stamp), nodes, config.BACKUP_STEP_S)
+        error.message = f"nothing was written. {error.message}"
+        raise
+
+
+def _send(
+    members: MemberAccess, plan: RestorePlan, number: int, entries: list[BackupEntry]
+) -> None:
+    """Send each member its keys of a block, also if it has none: it notes the block."""
+    ring, shift = plan.ring, shift_of(plan.ring.q)
+    shares: list[list[BackupEntry]] = [[] for _ in ring.members]
+    for entry in entries:
+        for owner in ring.owners[hash_slot(entry.key) >> shift]:
+            shares[owner].append(entry)
+    share = {member.id: tuple(own) for member, own in zip(ring.members, shares, strict=True)}
+    stamp = plan.progress.stamp
+    _ask_all(members, ring, Done, lambda rid, node: RestoreBlock(rid, stamp, number, share[node]))
+
+
+def _ask_all(
+    members: MemberAccess, ring: Ring, kind: type[Reply], make: Make
+) -> dict[NodeId, Reply]:
+    """The reply of every member. Raises `Unavailable` or `Refused` unless all give one."""
+    outcomes = members.ask(make, [member.id for member in ring.members], config.BACKUP_STEP_S)
+    failed = {node: each for node, each in outcomes.items() if not isinstance(each, kind)}
+    if failed:
+        text = reasons({node: reason(outcome) for node, outcome in failed.items()})
+        if any(map(is_silence, failed.values())):
+            raise Unavailable(text, "kvctl status")
+        raise Refused(text, next((e.hint for e in failed.values() if isinstance(e, KvError)), ""))
+    return {node: reply for node, reply in outcomes.items() if isinstance(reply, kind)}

@@ -1,0 +1,172 @@
+"""Restores: this node stores its share of a backup, block by block, straight from kvctl.
+
+Promises: from the beginning of a restore to its end the node serves no client, whatever restarts come
+between. A block and the note of it are one commit. Every owner makes the same versions of a key, however
+often it is sent. Never: begins on a node that has live keys.
+Input: AskRestore, BeginRestore, RestoreBlock, EndRestore.
+
+No round of consensus chooses a restored register. None is needed: all owners accept the same value,
+and nobody proposes another one before they have. The versions are dated by the restore, so they stand
+above the tombstones of a cluster that was emptied, and no cas token from before fits them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.state.floors import for_ballots
+from kvnode.core.state.local import Local
+from kvnode.core.state.modes import vacant
+from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.store import Unreadable
+from kvnode.core.values.versions import FAMILY_BITS, held_of, merge_held
+from kvnode.protocol.backup.restores import (
+    AskRestore,
+    BackupEntry,
+    BackupValue,
+    BeginRestore,
+    EndRestore,
+    RestoreBlock,
+    RestoreProgress,
+    RestoreState,
+)
+from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.types import Ballot, ClientId, Version, decode_record, encode_record
+
+RESTORE = "restore"
+"""The name of the fact that keeps the progress, and of the reason for which clients are refused."""
+UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
+
+
+class Restorer:
+    """The restore that this node takes part in, if any."""
+
+    def __init__(self, local: Local, keys: Callable[[], int]) -> None:
+        """`keys`: how many live keys this node has."""
+        self._local = local
+        self._outbox = local.outbox
+        self._keys = keys
+        kept = local.store.fact(RESTORE)
+        self._progress = msgspec.msgpack.decode(kept, type=RestoreProgress) if kept else None
+        self._refuse_clients()
+
+    def on_ask(self, client: ClientId, ask: AskRestore) -> None:
+        """Tell whether a restore can begin or go on here."""
+        local = self._local
+        state = RestoreState(
+            rid=ask.rid,
+            keys=self._keys(),
+            time=local.clock.mint({}),
+            max_pair_bytes=local.settings.max_pair_bytes,
+            waiting=self._waiting(),
+            progress=self._progress,
+        )
+        self._outbox.ack(client, state)
+
+    def _waiting(self) -> str:
+        """Why no block can be stored now. A node that refills its disk drops registers that the
+        others lack.
+        """
+        standing = self._local.standing
+        if standing.recovering or standing.voteless:
+            return "it has just started, or is refilling its disk"
+        return "partitions are moving" if self._local.routes.pending else ""
+
+    def on_begin(self, client: ClientId, ask: BeginRestore) -> None:
+        """Stop serving clients, and take the blocks of a restore."""
+        own, progress = self._progress, ask.progress
+        if own is not None and own.stamp == progress.stamp and own.finished:
+            return self._refuse(client, ask.rid, "this restore has ended")
+        if own is not None and own.stamp != progress.stamp and own.loading and not own.finished:
+            return self._refuse(client, ask.rid, "another restore is not finished")
+        if not progress.loading and self._keys():
+            return self._refuse(client, ask.rid, "it is not empty")
+        if self._local.clock.too_far_ahead(progress.time):
+            return self._refuse(client, ask.rid, "its clock is more than a minute behind another")
+        self._note(progress)
+        self._local.event("backup", f"a restore begins at block {progress.blocks}")
+        return self._outbox.ack(client, Done(ask.rid, 0))
+
+    def on_block(self, client: ClientId, ask: RestoreBlock) -> None:
+        """Store the keys of a block."""
+        local, progress = self._local, self._progress
+        if progress is None or progress.stamp != ask.stamp or progress.finished:
+            return self._refuse(client, ask.rid, "it does not take part in this restore")
+        if why := self._block_problem(ask, progress):
+            return self._refuse(client, ask.rid, why)
+        try:
+            for entry in ask.entries:
+                if entry.siblings:
+                    self._store_record(entry, progress)
+                if entry.register is not None:
+                    self._store_register(entry.key, entry.register, progress)
+        except Unreadable:
+            return self._refuse(client, ask.rid, "its disk has a damaged row")
+        local.counters["restored"] += len(ask.entries)
+        self._note(replace(progress, blocks=max(progress.blocks, ask.number + 1), loading=True))
+        return self._outbox.ack(client, Done(ask.rid, len(ask.entries)))
+
+    def _block_problem(self, ask: RestoreBlock, progress: RestoreProgress) -> str:
+        routes = self._local.routes
+        if routes.epoch != progress.epoch:
+            return "the ring has changed"
+        if ask.number > progress.blocks:
+            return f"it lacks block {progress.blocks}"
+        if not all(routes.holds(routes.partition(entry.key)) for entry in ask.entries):
+            return "it does not own all keys of this block"
+        return self._waiting()
+
+    def _store_record(self, entry: BackupEntry, progress: RestoreProgress) -> None:
+        versions = [_version(value, progress, n) for n, value in enumerate(entry.siblings)]
+        restored, held = held_of(tuple(versions)), self._outbox.read(entry.key)
+        merged = restored if held is None else merge_held(held, restored.blob)
+        if merged is not held:
+            self._outbox.write(entry.key, merged)
+
+    def _store_register(self, key: bytes, value: BackupValue, progress: RestoreProgress) -> None:
+        """Accept a value, dated after the key's siblings: a deleted register has to hide them."""
+        register = for_ballots(self._outbox, self._local.routes.partition(key), key)
+        if register.value and not vacant(decode_record(register.value)):
+            return  # this block has come before
+        version = _version(value, progress, config.SIBLINGS_CAP)
+        record = encode_record((version,))
+        if record != register.value:
+            ballot = Ballot(max(version.time, register.promised.time + 1), version.actor)
+            self._outbox.keep_register(key, encode_register(Register(ballot, ballot, record)))
+
+    def on_end(self, client: ClientId, ask: EndRestore) -> None:
+        """Serve clients again. A restore that has stored nothing anywhere ends in the same way."""
+        progress = self._progress
+        if progress is not None and progress.stamp == ask.stamp and not progress.finished:
+            self._note(replace(progress, finished=True))
+            self._local.event("backup", f"a restore has ended after {progress.blocks} blocks")
+        self._outbox.ack(client, Done(ask.rid, 0))
+
+    def _note(self, progress: RestoreProgress) -> None:
+        self._progress = progress
+        self._outbox.note(RESTORE, msgspec.msgpack.encode(progress))
+        self._refuse_clients()
+
+    def _refuse_clients(self) -> None:
+        standing = self._local.standing
+        standing.restoring = self._progress is not None and not self._progress.finished
+        standing.refuse(RESTORE, UNFINISHED if standing.restoring else "")
+
+    def _refuse(self, client: ClientId, rid: int, why: str) -> None:
+        self._outbox.send(client, Failed(rid, self._local.routes.epoch, Error.REFUSED, why))
+
+
+def _version(value: BackupValue, progress: RestoreProgress, place: int) -> Version:
+    """A restored value. Each place among the siblings has an actor of its own."""
+    return Version(
+        actor=(progress.stamp + place) << FAMILY_BITS,
+        time=progress.time + place,
+        past={},
+        value=value.value,
+        expires_at=value.expires_at,
+        meta=value.meta,
+    )

@@ -1,0 +1,101 @@
+"""The entries of a backup, and the messages by which kvctl loads them into one node.
+
+Promises: each message may be sent twice. Keys, values and `meta` are opaque here. Never: passes between
+members.
+
+    AskRestore ─► RestoreState        BeginRestore, RestoreBlock, EndRestore ─► Done
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta, Struct
+
+from kvnode import config
+from kvnode.protocol.types import TIME_MAX, Time, Value, WireKey
+from kvnode.protocol.wire import Count, Rid, Text, Wire
+
+STAMP_BITS = 58
+"""Of the random number from which a restore makes its actors."""
+
+
+class BackupValue(Struct, frozen=True, array_like=True, gc=False):
+    """A value with its expiry, kind and flags. This layout is part of the file format of backups."""
+
+    value: Value | None
+    """None only in a deleted register that hides values of mode `eventual`."""
+    expires_at: Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
+    meta: Count
+
+
+class BackupEntry(Struct, frozen=True, array_like=True, gc=False):
+    """One stored key. This layout is part of the file format of backups."""
+
+    key: WireKey
+    register: BackupValue | None
+    """Its value of mode `strong`."""
+    siblings: Annotated[tuple[BackupValue, ...], Meta(max_length=config.SIBLINGS_CAP)]
+    """Its values of the other modes, the oldest first."""
+
+
+class RestoreProgress(Struct, frozen=True, array_like=True, gc=False):
+    """A restore, as each node keeps it on disk."""
+
+    backup: Text
+    """The checksum of the backup."""
+    stamp: Annotated[int, Meta(ge=1, le=1 << STAMP_BITS)]
+    """Random. With `time` it gives the restored versions their dots, the same on every owner."""
+    time: Annotated[int, Meta(ge=1, le=TIME_MAX >> 1)]
+    epoch: Count
+    blocks: Count = 0
+    """How many blocks the node has stored under this epoch."""
+    loading: bool = False
+    """Whether all members were found empty, so that the keys in the cluster are this backup's."""
+    finished: bool = False
+
+
+class AskRestore(Wire, frozen=True, tag=115):
+    """Asks whether the node can take a backup."""
+
+    rid: Rid
+
+
+class RestoreState(Wire, frozen=True, tag=116):
+    """What decides whether a restore may begin or go on."""
+
+    rid: Rid
+    keys: Count
+    time: Time
+    """Later than all versions and ballots that this node has made."""
+    max_pair_bytes: Count
+    waiting: Text
+    """Why it cannot take blocks yet; empty if it can."""
+    progress: RestoreProgress | None
+    """The last restore that began here."""
+
+
+class BeginRestore(Wire, frozen=True, tag=117):
+    """Refuse clients from now on, also after a restart, and take the blocks of this restore."""
+
+    rid: Rid
+    progress: RestoreProgress
+
+
+class RestoreBlock(Wire, frozen=True, tag=118):
+    """The keys of one block that this node owns. `Done` says that they are durable."""
+
+    rid: Rid
+    stamp: Count
+    number: Count
+    entries: Annotated[tuple[BackupEntry, ...], Meta(max_length=config.BACKUP_BLOCK_KEYS_MAX)]
+
+
+class EndRestore(Wire, frozen=True, tag=119):
+    """Serve clients again."""
+
+    rid: Rid
+    stamp: Count
+
+
+RestoreRequest: TypeAlias = AskRestore | BeginRestore | RestoreBlock | EndRestore

@@ -1,0 +1,1 @@
+"""Backups: the file, and both directions on simulated nodes. `tests/hosts` has them on real hosts."""

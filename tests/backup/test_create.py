@@ -1,0 +1,232 @@
+"""A backup is the cluster at one moment, whatever clients and nodes do while it is read."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from kvctl.backup.create import ClusterSnapshot
+from kvctl.client.errors import Refused, Unavailable
+from kvnode import config
+from kvnode.config import Settings
+from kvnode.core.values.consensus import decode_register
+from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
+from kvnode.protocol.messages import ChangeKind, Written
+from kvnode.protocol.types import decode_record
+from kvnode.sim.world.world import World
+from tests.backup.simulated import SimMembers, back_up, values_of
+from tests.harness.cases import later
+from tests.harness.sim.dialogue import ask, send
+from tests.harness.sim.guarding import down, world_of
+
+KEYS = [f"k{n:02}" for n in range(30)]
+
+
+@pytest.fixture(autouse=True)
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(config, "SNAPSHOT_PAGE_KEYS", 3)
+
+
+def fill(world: World, value: str | None = "old", via: str = "n1") -> dict[str, list[str]]:
+    for call in [world.put(key, value, via) for key in KEYS]:
+        assert isinstance(world.wait(call).result, Written)
+    return {key: [value] for key in KEYS}
+
+
+def at_first_page(act):
+    """What acts once, when the snapshots are open and nothing is read yet."""
+    due = [act]
+
+    def before(requests):
+        if due and any(isinstance(request, ReadSnapshot) for request in requests.values()):
+            due.pop()()
+
+    return before
+
+
+def test_a_backup_has_each_live_value_and_nothing_that_readers_are_not_shown() -> None:
+    world = world_of(5)
+    ask(world, "n1", "SET strong 1", "SET gone 1", "DEL gone", "SET over 1 PX 50", "GET never")
+    for value, via in (("milk", "n1"), ("eggs", "n2")):
+        world.wait(world.put("cart", value, via, siblings=True))
+    world.wait(world.put("deleted", "x", "n1"))
+    world.wait(world.delete("deleted", "n1"))
+    world.wait(world.put("short", "x", "n1", ttl_ms=50))
+    world.run(100)
+
+    assert values_of(back_up(world)) == {"cart": ["milk", "eggs"], "strong": ["1"]}
+    assert not any(node.node.snapshots.open for node in world.nodes.values())
+
+
+def test_what_is_written_while_it_is_read_is_not_in_it() -> None:
+    world = world_of(5)
+    expected = fill(world) | {"z": ["1"]}
+    ask(world, "n1", "SET z 1")
+
+    def change() -> None:
+        fill(world, "new")
+        world.wait(world.delete(KEYS[-1], "n1"))
+        world.wait(world.put("later", "x", "n1"))
+        assert ask(world, "n2", "INCR z", "SET y 1") == [2, b"OK"]
+
+    assert values_of(back_up(SimMembers(world, at_first_page(change)))) == expected
+
+
+@pytest.mark.parametrize("seed", [1, *later(*range(2, 20))])
+def test_no_transfer_is_half_in_it_however_far_apart_the_nodes_are_asked(seed: int) -> None:
+    """Clients move money all the time. One node hears of each backup 60 ms after the others."""
+    world, rng = World(seed, nodes=4), Random(seed)
+    world.run(1_000)
+    accounts, acknowledged = "abcdefgh", []
+
+    def transfer(client: int) -> None:
+        giver, taker = rng.sample(accounts, 2)
+        lines = "MULTI", f"DECR {giver}", f"INCR {taker}", f"INCR n{client}", "EXEC"
+        replies = []
+
+        def hear(reply: object) -> None:
+            replies.append(reply)
+            if len(replies) == len(lines):
+                acknowledged.extend([client] * isinstance(reply, list))
+                transfer(client)
+
+        wire = world.node(f"n{rng.randint(1, 3)}").door.connect()
+        wire.send([tuple(line.encode().split()) for line in lines], hear)
+
+    for client in range(3):
+        transfer(client)
+    for turn in range(8):
+        if turn == 5:
+            world.crash("n4")
+        world.run(rng.randint(1, 30))
+        world.network.weather.clear()
+        members = SimMembers(world)
+        for node in rng.sample(["n1", "n2", "n3"], 2):
+            members.far_from(node, 60)
+        before = len(acknowledged)
+
+        found = {key: int(value) for key, (value,) in values_of(back_up(members)).items()}
+
+        assert sum(found.get(account, 0) for account in accounts) == 0, found
+        assert sum(found.get(f"n{client}", 0) for client in range(3)) >= before
+    assert len(acknowledged) > 10
+
+
+@pytest.mark.parametrize("committed", [False, True])
+def test_the_transaction_of_a_dead_node_is_in_it_if_it_was_committed(committed: bool) -> None:
+    world = world_of(3)
+    ask(world, "n1", "MSET a old b old")
+    world.run(100)
+    send(world.node("n1").door.connect(), "MULTI", "SET a new", "DEL b", "SET c new", "EXEC")
+
+    def reached() -> bool:
+        value = decode_register(world.disk("n2").register(b"a" if committed else b"c")).value
+        intent = value and decode_record(value)[0].intent
+        return bool(intent) and intent.committed == committed
+
+    world.run_until(reached)
+    world.crash("n1")
+
+    new, old = {"a": ["new"], "c": ["new"]}, {"a": ["old"], "b": ["old"]}
+    assert values_of(back_up(world)) == (new if committed else old)
+
+
+def test_a_write_that_only_fallbacks_have_is_in_it() -> None:
+    world = world_of(5)
+    owners, stranger = world.owners("k"), world.stranger("k")
+    world.partition(owners, [name for name in world.names if name not in owners])
+    world.run(3_000)
+    assert isinstance(world.wait(world.put("k", "v", stranger)).result, Written)
+    assert not any(world.replicas("k").values())
+
+    assert values_of(back_up(world)) == {"k": ["v"]}
+
+
+def test_it_goes_on_without_a_node_that_dies_and_fails_without_two() -> None:
+    world = world_of(3)
+    expected = fill(world)
+
+    with ClusterSnapshot(SimMembers(world, at_first_page(lambda: world.crash("n1")))) as snapshot:
+        assert values_of([entry for some in snapshot.entries() for entry in some]) == expected
+    assert snapshot.absent == {"n1": "it does not answer"}
+
+    with pytest.raises(Unavailable, match=r"no majority .* n1, n2: it does not answer"):
+        back_up(SimMembers(world, at_first_page(lambda: world.crash("n2"))))
+    with pytest.raises(Unavailable, match="no backup was taken"):
+        back_up(world)
+
+
+def test_a_node_with_a_new_disk_does_not_count() -> None:
+    world = world_of(3)
+    fill(world)
+    world.wipe("n2")
+    down(world, "n3")
+    world.restart("n2")
+    world.run(500)
+
+    with pytest.raises(Unavailable, match="n2: it has just started, or is refilling"):
+        back_up(world)
+
+
+def test_a_damaged_copy_is_never_taken_for_a_missing_key() -> None:
+    world = world_of(3)
+    expected = fill(world)
+    ask(world, "n1", "SET z 1")
+    world.settle()
+    world.disk("n1").damaged.add(KEYS[7].encode())
+    assert values_of(back_up(world)) == expected | {"z": ["1"]}
+
+    for node in ("n2", "n3"):
+        world.disk(node).damaged_registers.add(b"z")
+    with pytest.raises(Unavailable, match="damaged copy"):
+        back_up(world)
+
+
+def test_partitions_may_move_away_while_it_is_read() -> None:
+    world = world_of(4)
+    expected = fill(world)
+
+    def shrink() -> None:
+        world.reshape("n1", (ChangeKind.JOIN, "n5", ""))
+        world.run_until(lambda: world.shaped)
+
+    world.add("n5")
+    world.run(2_000)
+    assert values_of(back_up(SimMembers(world, at_first_page(shrink)))) == expected
+    assert values_of(back_up(world)) == expected
+
+
+def test_writes_that_outrun_it_end_the_backup_and_not_the_node() -> None:
+    world = world_of(3, Settings(snapshot_bytes=2_000))
+    fill(world)
+
+    with pytest.raises(Unavailable, match=r"2,000 bytes \(snapshot_bytes\) were overwritten"):
+        back_up(SimMembers(world, at_first_page(lambda: fill(world, "new"))))
+    assert values_of(back_up(world)) == {key: ["new"] for key in KEYS}
+
+
+def test_a_kvctl_that_dies_holds_up_writes_for_a_moment_and_memory_for_a_minute() -> None:
+    world = world_of(3)
+    for node in world.names:
+        world.ask(node, OpenSnapshot(world.clients.next_number(), 1, config.FENCE_MS))
+    began = world.now_ms
+    assert isinstance(world.wait(world.put("k", "v", "n1")).result, Written)
+    assert config.FENCE_MS - 20 < world.now_ms - began < 2 * config.FENCE_MS + 50
+
+    abandoned = [ClusterSnapshot(SimMembers(world)) for _ in range(config.SNAPSHOTS_MAX)]
+    with pytest.raises(Refused, match="4 backups are being taken"):
+        back_up(world)
+    world.run(config.SNAPSHOT_IDLE_MS + 500)
+    assert values_of(back_up(world)) == {"k": ["v"]}
+    with pytest.raises(Unavailable, match="kvctl was silent for too long"):
+        list(abandoned[0].entries())
+
+
+def test_a_rate_is_kept_and_a_low_one_does_not_lose_the_snapshots(monkeypatch) -> None:
+    monkeypatch.setattr(config, "SNAPSHOT_IDLE_MS", 400)
+    world = world_of(3)
+    expected, began = fill(world), world.now_ms
+
+    assert values_of(back_up(world, bytes_per_s=30)) == expected
+    assert 5_000 < world.now_ms - began < 6_500

@@ -1,0 +1,180 @@
+"""A restore fills an empty cluster, which serves all of the backup or nothing."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.client.errors import Invalid, Refused, Unavailable
+from kvnode import config
+from kvnode.config import Settings
+from kvnode.protocol.backup.restores import (
+    BackupEntry,
+    BackupValue,
+    BeginRestore,
+    EndRestore,
+    RestoreBlock,
+)
+from kvnode.protocol.messages import Written
+from kvnode.protocol.types import pack_meta
+from tests.backup.simulated import SimMembers, back_up, load, values_of
+from tests.harness.sim.dialogue import ask
+from tests.harness.sim.guarding import world_of
+
+
+def value(data: bytes | None, expires_at: int = 0, meta: int = 0) -> BackupValue:
+    return BackupValue(data, expires_at, meta)
+
+
+ENTRIES = [
+    BackupEntry(b"k%02d" % n, None, (value(b"%d" % n),))
+    if n % 2
+    else BackupEntry(b"k%02d" % n, value(b"%d" % n), ())
+    for n in range(20)
+]
+
+
+@pytest.fixture(autouse=True)
+def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(config, "BACKUP_BLOCK_BYTES", 20)
+
+
+class Interrupted(Exception):
+    """kvctl has ended."""
+
+
+def interrupt() -> None:
+    raise Interrupted
+
+
+def at_block(number: int, act):
+    def before(requests):
+        request = next(iter(requests.values()))
+        if isinstance(request, RestoreBlock) and request.number == number:
+            act()
+
+    return before
+
+
+@pytest.mark.parametrize(("nodes", "n"), [(1, 1), (4, 3), (7, 5)])
+def test_a_cluster_of_any_size_gets_every_key_on_every_owner(nodes: int, n: int) -> None:
+    world = world_of(nodes, n=n)
+
+    load(world, ENTRIES)
+
+    assert world.converged
+    assert back_up(world) == ENTRIES
+    assert ask(world, "n1", "INCR k04", "MGET k03 k04") == [5, [b"3", b"5"]]
+    assert isinstance(world.wait(world.put("k03", "new", "n1", mode="quorum")).result, Written)
+    assert world.wait(world.get("k03", "n1", mode="quorum")).values == [b"new"]
+
+
+def test_siblings_strays_expiry_and_kinds_that_nobody_knows_are_carried_as_they_are() -> None:
+    world = world_of(3)
+    later, unknown = world.wall_ms + 60_000, pack_meta(200, 7, 0)
+    entries = [
+        BackupEntry(b"cart", None, (value(b"milk"), value(b"eggs", later), value(b""))),
+        BackupEntry(b"hidden", value(None), (value(b"stray"),)),
+        BackupEntry(b"new kind", value(b"\xc1", later, unknown), ()),
+        BackupEntry(b"stray", value(b"strong"), (value(b"beside"),)),
+        BackupEntry(b"\xff\0", None, (value(b"\0", 0, unknown),)),
+    ]
+    over = BackupEntry(b"\xff\xff", value(b"x", world.wall_ms - 1), ())
+
+    assert load(world, [*entries, over]) == 1
+
+    assert back_up(world) == entries
+    assert ask(world, "n2", "GET hidden", "GET stray") == [None, b"strong"]
+
+
+def test_the_cluster_that_was_backed_up_takes_it_back_once_all_keys_are_deleted() -> None:
+    """Tombstones that are newer than the backup do not win over it."""
+    world = world_of(3)
+    load(world, ENTRIES)
+    with pytest.raises(
+        Refused, match="not empty: it has 20 keys, and this backup has been restored"
+    ):
+        load(world, ENTRIES)
+    for entry in ENTRIES:
+        assert ask(world, "n1", f"DEL {entry.key.decode()}") == [1]
+    world.settle()
+
+    load(world, ENTRIES)
+
+    assert ask(world, "n3", "MGET k00 k01") == [[b"0", b"1"]]
+    assert back_up(world) == ENTRIES
+
+
+def test_a_key_that_is_written_at_the_last_moment_stops_it_and_the_cluster_serves_on() -> None:
+    world = world_of(5)
+
+    def write(requests) -> None:
+        if isinstance(requests["n1"], BeginRestore):
+            ask(world, "n1", "SET mine 1")
+
+    with pytest.raises(Refused, match=r"nothing was written.* it is not empty"):
+        load(SimMembers(world, write), ENTRIES)
+    assert world.well
+    assert values_of(back_up(world)) == {"mine": ["1"]}
+
+
+def test_after_an_interruption_nothing_is_served_and_the_same_call_goes_on() -> None:
+    world = world_of(3)
+    with pytest.raises(Interrupted):
+        load(SimMembers(world, at_block(2, interrupt)), ENTRIES)
+    world.crash(*world.names)
+    world.restart(*world.names)
+    world.run(1_000)
+
+    for line in ("GET k00", "GET k01", "SET k19 x"):
+        assert "a backup is being restored" in ask(world, "n2", line)[0].text
+    assert "a backup is being restored" in world.wait(world.get("k01", "n1")).result.message
+    assert not world.node("n1").node.report().writable
+    with pytest.raises(Refused, match="a restore into this cluster is not finished"):
+        back_up(world)
+    with pytest.raises(Refused, match="another backup"):
+        load(world, ENTRIES[1:])
+
+    load(SimMembers(world, at_block(1, interrupt)), ENTRIES)
+    assert back_up(world) == ENTRIES
+
+
+@pytest.mark.parametrize("wiped", [False, True])
+def test_a_node_that_dies_stops_it_until_the_node_is_back(wiped: bool) -> None:
+    world = world_of(4)
+    die = world.wipe if wiped else world.crash
+    with pytest.raises(Unavailable, match=r"not finished\. n2: it does not answer"):
+        load(SimMembers(world, at_block(2, lambda: die("n2"))), ENTRIES)
+    with pytest.raises(Unavailable, match="needs every member, and n2 did not answer"):
+        load(world, ENTRIES)
+    world.restart("n2")
+
+    load(world, ENTRIES)
+
+    world.converge()
+    assert back_up(world) == ENTRIES
+
+
+def test_an_end_that_reached_only_some_nodes_is_finished_and_undoes_no_write() -> None:
+    world = world_of(3)
+
+    def cut(requests) -> None:
+        if isinstance(requests["n1"], EndRestore):
+            world.crash("n3")
+
+    with pytest.raises(Unavailable):
+        load(SimMembers(world, cut), ENTRIES)
+    assert ask(world, "n1", "DEL k00") == [1]
+    world.restart("n3")
+
+    load(world, ENTRIES)
+
+    world.converge()
+    assert back_up(world) == ENTRIES[1:]
+
+
+def test_a_pair_that_is_too_large_for_the_cluster_is_refused_before_anything_is_written() -> None:
+    world = world_of(3, Settings(max_pair_bytes=100))
+
+    with pytest.raises(Invalid, match=r"a pair of 201 bytes; the limit of n1 is 100"):
+        load(world, [*ENTRIES, BackupEntry(b"z", value(b"x" * 200), ())])
+    assert world.well and not back_up(world)
