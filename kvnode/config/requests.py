@@ -38,6 +38,17 @@ HURRIED_MS = 5 * GLANCE_MS
 GLANCE_KEYS_MAX = 512
 """Keys in one glance. Further gets of the turn begin another one."""
 
+BATCH_FROM = 8
+"""Writes under way at a node from which further ones are batched. Fewer gain nothing by it, and a
+strong one would lose its prepared ballot."""
+
+BATCH_KEYS_MAX = 512
+"""Keys in one batch of writes. Further writes of the turn begin another one."""
+
+BATCHED_BYTES_MAX, BATCH_KEY_BYTES = 4 * 1024 * 1024, 200
+"""Bytes of records in all batches of puts, or in one batch of strong writes; and what a put counts
+beside its record. Further writes go one by one."""
+
 AVOID_MS = 1_000
 """How long a peer that failed a request is not waited for, unless it is heard from: the default of
 `avoid_ms`."""

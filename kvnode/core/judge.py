@@ -68,6 +68,9 @@ class Judge:
                 rule(m.RegisterRead, self._register_read),
                 rule(m.RegistersCopied, self._registers_copied),
                 rule(m.Glance, self._glance),
+                rule(m.WriteBatch, self._write_batch),
+                rule(m.PrepareBatch, self._prepare_batch),
+                rule(m.AcceptBatch, self._accept_batch),
                 rule(m.Batch, self._batch),
                 rule(m.VotesKnown, self._votes_known),
             ]
@@ -161,6 +164,17 @@ class Judge:
 
     def _glance(self, _: Address, ask: m.Glance) -> str:
         return "" if len(ask.keys) == len(ask.digests) else "not every key has one digest"
+
+    def _write_batch(self, _: Address, ask: m.WriteBatch | m.AcceptBatch) -> str:
+        return "" if len(ask.keys) == len(ask.records) else "not every key has one record"
+
+    def _prepare_batch(self, _: Address, ask: m.PrepareBatch) -> str:
+        if len(ask.keys) != len(ask.accepted) or max(ask.vacant, default=-1) >= len(ask.keys):
+            return "its columns do not fit its keys"
+        return self._dated(ask.ballot)
+
+    def _accept_batch(self, sender: Address, ask: m.AcceptBatch) -> str:
+        return self._write_batch(sender, ask) or self._dated(ask.ballot)
 
     # ---- members and staged changes --------------------------------------------------------
 

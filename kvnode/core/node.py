@@ -13,7 +13,7 @@ clients say. `driver.py` carries out what a turn owes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import msgspec
@@ -279,6 +279,8 @@ class Node:
             from_node(m.ReplicaSame, self._reader.on_replica_same),
             from_node(m.ReplicaRead, questions.route(m.ReplicaRead)),
             from_node(m.WriteReplica, self._replica.on_write_replica),
+            from_node(m.WriteBatch, self._replica.on_write_batch),
+            from_node(m.BatchAnswer, questions.route(m.BatchAnswer)),
             from_node(m.ReplicaWritten, questions.tell_written),
             from_node(m.ReplicaRefused, questions.route(m.ReplicaRefused)),
             from_node(m.Got, self._reception.on_answer),
@@ -362,11 +364,13 @@ class Node:
             except Exception as bug:  # noqa: BLE001 -- as for messages: the next one is not to suffer
                 self._on_bug(self.id, what, bug)
 
-    def receive(self, sender: Address, messages: Iterable[Any]) -> None:
+    def receive(self, sender: Address, messages: Sequence[Any]) -> None:
         """Act on messages. What they may be depends on who sent them."""
         # Every message comes through here. So all of one sender are one call.
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
+        if peer is None and len(messages) >= config.BATCH_FROM:
+            self._reception.prefetch(messages)
         for message in messages:
             kind = type(message)
             if peer is not None:
@@ -447,7 +451,7 @@ class Node:
         local = self._local
         if local.now >= self.next_tick:
             self._tick(local.now)
-        self._glances.seal()
+        self._reception.seal()
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)

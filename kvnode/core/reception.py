@@ -12,6 +12,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 
 from kvnode import config
@@ -42,8 +43,15 @@ class Reception:
             local, self.on_own, settled=partial(registering.proposer.wake, settled=True)
         )
         ledgers = self._writer.ledger, self._reader.ledger
-        awaited = *ledgers, self._forwarder, registering.proposer, self.glances
-        self.admission = Admission(local, self._writer.ledger, awaited)
+        self._batches = self._writer.batches, registering.proposer.batches
+        awaited = (
+            *ledgers,
+            self._writer.batches,
+            self._forwarder,
+            registering.proposer,
+            self.glances,
+        )
+        self.admission = Admission(local, self._writer, awaited)
 
     def on_get(self, sender: Address, ask: Get, *, glance: bool = True) -> None:
         """A get of a client, or one that a member has forwarded."""
@@ -86,6 +94,18 @@ class Reception:
             self._intake.on_request(sender, ask, peers)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
+
+    def prefetch(self, requests: Sequence[object]) -> None:
+        """Read at once the records that the puts among these will write over."""
+        keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
+        if keys:
+            self._local.store.prefetch(keys)
+
+    def seal(self) -> None:
+        """The turn ends, and what its requests ask together leaves."""
+        self.glances.seal()
+        for batches in self._batches:
+            batches.seal()
 
     def on_own(self, ask: Get | Put) -> None:
         """A get or put that this node needs for a transaction."""

@@ -50,9 +50,12 @@ from kvnode.protocol.repair import (
     TreeCompared,
 )
 from kvnode.protocol.replication import (
+    AcceptBatch,
+    BatchAnswer,
     ExplainReplica,
     Glance,
     Glanced,
+    PrepareBatch,
     ReadReplica,
     ReplicaExplained,
     ReplicaRead,
@@ -63,6 +66,7 @@ from kvnode.protocol.replication import (
     Report,
     Reported,
     ScanReplica,
+    WriteBatch,
     WriteReplica,
 )
 from kvnode.protocol.reports import (
@@ -153,6 +157,10 @@ Message: TypeAlias = (
     | ClientReply
     | Glance
     | Glanced
+    | WriteBatch
+    | PrepareBatch
+    | AcceptBatch
+    | BatchAnswer
     | ReadReplica
     | ReplicaSame
     | ReplicaRead
@@ -220,6 +228,7 @@ CONTROL = frozenset(
 __all__ = [
     "CONTROL",
     "Accept",
+    "AcceptBatch",
     "Accepted",
     "Accepting",
     "Alive",
@@ -230,6 +239,7 @@ __all__ = [
     "AskRing",
     "AskVotes",
     "Batch",
+    "BatchAnswer",
     "Beat",
     "Blob",
     "Branches",
@@ -300,6 +310,7 @@ __all__ = [
     "Plan",
     "Planned",
     "Prepare",
+    "PrepareBatch",
     "Promised",
     "Put",
     "ReadHint",
@@ -351,6 +362,7 @@ __all__ = [
     "WaiveVotes",
     "Welcome",
     "Wire",
+    "WriteBatch",
     "WriteReplica",
     "Written",
     "safe_to_retry",

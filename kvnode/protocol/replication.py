@@ -6,7 +6,7 @@ Never: are accepted from a client.
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, TypeAlias
 
 from msgspec import Meta, field
 
@@ -14,7 +14,7 @@ from kvnode import config
 from kvnode.protocol.consensus import Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
-from kvnode.protocol.types import WireKey
+from kvnode.protocol.types import Ballot, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 UNREADABLE = "unreadable"
@@ -108,6 +108,61 @@ class ReplicaRefused(Wire, frozen=True, tag=45):
 
     rid: Rid
     reason: Text
+
+
+# A batch carries the writes of one turn as columns. Each key is treated as in its single message
+# (`WriteReplica`, `Prepare`, `Accept`), or skipped without a trace.
+
+_COLUMN = Meta(max_length=config.BATCH_KEYS_MAX)
+Keys: TypeAlias = Annotated[list[WireKey], _COLUMN]
+Records: TypeAlias = Annotated[list[Blob], _COLUMN]
+Places: TypeAlias = Annotated[list[Count], _COLUMN]
+"""Indexes into the keys of a batch."""
+
+
+class WriteBatch(Wire, frozen=True, tag=103):
+    """Asks to merge each record into that of its key."""
+
+    rid: Rid
+    epoch: Count
+    """Of the whole ring, as in the two messages below."""
+    deadline: Count
+    """Wall ms of the receiver's steady clock, after which it must not act on this."""
+    keys: Keys
+    records: Records
+
+
+class PrepareBatch(Wire, frozen=True, tag=104):
+    """Asks to promise a ballot for each key whose value is the one that the sender has."""
+
+    rid: Rid
+    epoch: Count
+    deadline: Count
+    ballot: Ballot
+    keys: Keys
+    accepted: Annotated[list[Ballot], _COLUMN]
+    """For each key the ballot under which the sender has accepted its value."""
+    vacant: Places
+    """Registers without a value or an intent. They are skipped where the key has a live version."""
+
+
+class AcceptBatch(Wire, frozen=True, tag=105):
+    """Asks to accept each record under one ballot."""
+
+    rid: Rid
+    epoch: Count
+    deadline: Count
+    ballot: Ballot
+    keys: Keys
+    records: Records
+
+
+class BatchAnswer(Wire, frozen=True, tag=106):
+    """What a batch of `count` keys asked for is done and durable, except at the places `skipped`."""
+
+    rid: Rid
+    count: Annotated[int, Meta(ge=0, le=config.BATCH_KEYS_MAX)]
+    skipped: Places
 
 
 class ScanReplica(Wire, frozen=True, tag=46):

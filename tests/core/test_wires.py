@@ -159,8 +159,8 @@ def test_an_owner_that_missed_a_write_is_exchanged_with() -> None:
     hand = Hand()
     hand.wait(10)
     hand.node.hints.miss(1, N2)
-    hand.node._proposer.stragglers.missed(2, N3)
-    assert list(hand.node.differing) == [(1, N2), (2, N3)]
+    hand.node._proposer.stragglers.miss([b"k"], N3)
+    assert list(hand.node.differing) == [(1, N2), (hand.local.routes.partition(b"k"), N3)]
 
 
 def test_a_question_that_came_before_its_ring_is_answered_after_it() -> None:

@@ -149,12 +149,17 @@ def test_a_peer_that_hangs_up_again_and_again_leaves_nothing_to_wait_for(wire: W
         wire.transport.join_ring(
             replace(ring, members=(ring.members[0], replace(ring.members[1], address=address)))
         )
-        monitor = wire.transport._told[NodeId("n2")]._monitor
-        for _ in range(3):
-            server.accept()[0].close()
-            assert monitor.poll(5_000)
+        told = wire.transport._told[NodeId("n2")]
+
+        def took_an_event(known):
             wire.transport.tell({})
-        assert monitor.getsockopt(zmq.RCVHWM) == 0
+            return told._line is not known
+
+        for _ in range(3):
+            known = told._line
+            server.accept()[0].close()
+            assert eventually(lambda known=known: took_an_event(known))
+        assert told._monitor.getsockopt(zmq.RCVHWM) == 0
 
 
 def test_a_descriptor_that_is_used_again_is_another_connection(wire: Wire) -> None:

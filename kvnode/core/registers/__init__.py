@@ -8,6 +8,7 @@ choice.py       whether a write was made already. Why each is made once
 writeids.py     the list of its latest writes that a register keeps for that
 effect.py       what a write makes of a register, by its value or by a function
 acceptor.py     the owner's side: promises and accepts
+batches.py      the writes of one turn under one ballot
 round.py        one operation under way
 prepared.py     ballots that are promised in advance, so that a write takes one trip
 lanes.py        lets this node write one key only once at a time

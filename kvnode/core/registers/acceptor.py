@@ -2,7 +2,7 @@
 
 Promises: no promise and no acceptance leaves before it is durable, and none is ever taken back; no
 ballot is acted on after its deadline. Never: votes while this node may have lost a vote, or with a
-damaged register. Input: Prepare, Accept, ReadRegister, CopyRegisters.
+damaged register. Input: Prepare, Accept, their batches, ReadRegister, CopyRegisters.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -39,8 +39,16 @@ from kvnode.protocol.consensus import (
     RegisterRow,
     RegistersCopied,
 )
-from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
-from kvnode.protocol.types import NO_BALLOT, NodeId, Time, decode_record
+from kvnode.protocol.replication import (
+    RECOVERING,
+    UNREADABLE,
+    AcceptBatch,
+    BatchAnswer,
+    PrepareBatch,
+    ReplicaRefused,
+)
+from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time, decode_record, time_to_wall
 
 
 class Acceptor:
@@ -141,6 +149,67 @@ class Acceptor:
         self._outbox.send(sender, ReplicaRefused(rid, why))
         return None
 
+    # ---- votes in batches ------------------------------------------------------------------
+    #
+    # A key gets the vote that its single message would have got, or is skipped and stays as it was.
+
+    def on_prepare_batch(self, sender: NodeId, ask: PrepareBatch) -> None:
+        """Promise the ballot for each key that holds what the sender holds."""
+        if self._refuses(sender, ask):
+            return
+        local, ballot, keep = self._local, ask.ballot, self._outbox.keep_register
+        vacant = {ask.keys[place] for place in ask.vacant}
+        local.store.prefetch(vacant)
+        skipped = []
+        for place, key in enumerate(ask.keys):
+            register = self._open_to(key, ballot)
+            if (
+                register is None
+                or register.accepted != ask.accepted[place]
+                or (key in vacant and newest_version(local, key))
+                # Another round may be half done, which only a round of its own can end.
+                or not (register.value or _long_before(register.promised, ballot))
+            ):
+                skipped.append(place)
+            else:
+                keep(key, encode_register(Register(ballot, register.accepted, register.value)))
+        self._outbox.ack(sender, BatchAnswer(ask.rid, len(ask.keys), skipped))
+
+    def on_accept_batch(self, sender: NodeId, ask: AcceptBatch) -> None:
+        """Accept each value, unless its key has promised a higher ballot."""
+        if self._refuses(sender, ask):
+            return
+        ballot, keep, skipped = ask.ballot, self._outbox.keep_register, []
+        for place, (key, record) in enumerate(zip(ask.keys, ask.records, strict=True)):
+            if self._open_to(key, ballot) is None or not acceptable(ballot, record):
+                skipped.append(place)
+                continue
+            keep(key, encode_register(Register(ballot, ballot, record)))
+            self._wake(key)
+        self._outbox.ack(sender, BatchAnswer(ask.rid, len(ask.keys), skipped))
+
+    def _refuses(self, sender: NodeId, ask: PrepareBatch | AcceptBatch) -> bool:
+        """Whether this node casts no vote on a batch. Then the sender has been told."""
+        local, routes = self._local, self._local.routes
+        alive = 0 <= ask.deadline - local.steady <= config.BALLOT_LIFE_MS + config.SKEW_MS
+        settled = ask.epoch == routes.epoch and not routes.pending
+        if alive and settled and not local.standing.voteless:
+            return False
+        self._outbox.send(sender, BatchAnswer(ask.rid, len(ask.keys), list(range(len(ask.keys)))))
+        return True
+
+    def _open_to(self, key: bytes, ballot: Ballot) -> Register | None:
+        """The register that a ballot meets; None if it is outbid, damaged or not owned."""
+        routes = self._local.routes
+        partition = hash_slot(key) >> routes.shift
+        if routes.peers[partition] is None:
+            return None
+        try:
+            register = for_ballots(self._outbox, partition, key)
+        except Unreadable:
+            return None
+        return None if ballot < register.promised else register
+
     # ---- for nodes that lost their registers -----------------------------------------------
 
     def on_copy_registers(self, sender: NodeId, ask: CopyRegisters) -> None:
@@ -201,3 +270,8 @@ class Acceptor:
                 thinned=tuple(sorted(asked & standing.telling)),
             ),
         )
+
+
+def _long_before(earlier: Ballot, ballot: Ballot) -> bool:
+    """Whether every round under the earlier ballot was over when this one was drawn."""
+    return time_to_wall(ballot.time - earlier.time) >= config.BALLOTS_DEAD_MS

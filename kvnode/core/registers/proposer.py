@@ -14,9 +14,8 @@ before that is durable; proposes a value over one that it has not seen. Input: G
     outbid (an owner has promised a higher ballot): wait a random while, begin anew with a higher one
 
 Theory. Two majorities of the owners have an owner in common. So whoever gathers promises from a
-majority sees every value that a majority accepted before, and builds on it: values form one line,
-and that is what linearizable means. See Rystsov, "CASPaxos: Replicated State Machines without logs"
-(2018) §2.2, and docs/internals/strong.md "Registers".
+majority sees every value that a majority accepted before, and builds on it: values form one line.
+See Rystsov, "CASPaxos" (2018) §2.2, and docs/internals/strong.md "Registers".
 
 A value is a record of one version, and the version's dot is the ballot under which it was first
 proposed. A later round may carry the value on under a higher ballot, but does not change the
@@ -26,7 +25,8 @@ A write must be made once, however often it is sent and by however many proposer
 from what the owners promised whether it was made already. A register is reaped only after all ballots
 from before its deletion are dead, so that no round outlives the ids that it looks for.
 
-A round that meets a transaction's intent leaves its key's queue and waits (`waiting.py`).
+A round that meets a transaction's intent leaves its key's queue and waits (`waiting.py`). A busy
+node makes the first try at its writes in batches (`batches.py`).
 
 Warning. A change here can lose or double a write. `tests/sim/registers/test_registers.py` tells how;
 run `kvctl simulate --mode strong` with a thousand seeds after any change.
@@ -40,14 +40,23 @@ from itertools import filterfalse
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
-from kvnode.core.registers.proposal import proposal_for
-from kvnode.core.registers.round import Round, no_majority, poll_for, refuse, value_of
+from kvnode.core.registers.proposal import Refusal, proposal_for
+from kvnode.core.registers.round import (
+    ITSELF,
+    Round,
+    no_majority,
+    own_read,
+    poll_for,
+    refuse,
+    value_of,
+)
 from kvnode.core.registers.stragglers import Missed, Stragglers
-from kvnode.core.registers.waiting import OpenPrepares, Waiters, rank_of
+from kvnode.core.registers.waiting import OpenPrepares, Settle, Waiters, rank_of
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
@@ -57,12 +66,10 @@ from kvnode.core.state.ports import Redirect
 from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, Register, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.consensus import Accepted, Outbid, Promised, ReadRegister, RegisterRead
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put, ReplicaRefused, Written
+from kvnode.protocol.messages import Error, Get, Got, Put, ReplicaRefused
 from kvnode.protocol.transactions import ENDINGS
 from kvnode.protocol.types import (
-    MAJORITY,
     NO_BALLOT,
-    STRONG,
     TIME_MAX,
     Address,
     Ballot,
@@ -77,10 +84,9 @@ from kvnode.protocol.types import (
     time_to_wall,
 )
 
-Settle = Callable[[bytes, Intent], None]
 Silent = Callable[[NodeId], bool]
-ITSELF: Address = NodeId("")
-"""The client of a round that this node needs itself."""
+BATCHED = 0
+"""In place of the request id of a round that a batch hands back."""
 
 
 class Proposer:
@@ -121,8 +127,9 @@ class Proposer:
         self._ballots = ballots
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
-        self.stragglers = Stragglers(missed)
+        self.stragglers = Stragglers(local, missed)
         """Owners that may lack a value. Registers have no hints, so repair must find them."""
+        self.batches = RoundBatches(local, ballots, self, self.stragglers, silent)
 
     def begin(self, one: Round) -> None:
         """Begin a round, or let it wait until an earlier write of its key is over."""
@@ -130,11 +137,11 @@ class Proposer:
         if isinstance(one.ask, Get):
             self._read(one)
         elif self._lanes.enter(one):
-            self._write(one)
+            self._write(one, batch=not (one.tries or one.met or one.ask.story))
 
     def wake(self, key: bytes, *, settled: bool = False) -> None:
         """The intent on a key may be gone. settled: whatever this node's own register says."""
-        for one in self.waiters.take(key):
+        for one in self.waiters.take(key) if self.waiters.count else ():
             one.asks_owners = settled
             self.begin(one)
 
@@ -145,23 +152,17 @@ class Proposer:
     @property
     def load(self) -> int:
         """How many rounds are under way here, or wait for their turn."""
-        return len(self._rounds) + self._lanes.waiting + self._lanes.riding + self.waiters.count
+        waiting = self._lanes.waiting + self._lanes.riding + self.waiters.count
+        return len(self._rounds) + self.batches.load + waiting
 
     def expire(self, key: bytes) -> None:
         """Read a key that nobody reads: that deletes an expired value, and settles an intent."""
         if self.load < config.STRONG_MAX:
-            timeout = self._local.settings.deadline_ms
-            ask = Get(rid=0, key=key, r=MAJORITY, mode=STRONG, timeout_ms=timeout)
-            self._read(
-                Round(
-                    client=ITSELF,
-                    ask=ask,
-                    started=self._local.now,
-                    deadline=self._local.now + timeout,
-                    poll=poll_for(self._local.routes, self._local.routes.partition(key)),
-                    answers=None,
-                )
-            )
+            one, own = own_read(self._local, key), self._own(key)
+            record = decode_record(own.value) if own and own.value else ()
+            unlocked = own and record and not record[0].intent
+            if not (own and unlocked and self.batches.takes(one, own, record)):
+                self._read(one)
 
     # ---- asking ----------------------------------------------------------------------------
 
@@ -186,21 +187,25 @@ class Proposer:
                 node, ReadRegister(rid, self._local.routes.epoch_of(one.ask.key), one.ask.key)
             )
 
-    def _write(self, one: Round) -> None:
+    def _write(self, one: Round, *, batch: bool = False) -> None:
         """Begin a write: in one trip if the owners have promised a ballot for it already.
 
         If they seem to be away, a Prepare is better: when it is not answered, it has left no trace.
         """
         own = None if one.asks_owners else self._own(one.ask.key)
-        intent = decode_record(own.value)[0].intent if own and own.value else None
+        record = decode_record(own.value) if own and own.value else ()
+        intent = record[0].intent if record else None
         if intent is not None and blocks(intent, one.writes[0]):
             return self._wait(one, intent)
         prepared = self._prepared.take(one.ask.key, one.deadline)
         one.highest = own.promised if own else one.highest
-        # If this node has promised a higher ballot itself, the others will have, too.
-        if prepared is None or own is None or own.promised > prepared.ballot:
+        if own is None or self.open_prepares.older(one.ask.key, one.began):
             return self._prepare(one)
-        if self.open_prepares.older(one.ask.key, one.began):
+        busy = len(self._rounds) + self.batches.load >= self._local.batch_from
+        if batch and busy and self.batches.takes(one, own, record):
+            return None
+        # If this node has promised a higher ballot itself, the others will have, too.
+        if prepared is None or own.promised > prepared.ballot:
             return self._prepare(one)
         heard = list(filterfalse(self._silent, one.poll.members))
         if one.deadline <= self._local.now or not one.poll.suffice(heard):
@@ -330,7 +335,10 @@ class Proposer:
         exempt = one.maybe_applied or ask.force or ask.function in ENDINGS
         if one.newest and not exempt and is_eventual(current, one.newest):
             return self._redirect(rid, one)
-        match proposal_for(local, one, current):
+        return self._carry_out(rid, one, proposal_for(local, one, current))
+
+    def _carry_out(self, rid: int, one: Round, proposal: Record | Refusal) -> None:
+        match proposal:
             case (Error() as error, str(text), str(hint)):
                 return self._fail(rid, one, error, text, hint)
             case (Version() as version,):
@@ -353,21 +361,36 @@ class Proposer:
             self._prepared.keep(
                 one.ask.key, PreparedBallot(one.next, one.ballot, one.proposed, dies)
             )
-        partition = self._local.routes.partition(one.ask.key)
         for node in one.poll.lost - one.poll.agreed:
-            self.stragglers.missed(partition, node)
-        self.stragglers.wait(told.rid, partition, one.poll.waiting, one.deadline)
+            self.stragglers.miss((one.ask.key,), node)
+        self.stragglers.wait(told.rid, (one.ask.key,), one.poll.waiting, one.deadline)
+        return self.chosen(one, told.rid)
+
+    def chosen(self, one: Round, rid: int = BATCHED) -> None:
+        """A majority has accepted the proposal."""
+        self._rounds[rid] = one
         if isinstance(one.ask, Get):
-            return self._got(told.rid, one, one.proposed, one.ballot)
+            return self._got(rid, one, one.proposed, one.ballot)
         if one.ask.key in self._read_in_vain:
             self._tell_readers(one)
         if one.blocked is not None:
-            del self._rounds[told.rid]
+            del self._rounds[rid]
             return self._wait(one, one.blocked, one.ballot)
         if one.problem:
             one.maybe_applied = False  # the old value was chosen, over anything of ours
-            return self._fail(told.rid, one, Error.CONFLICT, one.problem)
-        return self._written(told.rid, one)
+            return self._fail(rid, one, Error.CONFLICT, one.problem)
+        return self._written(rid, one)
+
+    def promised(self, one: Round, proposal: Record | Refusal) -> None:
+        """A majority has promised for a write of a batch, which goes on by itself."""
+        one.phase, self._rounds[BATCHED] = PREPARE, one
+        self._carry_out(BATCHED, one, proposal)
+
+    def retry(self, one: Round) -> None:
+        """A write of a batch begins anew by itself."""
+        own = self._own(one.ask.key)
+        one.highest = own.promised if own else one.highest
+        self._prepare(one)
 
     def _tell_readers(self, write: Round) -> None:
         """A value was chosen: give it to those who have asked for it since before it was proposed.
@@ -447,18 +470,12 @@ class Proposer:
         self._end(rid, one)
         blob = encode_record(record) if record else b""
         epoch, story = self._local.routes.epoch, one.story(self._local)
-        return self._answer(one, Got(one.ask.rid, epoch, blob, story, register=bool(record)))
+        return one.answer(self._local, Got(one.ask.rid, epoch, blob, story, register=bool(record)))
 
     def _written(self, rid: int, one: Round) -> None:
         self._end(rid, one)
-        self._answer(one, one.written(self._local))
+        one.answer(self._local, one.written(self._local))
         self._over(one)
-
-    def _answer(self, one: Round, answer: Got | Written | Failed) -> None:
-        if one.client != ITSELF:
-            self._outbox.send(one.client, answer)
-        if one.riders:
-            one.tell_riders(self._local, answer)
 
     def _end(self, rid: int, one: Round) -> None:
         assert one.poll.enough or one.phase != ACCEPT, f"{one.ask.key!r} has no majority yet"
@@ -475,8 +492,8 @@ class Proposer:
         differ = failed.acked > 0 and not one.poll.enough
         if failed.maybe_applied or differ:  # some owners may have what others have not
             for node in one.poll.members:
-                self.stragglers.missed(self._local.routes.partition(one.ask.key), node)
-        self._answer(one, failed)
+                self.stragglers.miss((one.ask.key,), node)
+        one.answer(self._local, failed)
         self._over(one)
 
     # ---- what goes wrong -------------------------------------------------------------------
@@ -494,6 +511,7 @@ class Proposer:
             if routes.partition(one.ask.key) in changed:
                 del self._rounds[rid]
                 self._read(one) if one.phase == READ else self._prepare(one)
+        self.batches.on_ring()
 
     def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
         """An owner would not vote."""
@@ -513,6 +531,7 @@ class Proposer:
     def on_peer_lost(self, peer: NodeId) -> None:
         """A peer cannot be reached."""
         self.stragglers.on_peer_lost(peer)
+        self.batches.on_peer_lost(peer)
         for rid in list(self._rounds):
             self._miss(peer, rid, "unreachable")
 
@@ -522,15 +541,16 @@ class Proposer:
         self._prepared.check_invariants()
         self.waiters.check_invariants()
         self.open_prepares.check_invariants()
-        rounds = self._rounds.values()
+        self.batches.check_invariants()
+        rounds = (*self._rounds.values(), *self.batches.rounds)
         self._lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
-        for one in rounds:
+        for one in self._rounds.values():
             one.check(self._local.now)
 
     @property
     def clients(self) -> list[Address]:
         """Those that wait for an answer, once for each request."""
-        rounds = (*self._rounds.values(), *self.waiters.all)
+        rounds = (*self._rounds.values(), *self.waiters.all, *self.batches.rounds)
         return [one.client for one in rounds if one.client != ITSELF]
 
     @property
@@ -538,7 +558,7 @@ class Proposer:
         """Whether a client still waits for an answer, and so, whether anything here has a
         deadline.
         """
-        return bool(self._rounds or self.waiters.count)
+        return bool(self._rounds or self.waiters.count or self.batches.load)
 
     @property
     def wake_at(self) -> Millis:
@@ -550,16 +570,17 @@ class Proposer:
         out.
         """
         self.stragglers.on_tick(now)
+        self.batches.on_tick(now)
         if not self._rounds:
             self._read_in_vain.clear()
         for one in self._lanes.overdue(now):
             text = "others wrote this key until its deadline passed"
             refuse(self._local, one.client, one.ask, Error.UNAVAILABLE, text)
         if self.waiters.count:
-            self._tick_waiters(now)
+            self.waiters.on_tick(self._local, self._settle_intent)
         for rid, one in list(self._rounds.items()):
             if now >= one.deadline:
-                self._expire(rid, one)
+                self._fail(rid, one, *one.overdue(self._local))
             elif one.again_at and now >= one.again_at:
                 del self._rounds[rid]
                 # A read that meets a write does not outbid it at once: it is mostly done in a
@@ -575,16 +596,3 @@ class Proposer:
                         why := one.gives_up(self._local, node, self._silent)
                     ):
                         self._miss(node, rid, why)
-
-    def _tick_waiters(self, now: Millis) -> None:
-        for one in self.waiters.overdue(now):
-            if one.client != ITSELF:
-                text = "transactions kept this key locked until the deadline passed"
-                refuse(self._local, one.client, one.ask, Error.UNAVAILABLE, text, "kvctl status")
-        for key, intent in self.waiters.impatient(now).items():
-            self._settle_intent(key, intent)
-
-    def _expire(self, rid: int, one: Round) -> None:
-        one.avoid_late_owners(self._local)
-        error = Error.INDETERMINATE if isinstance(one.ask, Get) else Error.UNAVAILABLE
-        self._fail(rid, one, error, "the deadline passed before a majority of the owners answered")

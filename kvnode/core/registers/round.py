@@ -19,6 +19,7 @@ from kvnode.protocol.consensus import Accept, Prepare, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
+    MAJORITY,
     NO_BALLOT,
     STRONG,
     Address,
@@ -30,6 +31,9 @@ from kvnode.protocol.types import (
     Time,
     decode_record,
 )
+
+ITSELF: Address = NodeId("")
+"""The client of a round that this node needs itself."""
 
 
 class Round(Struct, gc=False):
@@ -159,13 +163,16 @@ class Round(Struct, gc=False):
         unanswered = self.phase != ACCEPT and local.now - self.asked > config.SILENT_AGAIN_MS
         return "silent" if unanswered and silent(node) else ""
 
-    def avoid_late_owners(self, local: Local) -> None:
-        """The deadline has passed. An owner that was asked only just now is not to blame for that."""
-        if self.again_at or local.now - self.asked <= (self.deadline - self.started) / 4:
-            return
-        for node in self.poll.waiting:
-            if node != local.me and local.peers.timed_out(node, self.asked, local.now):
-                local.event("avoided", f"{node} did not answer in time")
+    def overdue(self, local: Local) -> tuple[Error, str]:
+        """The deadline has passed: avoid the owners that let it pass, and return the error. An owner
+        that was asked only just now is not to blame.
+        """
+        if not self.again_at and local.now - self.asked > (self.deadline - self.started) / 4:
+            for node in self.poll.waiting:
+                if node != local.me and local.peers.timed_out(node, self.asked, local.now):
+                    local.event("avoided", f"{node} did not answer in time")
+        error = Error.INDETERMINATE if isinstance(self.ask, Get) else Error.UNAVAILABLE
+        return error, "the deadline passed before a majority of the owners answered"
 
     def check(self, now: Millis) -> None:
         """What must hold between turns. Raises AssertionError."""
@@ -191,6 +198,13 @@ class Round(Struct, gc=False):
         if not self.riders:
             return [self.ask]
         return [one.ask for one in (self, *self.riders) if isinstance(one.ask, Put)]
+
+    def answer(self, local: Local, answer: Got | Written | Failed) -> None:
+        """Answer its client, and those of its riders."""
+        if self.client != ITSELF:
+            local.outbox.send(self.client, answer)
+        if self.riders:
+            self.tell_riders(local, answer)
 
     def tell_riders(self, local: Local, answer: Got | Written | Failed) -> None:
         """Give each rider the answer of this round, with the reply of its own function."""
@@ -255,6 +269,20 @@ class Round(Struct, gc=False):
             strict=True,
             took_ms=round(local.now - self.started, 3),
         )
+
+
+def own_read(local: Local, key: bytes) -> Round:
+    """A read that no client has asked for."""
+    timeout = local.settings.deadline_ms
+    return Round(
+        client=ITSELF,
+        ask=Get(rid=0, key=key, r=MAJORITY, mode=STRONG, timeout_ms=timeout),
+        started=local.now,
+        deadline=local.now + timeout,
+        poll=poll_for(local.routes, local.routes.partition(key)),
+        epoch=local.routes.epoch,
+        answers=None,
+    )
 
 
 def poll_for(routes: Routes, partition: int) -> Poll:

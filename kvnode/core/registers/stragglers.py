@@ -6,11 +6,12 @@ missed it, so that a repair finds it. Never: keeps a client waiting, or sends an
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
 from kvnode.core.state.deadlines import Deadlines
+from kvnode.core.state.local import Local
 from kvnode.protocol.types import Millis, NodeId
 
 Missed = Callable[[int, NodeId], None]
@@ -18,9 +19,9 @@ Missed = Callable[[int, NodeId], None]
 
 
 class Late(Struct, gc=False):
-    """The stragglers of one round."""
+    """The stragglers of one round, or of one batch of rounds."""
 
-    partition: int
+    keys: Sequence[bytes]
     nodes: set[NodeId]
     """Invariant: not empty."""
 
@@ -28,16 +29,22 @@ class Late(Struct, gc=False):
 class Stragglers:
     """The stragglers of all rounds that this node proposed."""
 
-    def __init__(self, missed: Missed) -> None:
-        self.missed = missed
+    def __init__(self, local: Local, missed: Missed) -> None:
+        self._local = local
+        self._missed = missed
         self._late: dict[int, Late] = {}
         """Request id -> its stragglers. Invariant: each has a deadline to come."""
         self._deadlines = Deadlines()
 
-    def wait(self, rid: int, partition: int, nodes: list[NodeId], deadline: Millis) -> None:
+    def miss(self, keys: Sequence[bytes], node: NodeId) -> None:
+        """An owner may lack the values of these keys."""
+        for partition in dict.fromkeys(map(self._local.routes.partition, keys)):
+            self._missed(partition, node)
+
+    def wait(self, rid: int, keys: Sequence[bytes], nodes: list[NodeId], deadline: Millis) -> None:
         """These owners were sent the value, and have not answered."""
         if nodes:
-            self._late[rid] = Late(partition, set(nodes))
+            self._late[rid] = Late(keys, set(nodes))
             self._deadlines.add(rid, deadline)
 
     def heard(self, rid: int, node: NodeId, *, missed: bool = False) -> bool:
@@ -49,7 +56,7 @@ class Stragglers:
         if not late.nodes:
             del self._late[rid]
         if missed:
-            self.missed(late.partition, node)
+            self.miss(late.keys, node)
         return True
 
     def on_peer_lost(self, peer: NodeId) -> None:
@@ -71,4 +78,4 @@ class Stragglers:
         for rid in self._deadlines.due(now):
             late = self._late.pop(rid, None)
             for node in sorted(late.nodes) if late is not None else ():
-                self.missed(late.partition, node)  # type: ignore[union-attr]
+                self.miss(late.keys, node)  # type: ignore[union-attr]

@@ -6,13 +6,17 @@ is waited for `YIELD_MS` at most. Never: decides anything that safety rests on.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from kvnode import config
 from kvnode.core.registers.intents import intent_of
-from kvnode.core.registers.round import Round
+from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
-from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.transactions import HOLD, INTENT_WRITES
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
+
+Settle = Callable[[bytes, Intent], None]
 
 
 def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
@@ -50,6 +54,15 @@ class Waiters:
             rounds.sort(key=lambda one: one.began)
         self.count -= len(rounds)
         return rounds
+
+    def on_tick(self, local: Local, settle: Settle) -> None:
+        """Refuse the rounds that are overdue, and have the intents settled that stay too long."""
+        for one in self.overdue(local.now):
+            if one.client != ITSELF:
+                text = "transactions kept this key locked until the deadline passed"
+                refuse(local, one.client, one.ask, Error.UNAVAILABLE, text, "kvctl status")
+        for key, intent in self.impatient(local.now).items():
+            settle(key, intent)
 
     def overdue(self, now: Millis) -> list[Round]:
         """Remove and return those that have waited until their deadline."""

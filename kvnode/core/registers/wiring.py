@@ -11,10 +11,11 @@ from collections.abc import Callable, Collection
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.holes import Holes
 from kvnode.core.registers.intake import Intake
-from kvnode.core.registers.proposer import Proposer, Settle
+from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.reaper import RegisterReaper
 from kvnode.core.registers.rejoin import Rejoin
 from kvnode.core.registers.repair import RegisterRepair
+from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
@@ -72,6 +73,8 @@ class Registering:
             from_node(m.Promised, questions.route(m.Promised)),
             from_node(m.Accept, self.acceptor.on_accept),
             from_node(m.Accepted, questions.route(m.Accepted)),
+            from_node(m.PrepareBatch, self.acceptor.on_prepare_batch),
+            from_node(m.AcceptBatch, self.acceptor.on_accept_batch),
             from_node(m.Outbid, questions.route(m.Outbid)),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),

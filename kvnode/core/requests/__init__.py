@@ -11,6 +11,7 @@ Before that, `admission.py` refuses what is too much, and `forwarder.py` passes 
 does not own.
 
     writer.py       coordinates a put or delete
+    batches.py      replicates the puts of one turn together, while all is well
     glances.py      answers many gets at once where the owners hold the same, in any mode
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold

@@ -25,8 +25,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from kvnode import config
-from kvnode.core.requests.ledger import Ledger
-from kvnode.core.requests.quorum import PutQuorum
+from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Put
 from kvnode.protocol.types import Address, Millis
@@ -44,11 +43,9 @@ class Awaited(Protocol):
 class Admission:
     """The door for requests while there are too many."""
 
-    def __init__(
-        self, local: Local, writes: Ledger[PutQuorum], awaited: tuple[Awaited, ...]
-    ) -> None:
+    def __init__(self, local: Local, writer: Writer, awaited: tuple[Awaited, ...]) -> None:
         self._local = local
-        self._writes = writes.quorums
+        self._writes, self._batches = writer.ledger.quorums, writer.batches
         self._awaited = awaited
         self.pressed = False
         """Whether a request must ask `admits` before anything else. Invariant: so it is while there
@@ -66,7 +63,9 @@ class Admission:
         """Look how late it is, and how much is in flight if that matters."""
         local = self._local
         late = local.waiting_since > 0 and now - local.waiting_since > config.INBOX_MS
-        many = len(self._writes) * local.settings.max_pair_bytes > config.PENDING_BYTES_MAX
+        many = (
+            len(self._writes) + self._batches.puts
+        ) * local.settings.max_pair_bytes > config.PENDING_BYTES_MAX
         if not (late or many or self.pressed):
             return
         in_flight = Counter(client for mechanism in self._awaited for client in mechanism.clients)
@@ -74,7 +73,7 @@ class Admission:
             self._next = now + config.INBOX_MS
             self._adjust(in_flight.total(), late=late)
         held = sum(len(quorum.record) for quorum in self._writes.values()) if many else 0
-        self._full_of_writes = held > config.PENDING_BYTES_MAX
+        self._full_of_writes = held + self._batches.bytes > config.PENDING_BYTES_MAX
         self.pressed = self._full_of_writes or self._room < config.PENDING_MAX
         self._free = self._room - in_flight.total()
         self._share = max(1, self._room // (len(in_flight) + 1))

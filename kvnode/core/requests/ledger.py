@@ -32,11 +32,11 @@ Q = TypeVar("Q", bound=Quorum)
 class Ledger(Generic[Q]):
     """The reads, or the writes, that this node coordinates."""
 
-    __slots__ = ("_deadlines", "_letter", "_local", "_rids", "quorums")
+    __slots__ = ("_deadlines", "_letter", "_local", "quorums", "rids")
 
     def __init__(self, local: Local, letter: str, rids: Asker) -> None:
         self._local = local
-        self._rids = rids
+        self.rids = rids
         self._letter = letter
         self._deadlines = Deadlines()
         self.quorums: dict[int, Q] = {}
@@ -44,10 +44,10 @@ class Ledger(Generic[Q]):
 
     # ---- in and out ------------------------------------------------------------------------
 
-    def open(self, quorum: Q, deadline: Millis) -> int:
-        """Take on a request. Its id on the wire."""
+    def open(self, quorum: Q, deadline: Millis, rid: int = 0) -> int:
+        """Take on a request. Its id on the wire, which it may have already."""
         assert not quorum.done and quorum.have < quorum.need  # else nobody would answer it
-        rid = self._rids.next()
+        rid = rid or self.rids.next()
         self.quorums[rid] = quorum
         self._deadlines.add(rid, deadline)
         return rid

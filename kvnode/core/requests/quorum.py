@@ -36,8 +36,8 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from kvnode.core.values.versions import Held
-from kvnode.protocol.messages import Answer, Get, Hinted, Put
+from kvnode.core.values.versions import Held, Mint
+from kvnode.protocol.messages import Answer, Condition, Get, Hinted, Put
 from kvnode.protocol.types import Address, Millis, NodeId, Version
 
 
@@ -339,3 +339,26 @@ class PutQuorum(Quorum, kw_only=True, gc=False):
     overdue: bool = False
     """Whether the deadline has passed. The write then stays open only until a fallback keeps the
     record for each owner that did not confirm it."""
+    follow: bool = False
+    """Whether an owner that has the key in mode `strong` is to refuse the record."""
+
+
+def put_quorum(
+    client: Address, ask: Put, peers: tuple[NodeId, ...], need: int, mint: Mint, started: Millis
+) -> PutQuorum:
+    """The quorum of a version that is sent to all owners."""
+    return PutQuorum(
+        client=client,
+        rid=ask.rid,
+        key=ask.key,
+        peers=peers,
+        need=need,
+        mode=ask.mode,
+        started=started,
+        answers=[] if ask.story else None,
+        asked=(1 << len(peers) + 1) - 1,
+        version=mint.version,
+        record=mint.held.blob,
+        condition="best_effort" if ask.condition != Condition.NONE else "",
+        request=ask,
+    )

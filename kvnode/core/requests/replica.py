@@ -2,7 +2,7 @@
 
 Promises: `ReplicaWritten` leaves only after the commit; a merge never loses a version.
 Never: applies a write of a key it does not own, or after its deadline.
-Input: ReadReplica, WriteReplica, ScanReplica.
+Input: ReadReplica, WriteReplica, WriteBatch, ScanReplica.
 """
 
 from __future__ import annotations
@@ -17,11 +17,13 @@ from kvnode.core.state.modes import strong_here
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, merge_held
 from kvnode.protocol.messages import (
+    BatchAnswer,
     ReadReplica,
     ReplicaRead,
     ReplicaRefused,
     ReplicaSame,
     ScanReplica,
+    WriteBatch,
     WriteReplica,
 )
 from kvnode.protocol.replication import RECOVERING, STRONG_KEY, UNREADABLE
@@ -100,6 +102,26 @@ class Replica:
         if order.rid:
             outbox.confirm(sender, order.rid)
         return None
+
+    def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
+        """Merge each record. Skip every key of which `on_write_replica` would have more to say."""
+        local, outbox, routes = self._local, self._outbox, self._local.routes
+        if order.deadline < local.steady or order.epoch != routes.epoch:
+            skipped = list(range(len(order.keys)))
+            return outbox.send(sender, BatchAnswer(order.rid, len(skipped), skipped))
+        local.store.prefetch(order.keys)
+        peers, shift, skipped = routes.peers, routes.shift, []
+        for place, (key, record) in enumerate(zip(order.keys, order.records, strict=True)):
+            if peers[hash_slot(key) >> shift] is None or (
+                outbox.any_registers and strong_here(local, key)
+            ):
+                skipped.append(place)
+                continue
+            try:
+                outbox.merge(key, record)
+            except (Unreadable, msgspec.MsgspecError):
+                skipped.append(place)
+        return outbox.ack(sender, BatchAnswer(order.rid, len(order.keys), skipped))
 
     def _may_be_too_old(self) -> bool:
         """Whether this disk may be a copy with values that were deleted and reaped since."""

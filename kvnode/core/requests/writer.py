@@ -28,9 +28,10 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.requests.batches import PutBatches
 from kvnode.core.requests.contexts import past_named
 from kvnode.core.requests.ledger import ME, Ledger
-from kvnode.core.requests.quorum import GetQuorum, PutQuorum
+from kvnode.core.requests.quorum import GetQuorum, PutQuorum, put_quorum
 from kvnode.core.requests.rules import (
     condition_problem,
     late,
@@ -48,6 +49,7 @@ from kvnode.core.values.versions import Held, Mint, Minter
 from kvnode.protocol.context import decode_context, join
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import (
+    BatchAnswer,
     Condition,
     Error,
     HintKept,
@@ -98,10 +100,13 @@ class Writer:
             local,
             "w",
             local.questions.asker(
-                from_node(ReplicaRefused, self._on_refused), written=self._on_written
+                from_node(ReplicaRefused, self._on_refused),
+                from_node(BatchAnswer, lambda owner, answer: self.batches.on_answer(owner, answer)),
+                written=self._on_written,
             ),
         )
         self._quorums = self.ledger.quorums
+        self.batches: PutBatches = PutBatches(local, self.ledger, self._on_vote)
         self._stand_ins = StandIns(local, keeper, on_kept=self._on_own_hint_kept)
 
     # ---- requests --------------------------------------------------------------------------
@@ -215,31 +220,22 @@ class Writer:
         mint = self._mint(client, ask, held, past, volatile=volatile)
         if mint is None:
             return None
-        quorum = PutQuorum(
-            client=client,
-            rid=ask.rid,
-            key=ask.key,
-            peers=peers,
-            need=need,
-            mode=ask.mode,
-            started=started,
-            answers=[] if ask.story else None,
-            asked=(1 << len(peers) + 1) - 1,
-            version=mint.version,
-            record=mint.held.blob,
-            condition="best_effort" if ask.condition != Condition.NONE else "",
-            request=ask,
-        )
+        if owned and not mint.repeated:
+            outbox.write(ask.key, mint.held)
+        # Only a version that has replaced no value can be taken back.
+        first = held is None or not (held.live_bytes or ask.context or mint.repeated)
+        follow = owned and first and ask.follow and not ask.force
+        plain = owned and not ask.story and started == local.now
+        if plain and self.batches.takes((client, ask, mint, follow), peers, need):
+            return None
+        quorum = put_quorum(client, ask, peers, need, mint, started)
+        quorum.follow = follow
         if local.routes.pending:
             self._set_sides(quorum)
         rid = self.ledger.open(quorum, self.ledger.deadline(ask.timeout_ms, started))
         if owned:
-            if not mint.repeated:
-                outbox.write(ask.key, mint.held)
             outbox.when_durable(self._on_own_written, rid)
-            # Only a version that has replaced no value can be taken back.
-            first = held is None or not (held.live_bytes or ask.context or mint.repeated)
-            return self._send(rid, quorum, None, follow=first and ask.follow and not ask.force)
+            return self._send(rid, quorum, None)
         quorum.lose(ME)
         self._keeper.forget_actor(ask.key)
         self._send(rid, quorum, mint.held)
@@ -277,13 +273,10 @@ class Writer:
             return None
         return mint
 
-    def _send(
-        self, rid: int, quorum: PutQuorum, unowned: Held | None, *, follow: bool = False
-    ) -> None:
+    def _send(self, rid: int, quorum: PutQuorum, unowned: Held | None) -> None:
         """Send the record to every other owner, and a hint for each that is avoided.
 
         unowned: the record, if this node owns none of the key and keeps it for others only.
-        follow: whether an owner that has the key in mode `strong` is to refuse it.
         """
         local, outbox = self._local, self._outbox
         epoch = local.routes.epoch_of(quorum.key)
@@ -295,7 +288,7 @@ class Writer:
                 key=quorum.key,
                 record=quorum.record,
                 deadline=local.steady + local.settings.write_deadline_ms,
-                follow=follow,
+                follow=quorum.follow,
             )
             for peer in quorum.peers:
                 outbox.send(peer, order)
@@ -308,7 +301,7 @@ class Writer:
                     key=quorum.key,
                     record=quorum.record,
                     deadline=local.until(peer),
-                    follow=follow,
+                    follow=quorum.follow,
                 )
                 outbox.send(peer, order)
             if peer in out:
@@ -335,6 +328,7 @@ class Writer:
         Who holds it already has its vote. A node that owns the key no more sees the put through.
         """
         local = self._local
+        self.batches.split()
         for rid, quorum in list(self._quorums.items()):
             partition = local.routes.partition(quorum.key)
             if partition not in changed:
@@ -388,6 +382,9 @@ class Writer:
         return self._step(rid, quorum)
 
     # ---- votes -----------------------------------------------------------------------------
+
+    def _on_vote(self, owner: NodeId, rid: int) -> None:
+        return self._on_own_written(rid) if owner == ME else self._on_written(owner, rid)
 
     def _on_written(self, sender: NodeId, rid: int) -> None:
         """Another owner holds the version durably."""
@@ -474,11 +471,13 @@ class Writer:
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """A peer cannot be reached: what was meant for it is kept elsewhere."""
+        self.batches.split(peer)
         for rid, quorum in list(self._quorums.items()):
             self._out(rid, quorum, peer, "unreachable")
 
     def on_peer_silent(self, peer: NodeId) -> None:
         """A peer seems to be away: what is meant for it is kept elsewhere, where that is a vote."""
+        self.batches.split(peer)
         for rid, quorum in list(self._quorums.items()):
             if quorum.mode == EVENTUAL:
                 self._out(rid, quorum, peer, "silent")
@@ -502,21 +501,23 @@ class Writer:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.ledger.check_invariants()
+        self.batches.check_invariants()
         for quorum in self._quorums.values():
             assert quorum.done or not quorum.overdue, f"the client of {quorum.key!r} still waits"
 
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer."""
-        return any(not quorum.done for quorum in self._quorums.values())
+        return bool(self.ledger.clients or self.batches.clients)
 
     @property
     def wake_at(self) -> Millis:
         """When the next deadline here passes."""
-        return self.ledger.wake_at
+        return min(self.ledger.wake_at, self.batches.wake_at)
 
     def on_tick(self, now: Millis) -> None:
         """End what is overdue; what neither an owner nor its fallback confirmed is kept yet."""
+        self.batches.on_tick(now)
         for rid, quorum in self.ledger.expire(now):
             assert quorum.done, f"the client of {quorum.key!r} waits beyond its deadline"
             for owner in quorum.give_up(self._local.me):

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from random import Random
 
-from kvnode.config import Settings
+from kvnode.config import BATCH_FROM, Settings
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.peers import Peers
@@ -35,10 +35,11 @@ class Local:
     """One node's own state, shared by its mechanisms."""
 
     __slots__ = (
-        "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart", "counters",
-        "deaf", "disk_id", "durability", "events", "generation", "latency", "majority_ahead", "me",
-        "median_ahead", "now", "outbox", "peers", "questions", "rng", "routes", "settings",
-        "skewed", "standing", "started", "steady", "store", "turns", "waiting_since",
+        "_steady_ahead", "_wall_ahead", "ahead", "batch_from", "boot", "clock", "clocks_apart",
+        "counters", "deaf", "disk_id", "durability", "events", "generation", "latency",
+        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "questions", "rng",
+        "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
+        "waiting_since",
     )  # fmt: skip
 
     def __init__(
@@ -101,6 +102,8 @@ class Local:
         seems silent is not."""
         self.waiting_since: Millis = 0.0
         """Since when messages have waited here without a pause; 0 if none waits."""
+        self.batch_from = BATCH_FROM
+        """Writes under way from which further ones are batched. The simulator varies it."""
         self.questions = Questions(rng.getrandbits(RANDOM_BITS), self.ignore)
 
     def start(self, now: Millis, wall: WallMillis, noted: WallMillis) -> None:

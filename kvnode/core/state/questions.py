@@ -49,6 +49,16 @@ class Asker:
         self.last += ASKERS_MAX
         return self.last
 
+    def take(self, count: int) -> int:
+        """Draw so many ids, and return the first. `taken` gives them all."""
+        self.last += count * ASKERS_MAX
+        return self.last - (count - 1) * ASKERS_MAX
+
+    @staticmethod
+    def taken(first: int, count: int) -> range:
+        """The ids that were drawn together with this one."""
+        return range(first, first + count * ASKERS_MAX, ASKERS_MAX)
+
 
 class Questions:
     """Who asks in one node, and what each does with its answers."""

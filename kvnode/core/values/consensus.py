@@ -43,6 +43,8 @@ class Register(Struct, frozen=True, array_like=True, gc=False):
 
 EMPTY = Register(NO_BALLOT, NO_BALLOT, b"")
 
+_FULL = b"\x93\xcf"
+"""Bytes 0 and 11 of a register whose promise is two numbers of 64 bits: it ends at byte 20."""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Register)
 
@@ -57,6 +59,13 @@ def decode_register(kept: bytes) -> Register:
     if kept[:1] == HOLE:
         raise Unreadable
     return _decoder.decode(kept) if kept else EMPTY
+
+
+def only_promises(old: bytes, new: bytes) -> bool:
+    """Whether two encoded registers surely differ in nothing but their promise. It decodes neither,
+    and so knows only ballots of full width, which all but one in two billion have.
+    """
+    return old[20:] == new[20:] and old[:12:11] == new[:12:11] == _FULL and old[2] == new[2] == 0xCF
 
 
 def hole_of(kept: bytes) -> bytes:

@@ -10,7 +10,7 @@ a damaged key stays damaged until it is written again. Never: keeps hints, or kn
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, weigh
@@ -55,6 +55,9 @@ class Contents:
         if self.damaged and key in self.damaged:
             raise Unreadable(key)
         return self.records.get(key)
+
+    def prefetch(self, keys: Iterable[bytes]) -> None:
+        """Nothing to do: all is in memory."""
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> list[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order."""

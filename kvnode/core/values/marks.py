@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from hashlib import blake2b
 
 from msgspec import Struct
@@ -19,6 +20,8 @@ from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_record
 
 MARK_BYTES = 16
+MARKS_KEPT = 256
+"""The keys of a batch share a ballot, and so a mark."""
 _pack = struct.Struct(">QQ").pack
 _mark_hash = blake2b(digest_size=MARK_BYTES, person=b"kvctl-register")
 """Copied for each mark, because making a new hash object takes as long as hashing."""
@@ -59,6 +62,7 @@ def weigh(register: bytes) -> Weight:
     return Weight(mark_of(kept.accepted), live, expires_at)
 
 
+@lru_cache(MARKS_KEPT)
 def mark_of(accepted: Ballot) -> bytes:
     """The mark of a register that accepted its value under this ballot."""
     if accepted == NO_BALLOT:

@@ -78,6 +78,10 @@ class Store(Protocol):
         """What is held of a key. Raises `Unreadable` if the copy on disk is damaged."""
         ...
 
+    def prefetch(self, keys: Iterable[bytes]) -> None:
+        """These keys will be read in a moment. It changes nothing that `get` shows or raises."""
+        ...
+
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:
         """Up to `limit` keys above `after` that start with `prefix`, in byte order.
 

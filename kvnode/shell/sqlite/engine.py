@@ -16,7 +16,7 @@ import select
 import time
 import zlib
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from queue import Empty
 
@@ -138,6 +138,10 @@ class SqliteEngine:
         """The record of a key; None where there is none. Raises `Unreadable`."""
         self._flusher.served = True
         return self._layers.get(key)
+
+    def prefetch(self, keys: Iterable[bytes]) -> None:
+        """Read by one statement those of these records that are not in memory."""
+        self._layers.prefetch(keys)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises

@@ -49,8 +49,9 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 
 from kvnode import config
+from kvnode.core.values.consensus import only_promises
 from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, Span, leaf_of
-from kvnode.core.values.marks import Weight, counted, weigh
+from kvnode.core.values.marks import counted, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.ring import SLOTS
@@ -91,6 +92,8 @@ class Layers:
             self.register_rows += 1
             self._register_leaves[leaf_of(key)] = True
         self._registers_kept = True in self._register_leaves
+        self._records_kept = self._has_records()
+        """False means that there never was a record, as in a store that only Redis clients use."""
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
         self._interrupted = self.table.meta("flushing") != 0
@@ -100,6 +103,11 @@ class Layers:
         self._slots_added_up: set[int] = set()
         """Slots that had no saved leaves: all of theirs are added up before the replay."""
         self._load_leaves()
+
+    def _has_records(self) -> bool:
+        with contextlib.suppress(Unreadable):
+            return bool(self.table.rows(b"", b"", 1))
+        return True
 
     def _load_leaves(self) -> None:
         """Begin the tree with the saved leaves. Leaves that are damaged or missing are added up
@@ -173,6 +181,8 @@ class Layers:
         held = self._held.get(key) or self.frozen.records.get(key)
         if held is not None:
             return held if held is not GONE else None
+        if not self._records_kept:
+            return None
         held = self.cache.get(key)
         if held is not None:
             return held
@@ -191,6 +201,21 @@ class Layers:
                 self._absent.clear()
             self._absent.add(key)
         return held
+
+    def prefetch(self, keys: Iterable[bytes]) -> None:
+        """Read by one statement those of these records that are not in memory."""
+        if not self._records_kept:
+            return
+        newest, frozen, absent, cache = self._held, self.frozen.records, self._absent, self.cache
+        unknown = [k for k in keys if k not in newest and k not in frozen and k not in absent]
+        found = self.table.records([key for key in unknown if cache.get(key) is None])
+        if len(absent) + len(found) > config.ABSENT_REMEMBERED:
+            absent.clear()
+        for key, held in found.items():
+            if held is not None:
+                cache.put(key, held)
+            elif self.tree.is_empty(leaf_of(key)):  # else `get` looks for a row without its name
+                absent.add(key)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
@@ -399,14 +424,16 @@ class Layers:
     def _change_register(self, key: bytes, register: bytes) -> None:
         """Put a register in place of the old one, in memtable, tree and counters."""
         memtable = self.memtable
-        was = memtable.weights.get(key)
-        if was is None:
-            was = self._replace_register(key, register)
-            memtable.bytes += len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
-        else:
-            memtable.bytes += len(register) - len(memtable.registers[key])
-            self.register_rows += bool(register) - bool(memtable.registers[key])
+        old = memtable.registers.get(key)
+        if old is None:
+            old = self._replace_register(key, register)
+            memtable.bytes += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
         memtable.registers[key] = register
+        memtable.bytes += len(register) - len(old)
+        if only_promises(old, register):
+            return
+        self.register_rows += bool(register) - bool(old)
+        was = memtable.weights[key]
         weight = memtable.weights[key] = weigh(register)
         self.tree.change(key, was.mark, weight.mark)
         if weight.live_bytes != was.live_bytes:
@@ -414,9 +441,9 @@ class Layers:
             self.keys += bool(now) - bool(before)
             self.value_bytes += now - before
 
-    def _replace_register(self, key: bytes, register: bytes) -> Weight:
-        """Make room for the memtable's first register of this key. Returns the weight of the one
-        that it replaces.
+    def _replace_register(self, key: bytes, register: bytes) -> bytes:
+        """Make room for the memtable's first register of this key. Returns the one that it
+        replaces, which is weighed.
         """
         leaf = leaf_of(key)
         try:
@@ -425,8 +452,7 @@ class Layers:
             self._doubtful.add(leaf)  # as in `_replace`
             old = register
         self.cache.take((key,))
-        was = weigh(old)
-        self.register_rows += bool(register) - bool(old)
+        was = self.memtable.weights[key] = weigh(old)
         if old:
             self.memtable.replaced_registers[key] = counted(key, was)
         if key in self.frozen.registers:
@@ -437,7 +463,7 @@ class Layers:
         if self.frozen is not EMPTY and leaf // SLOT_LEAVES not in self.frozen.pages:
             # As in `apply`.
             self.frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
-        return was
+        return old
 
     def apply(self, writes: dict[bytes, Held]) -> None:
         """Put records into the memtable, and change tree and counters accordingly."""
@@ -445,6 +471,7 @@ class Layers:
         held_of_key, fresh, change = self._held, self.memtable.order.fresh, self.tree.change
         leaves, pages = self.memtable.leaves, self.frozen.pages
         flushing = self.frozen is not EMPTY
+        self._records_kept |= bool(writes)
         overhead = config.ENTRY_OVERHEAD_BYTES
         keys = value_bytes = grown = 0
         for key, held in writes.items():

@@ -227,7 +227,14 @@ class Clients:
 def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
     settings = Settings(repair_interval_ms=case.repair_interval_ms)
-    world = World(case.seed, nodes=case.nodes, n=case.n, settings=settings, tell=tell)
+    world = World(
+        case.seed,
+        nodes=case.nodes,
+        n=case.n,
+        settings=settings,
+        tell=tell,
+        batches=case.seed % 2 == 0,
+    )
     clients = _clients(world, case)
     breaker = Breaker(world, case.faults)
     operators, watch = Operators(world, case.changes), Watch(world, lost=case.disks_lost)

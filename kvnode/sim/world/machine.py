@@ -55,6 +55,7 @@ class Surroundings(NamedTuple):
     """Address -> the label of the machine that was started there last; empty if it has moved on."""
     on_ring: Callable[[Ring], None] = lambda _: None
     """Told when a node holds another ring."""
+    batches: bool = False
 
 
 class SimNode:
@@ -125,6 +126,8 @@ class SimNode:
             self.disk.disk_id,
             generation=self._first_ring.generation(self.name),
         )
+        if around.batches:
+            self.local.batch_from = 0
         self.node = Node(
             self.local,
             self._vitals,

@@ -68,10 +68,12 @@ class World(Ground):
         settings: Settings = SETTINGS,
         founded: bool = True,
         tell: Tell | None = None,
+        batches: bool = False,
     ) -> None:
         """`founded` says that the disks are known to be new; otherwise the nodes have to find out.
 
-        `tell` is called with a line for everything that happens.
+        `tell` is called with a line for everything that happens. With `batches` the nodes batch
+        every write that they can: simulated clients are too few to keep a node busy.
         """
         super().__init__()
         self.seed = seed
@@ -91,6 +93,7 @@ class World(Ground):
             founded=founded,
             hosts={},
             on_ring=self._on_ring,
+            batches=batches,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None
         """Called with each ring that some node is the first to hold."""

@@ -42,6 +42,7 @@ def test_a_node_that_is_late_takes_on_less_but_always_something() -> None:
     late(hand, 2 * config.INBOX_MS)
     assert taken(hand, *puts(10)) == 0, "2,000 are unanswered, three quarters of that is the room"
     hand.commit()
+    hand.node._writer.batches.split()
     for peer in (N2, N3):
         hand.hear(
             peer, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums))
@@ -87,6 +88,7 @@ def test_writes_that_hold_too_much_keep_no_read_out() -> None:
         assert taken(hand, get(b"k1")) == 1
 
         hand.commit()
+        hand.node._writer.batches.split()
         for peer in (N2, N3):
             hand.hear(
                 peer, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums))
@@ -100,6 +102,7 @@ def test_what_is_answered_takes_up_no_room() -> None:
     hand = Hand()
     assert taken(hand, *puts(500)) == 500
     hand.commit()
+    hand.node._writer.batches.split()
     hand.hear(N2, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums)))
     late(hand, 2 * config.INBOX_MS)
     assert taken(hand, *(put(b"n%d" % i) for i in range(500))) == config.PENDING_MIN

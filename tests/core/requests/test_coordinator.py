@@ -96,7 +96,7 @@ def test_strangers_and_unknown_requests_count_for_nothing() -> None:
         == []
     )
     assert one(CLIENT, hand.commit(), m.Written).acked == 1
-    assert hand.hear(N2, m.ReplicaRefused(77, "what?"), m.ReplicaRead(77, b"")) == []
+    assert hand.hear(N2, m.ReplicaRefused(95, "what?"), m.ReplicaRead(95, b"")) == []
     assert hand.counters["ignored_replica_refused"] == hand.counters["ignored_replica_read"] == 1
 
 

@@ -1,0 +1,230 @@
+"""Writes that share a batch end as they would have one by one, whatever goes wrong."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.state.floors import FLOOR
+from kvnode.core.values.consensus import Register, decode_register, encode_register
+from kvnode.core.values.store import Aside
+from kvnode.protocol import messages as m
+from kvnode.protocol.types import EVENTUAL, NO_BALLOT, STRONG, Ballot
+from tests.harness.core.hand import (
+    CLIENT,
+    N1,
+    N2,
+    N3,
+    WALL,
+    Hand,
+    blob,
+    one,
+    put,
+    to,
+    values,
+    version,
+)
+
+KEYS = [b"a", b"b", b"c"]
+OLD = version(7, -60_000, value=b"40")
+EARLY = Ballot(OLD.time, OLD.actor)
+NOW = Ballot(WALL << 16, 9)
+LATE = Ballot(NOW.time + (50 << 16), 9)
+
+
+def keep_register(hand, key, promised=EARLY, accepted=EARLY, value=OLD):
+    register = Register(promised, accepted, blob(value) if value else b"")
+    hand.store.apply({}, Aside({}, {}, {key: encode_register(register)}))
+
+
+class Cluster:
+    """Three nodes. n1 is asked, and messages go round until all is quiet."""
+
+    def __init__(self, *, batches):
+        self.hands = {name: Hand(me=name, seed=seed) for seed, name in enumerate((N1, N2, N3))}
+        self.hands[N1].local.batch_from = 0 if batches else config.PENDING_MAX
+        for hand in self.hands.values():
+            hand.wait(0)
+        self.mute, self.gone = set(), set()
+        self.meddle = lambda message: None
+        self.replies, self.kinds = [], set()
+
+    def carry(self, sender, sent):
+        queue = [(sender, sent)]
+        while queue:
+            sender, sent = queue.pop(0)
+            self.replies += to(CLIENT, sent)
+            for name, hand in self.hands.items():
+                if (messages := to(name, sent)) and name in self.gone:
+                    queue.append((sender, self.hands[sender].lose(name)))
+                elif messages and name not in self.mute:
+                    self.kinds.update(map(type, messages))
+                    self.meddle(messages[0])
+                    queue.append((name, hand.say(sender, *messages)))
+            if sent := self.hands[sender].commit():
+                queue.append((sender, sent))
+
+    def outcome(self, requests):
+        self.carry(N1, self.hands[N1].hear(CLIENT, *requests))
+        for _ in range(60):
+            for name, hand in self.hands.items():
+                hand.trust()
+                self.carry(name, hand.wait(20))
+        replies = {
+            r.rid: (r.error, r.maybe_applied) if isinstance(r, m.Failed) else r.reply
+            for r in self.replies
+        }
+        assert len(self.replies) == len(replies) == len(requests)
+        return replies, [self.held(hand, key) for hand in self.hands.values() for key in KEYS]
+
+    @staticmethod
+    def held(hand, key):
+        return values(hand.holds(key)), values(decode_register(hand.store.register(key)).value)
+
+
+def accept_is_outbid(cluster, *names):
+    """Another node is promised `b` between the two phases."""
+
+    def meddle(message):
+        if isinstance(message, m.Accept | m.AcceptBatch):
+            cluster.meddle = lambda message: None
+            for name in names:
+                keep_register(cluster.hands[name], b"b", promised=LATE)
+
+    cluster.meddle = meddle
+
+
+def newer_value(cluster):
+    for name in (N2, N3):
+        keep_register(cluster.hands[name], b"b", NOW, NOW, version(9, 0, value=b"70"))
+
+
+TROUBLES = {
+    "none": lambda c: None,
+    "one owner is mute": lambda c: c.mute.add(N3),
+    "two owners are mute": lambda c: c.mute.update((N2, N3)),
+    "one owner is gone": lambda c: c.gone.add(N2),
+    "two owners are gone": lambda c: c.gone.update((N2, N3)),
+    "an owner may not vote": lambda c: c.hands[N2].local.standing.voteless.update(range(16)),
+    "the others have a newer register": newer_value,
+    "an owner has promised more": lambda c: keep_register(c.hands[N2], b"b", promised=LATE),
+    "one Accept is outbid": lambda c: accept_is_outbid(c, N2),
+    "two Accepts are outbid": lambda c: accept_is_outbid(c, N2, N3),
+    "the others have a version": lambda c: [c.hands[n].keep(b"c", (OLD,)) for n in (N2, N3)],
+}
+
+
+@pytest.mark.parametrize("mode", [EVENTUAL, STRONG])
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
+    """Three puts, or three INCR, of which `a` and `b` have a value: replies and disks are equal."""
+    write = put(follow=True) if mode == EVENTUAL else put(value=None, mode=mode, function=b"INCR")
+    requests = [replace(write, rid=rid, key=key) for rid, key in enumerate(KEYS, 1)]
+    outcomes = []
+    for batches in (False, True):
+        cluster = Cluster(batches=batches)
+        for hand in cluster.hands.values():
+            for key in KEYS[:2] if mode == STRONG else ():
+                keep_register(hand, key)
+        TROUBLES[trouble](cluster)
+        outcomes.append(cluster.outcome(requests))
+        counters = cluster.hands[N1].counters
+        assert ("batched_puts" in counters or "batched_rounds" in counters) == batches
+    assert outcomes[1] == outcomes[0]
+    if trouble == "none":
+        assert cluster.kinds <= {m.WriteBatch, m.PrepareBatch, m.AcceptBatch, m.BatchAnswer}
+
+
+def batching():
+    hand = Hand()
+    hand.local.batch_from = 0
+    return hand
+
+
+def test_a_batch_of_puts_is_acknowledged_by_w_durable_copies():
+    """An owner that answers twice is one vote, and this node's own counts after its commit."""
+    hand = batching()
+    order = one(N2, hand.hear(CLIENT, put(b"a"), put(b"b")), m.WriteBatch)
+    answer = m.BatchAnswer(order.rid, 2, [])
+    assert hand.hear(N2, answer, answer) == []
+    assert [written.acked for written in to(CLIENT, hand.commit())] == [2, 2]
+
+
+def test_an_answer_that_comes_after_a_split_counts_for_each_put():
+    hand = batching()
+    order = one(N2, hand.hear(CLIENT, put(b"a"), put(b"b")), m.WriteBatch)
+    hand.lose(N3)
+    assert to(CLIENT, hand.commit()) == []
+    sent = hand.hear(N2, m.BatchAnswer(order.rid, 2, [1]))
+    assert one(CLIENT, sent, m.Written).acked == 2
+    assert one(N2, sent, m.WriteReplica).key == b"b"
+
+
+ORDERS = {
+    "write": m.WriteBatch(5, 1, WALL + 900, [b"a"], [blob(OLD)]),
+    "prepare": m.PrepareBatch(5, 1, WALL + 900, NOW, [b"a"], [NO_BALLOT], [0]),
+    "accept": m.AcceptBatch(5, 1, WALL + 900, NOW, [b"a"], [blob(OLD)]),
+}
+
+
+@pytest.mark.parametrize("kind", ORDERS)
+def test_an_owner_answers_after_its_commit_and_only_in_time_under_the_same_ring(kind):
+    hand, order = Hand(), ORDERS[kind]
+    for wrong in (replace(order, epoch=2), replace(order, deadline=WALL - 1)):
+        assert one(N2, hand.say(N2, wrong), m.BatchAnswer).skipped == [0]
+    assert Cluster.held(hand, b"a") == ([], []) and not hand.store.register(b"a")
+    assert hand.hear(N2, order) == []
+    assert one(N2, hand.commit(), m.BatchAnswer) == m.BatchAnswer(5, 1, [])
+
+
+@pytest.mark.parametrize("kind", ["prepare", "accept"])
+@pytest.mark.parametrize("why", ["outbid", "floor", "voteless", "damaged"])
+def test_an_owner_casts_no_vote_in_a_batch_that_it_would_not_cast_alone(kind, why):
+    hand = Hand()
+    partition = hand.local.routes.partition(b"a")
+    if why == "outbid":
+        keep_register(hand, b"a", LATE, NO_BALLOT, None)
+    elif why == "floor":
+        hand.store.facts[f"{FLOOR}{partition}"] = encode_register(LATE)
+    elif why == "voteless":
+        hand.local.standing.voteless.add(partition)
+    else:
+        hand.store.damaged_registers.add(b"a")
+    before = dict(hand.store.kept_registers)
+    hand.node.begin(hand.now, hand.wall, 0)
+    hand.node.receive(N2, [ORDERS[kind]])
+    assert hand.local.outbox.take().aside is None
+    assert hand.store.kept_registers == before
+
+
+def test_a_recent_promise_for_a_missing_key_is_left_to_a_single_round():
+    """Only that learns of it, and ends what the other round may have left half done."""
+    hand = Hand()
+    keep_register(hand, b"a", Ballot(NOW.time - 1, 9), NO_BALLOT, None)
+    assert one(N2, hand.say(N2, ORDERS["prepare"]), m.BatchAnswer).skipped == [0]
+
+
+def test_the_expiry_of_a_key_and_a_write_of_it_never_share_a_ballot():
+    hand = batching()
+    keep_register(hand, b"a", value=version(7, -60_000, expires_at=WALL - 1))
+    hand.node.begin(hand.now, hand.wall, 0)
+    hand.node._proposer.expire(b"a")
+    sent = to(N2, hand.hear(CLIENT, put(b"a", mode=STRONG)))
+    [single], [batch] = ([s for s in sent if type(s) is k] for k in (m.Prepare, m.PrepareBatch))
+    assert batch.keys == [b"a"] and single.ballot != batch.ballot
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        replace(ORDERS["write"], records=[]),
+        replace(ORDERS["accept"], keys=[]),
+        replace(ORDERS["prepare"], vacant=[1]),
+        replace(ORDERS["prepare"], ballot=Ballot(1 << 62, 1)),
+    ],
+)
+def test_a_batch_that_makes_no_sense_is_dropped(order):
+    hand = Hand()
+    assert hand.say(N2, order) == []
+    assert hand.counters["nonsense"] == 1
