@@ -64,7 +64,7 @@ READ_ONLY: tuple[tuple[str, ...], ...] = (
     ("status",), ("check",), ("get",), ("scan",), ("explain",), ("events",), ("wait",),
     ("node", "ls"), ("node", "info"), ("node", "stats"), ("node", "logs"), ("ring",),
     ("hints", "ls"), ("repair", "status"), ("fault", "ls"), ("scenario", "ls"), ("config", "view"),
-    ("config", "path"), ("cluster", "plan"), ("demo",), ("why",),
+    ("config", "path"), ("cluster", "plan"), ("demo",), ("why",), ("node", "can-stop"),
 )  # fmt: skip
 """Commands that change nothing."""
 WRONG_VALUE = ("Usage", "Invalid")

@@ -9,6 +9,7 @@ thresholds.py    from where on a figure deserves a warning; the console uses the
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs
 guards.py        what must hold before the shape is changed
+stopping.py      whether nodes can be stopped now
 autoscale.py     when to grow and when to shrink
 happenings.py    what the events of all nodes come to, one line for each fact
 faults.py        the faults that nodes tell of

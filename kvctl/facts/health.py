@@ -17,6 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
+from kvnode.protocol.names import protocol_range
 from kvnode.protocol.reports import HintsFor, NodeReport, PeerView
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import Ring
@@ -197,14 +198,16 @@ def held(cluster: ClusterReport) -> list[Held]:
 
 
 def protocols(reports: Sequence[NodeReport | None]) -> str:
-    """Which members speak which protocol, as a sentence. Empty if all speak the same."""
-    speakers: dict[int, list[str]] = {}
+    """Which members know which protocols, as a sentence. Empty if there is one that all know."""
+    nodes: dict[tuple[int, int], list[str]] = {}
     for report in filter(None, reports):
-        speakers.setdefault(report.protocol, []).append(report.id)
-    if len(speakers) < 2:
+        nodes.setdefault(report.protocols or (report.protocol,) * 2, []).append(report.id)
+    if not nodes or max(oldest for oldest, _ in nodes) <= min(newest for _, newest in nodes):
         return ""
-    each = (f"protocol {number} on {', '.join(ids)}" for number, ids in sorted(speakers.items()))
-    return f"members of different protocols cannot work together: {'; '.join(each)}"
+    each = (
+        f"protocol {protocol_range(*known)} on {', '.join(nodes[known])}" for known in sorted(nodes)
+    )
+    return f"members without a common protocol cannot work together: {'; '.join(each)}"
 
 
 def strangers(cluster: ClusterReport) -> list[str]:

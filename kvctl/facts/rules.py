@@ -408,7 +408,9 @@ def _versions(cluster: ClusterReport) -> Finding:
         return Finding("versions", FAIL, mixed)
     reports = reports_of(cluster)
     if differing := _differing({report.id: report.version for report in reports}):
-        return Finding("versions", WARN, f"members run different versions: {differing}")
+        spoken = min(report.protocol for report in reports)
+        text = f"members run different versions: {differing}; they speak protocol {spoken}"
+        return Finding("versions", WARN, text)
     return Finding("versions", OK, f"all nodes that answer run version {reports[0].version}")
 
 

@@ -41,8 +41,8 @@ LEGEND = (
 )
 STATUS_COLUMNS = (
     "--", "Node", "Address", "Owns", "Keys", "Load", "Hints", "For it", "P99", "Faults",
-    "Uptime", "Phi", "Primaries", "Disk", "Free", "Memory", "Durability", "Pid", "Side",
-    "Clients", "Commands/s",
+    "Uptime", "Phi", "Primaries", "Disk", "Free", "Memory", "Durability", "Version", "Pid",
+    "Side", "Clients", "Commands/s",
 )  # fmt: skip
 LETTERS = {NORMAL: "N", JOINING: "J", LEAVING: "L", OUTSIDE: "O"}
 
@@ -83,9 +83,11 @@ def status_view(
         ],
     }
     agreed = "agreed" if data["epoch_agreed"] else "NOT AGREED"
+    versions = {report.version for report in reports_of(cluster)}
+    version = f"  version {show(min(versions))}" if len(versions) == 1 else ""
     head = (
         f"Cluster {show(ring.cluster)}  {up} of {len(ring.members)} nodes up  epoch {ring.epoch} "
-        f"{agreed}  n={ring.n}",
+        f"{agreed}  n={ring.n}{version}",
         f"Quorums of {ring.q} partitions: {quorums.counts}",
         *(
             ["  lost: too few owners answer; the data is kept. next: kvctl check"]
@@ -104,9 +106,10 @@ def status_view(
             _status_row(cluster, node, report)
             for node, (_, report) in zip(nodes, known(cluster), strict=True)
         ),
-        right=frozenset(STATUS_COLUMNS) - {"--", "Node", "Address", "Faults", "Durability"},
+        right=frozenset(STATUS_COLUMNS)
+        - {"--", "Node", "Address", "Faults", "Durability", "Version"},
         wide_from=10,
-        always=frozenset({"Side"} if quorums.split else ()),
+        always=frozenset(["Side"] * quorums.split + ["Version"] * (len(versions) > 1)),
         shed=("P99", "Owns", "For it", "Address", "Load", "Faults", "Hints", "Keys"),
         above=(*head, *LEGEND),
         below=(
@@ -230,6 +233,7 @@ def _status_row(cluster: ClusterReport, node: Object, report: NodeReport | None)
         "-" if report is None else size(report.disk_free_bytes),
         "-" if report is None else size(report.rss_bytes),
         "-" if report is None else show(report.durability),
+        "-" if report is None else show(report.version),
         "-" if report is None else str(report.pid),
         str(node["side"] or "-"),
         "-" if report is None else str(sum(door.connections for door in report.doors)),

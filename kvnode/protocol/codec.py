@@ -27,17 +27,19 @@ from kvnode.protocol.wire import Wire
 
 PROTOCOL_VERSION = 1
 """Of clients, and of answers to them. It never changes: their messages only gain optional fields."""
-MEMBER_PROTOCOL = 2
-"""Of nodes among themselves. Members of different numbers do not work together."""
+OLDEST_PROTOCOL, MEMBER_PROTOCOL = 2, 2
+"""The oldest and the newest protocol that this release knows, of nodes among themselves. They speak
+the newest that all know (`core/topology/negotiation.py`)."""
 GREETING_BYTES_MAX = 255
 
 NODE, CLIENT = 0, 1
 
 
 class Greeting(Struct, frozen=True, array_like=True):
-    """Who speaks on a connection."""
+    """Who speaks on a connection. It only gains trailing fields: all releases must read it."""
 
     version: int
+    """The protocol in which the batch is written."""
     cluster_id: int
     """0 if a client does not know it yet."""
     role: Annotated[int, Meta(ge=0, le=1)]
@@ -50,6 +52,18 @@ class Greeting(Struct, frozen=True, array_like=True):
     to: Annotated[str, Meta(max_length=64)] = ""
     """The node that is meant; empty for whichever answers."""
     to_generation: Annotated[int, Meta(ge=0)] = 0
+    oldest: Annotated[int, Meta(ge=0)] = 0
+    newest: Annotated[int, Meta(ge=0)] = 0
+    """Of a node to a node: the protocols that it knows. 0 if it knows `version` alone."""
+
+    @property
+    def known(self) -> tuple[int, int]:
+        """The oldest and the newest protocol that the sender knows."""
+        return self.oldest or self.version, self.newest or self.version
+
+    def knows_any(self, oldest: int, newest: int) -> bool:
+        """Whether the sender knows a protocol of this range."""
+        return self.known[0] <= newest and oldest <= self.known[1]
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -109,8 +123,8 @@ class Decoder(Generic[M]):
 
     def __init__(self, kinds: Any, first: Any = None, *, of_nodes: int = PROTOCOL_VERSION) -> None:
         """`kinds`: the union of the messages that it understands. `first`: a few of them, with which
-        it begins. It learns the others when one of them arrives. `of_nodes`: the protocol version in
-        which nodes speak to this reader.
+        it begins. It learns the others when one of them arrives. `of_nodes`: the newest protocol
+        in which nodes speak to this reader.
         """
         self._of_nodes = of_nodes
         self._batch, self._message = _decoders(first or kinds)
@@ -120,8 +134,8 @@ class Decoder(Generic[M]):
     def read(self, frame: bytes) -> Frame[M] | None:
         """The greeting and the messages of a frame; None if it cannot be read at all.
 
-        A message that cannot be read is left out. Messages of another protocol version are not
-        looked at: the list is empty.
+        A message that cannot be read is left out. If the sender knows no protocol of this reader,
+        its messages are not looked at: the list is empty.
         """
         start = frame[0] + 1 if len(frame) else 1
         if len(frame) < start:
@@ -131,7 +145,7 @@ class Decoder(Generic[M]):
         if greeting is None:
             return None
         if greeting.version != (self._of_nodes if greeting.role == NODE else PROTOCOL_VERSION):
-            return Frame(greeting, [])
+            return self._of_other_version(greeting, memoryview(frame)[start:])
         batch = memoryview(frame)[start:]
         try:
             return Frame(greeting, self._batch.decode(batch))
@@ -141,6 +155,16 @@ class Decoder(Generic[M]):
             self._batch, self._message = _decoders(self._others)
             self._others = None
             return self.read(frame)
+
+    def _of_other_version(self, greeting: Greeting, batch: memoryview) -> Frame[M]:
+        """What can be read of a frame that is not in the newest protocol. Its greeting always can."""
+        between_nodes = greeting.role == NODE and self._of_nodes != PROTOCOL_VERSION
+        if not (between_nodes and greeting.knows_any(OLDEST_PROTOCOL, self._of_nodes)):
+            return Frame(greeting, [])
+        try:
+            return Frame(greeting, self._batch.decode(batch))
+        except UNREADABLE:
+            return self._one_by_one(greeting, batch) or Frame(greeting, [])
 
     def _one_by_one(self, greeting: Greeting, batch: memoryview) -> Frame[M] | None:
         """The readable messages of a batch in which not all are; None if none is."""

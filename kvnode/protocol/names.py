@@ -19,6 +19,11 @@ def valid_name(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
 
 
+def protocol_range(oldest: int, newest: int) -> str:
+    """A range of protocol numbers, for people: `2`, or `2 to 3`."""
+    return str(newest) if oldest == newest else f"{oldest} to {newest}"
+
+
 def name_problem(name: str) -> str:
     """Why nothing may have this name, as a sentence. Empty when it is valid."""
     if valid_name(name):

@@ -295,3 +295,5 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """Other nodes that answer it at the addresses of members."""
     settings: tuple[Setting, ...] = ()
     """What it runs with."""
+    protocols: tuple[int, int] | None = None
+    """The oldest and the newest member protocol that it knows; null if it knows `protocol` alone."""

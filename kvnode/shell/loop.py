@@ -52,6 +52,7 @@ class Loop:
         self._engine: Commits = faults.engine
         self._transport: Links = faults.transport
         self._sockets = faults.sockets
+        self._local.protocol = self._sockets.negotiation.protocol
         self._tell = tell
         self._told = 0
         self._neighbours = 0
@@ -177,8 +178,11 @@ class Loop:
         self._follow_ring()
 
     def _follow_ring(self) -> None:
-        """Tell the transport of a new ring, and of new nodes outside."""
-        node = self._node
+        """Tell the transport of a new ring, and of new nodes outside. Tell the node of a new protocol."""
+        node, protocol = self._node, self._sockets.negotiation.protocol
+        if protocol != self._local.protocol:
+            self._local.protocol = protocol
+            self._local.event("protocol", f"this node speaks member protocol {protocol} now")
         if node.shaping.neighbours != self._neighbours:
             self._neighbours = node.shaping.neighbours
             for peer in self._sockets.join_ring(node.ring, node.shaping.outsiders.members()):

@@ -8,8 +8,9 @@ Never: acts on a frame that is meant for another node, or decides who is a membe
     DEALER  two to each peer, for data and control: what this node says to it. They set no routing id.
             With one, a restarted peer would be ignored until its old connection is found dead.
 
-A DEALER hears only two things (`tend`): that the wrong node has answered at its address, and what a
-member says to a node that it does not dial (`core/topology/speakers.py`).
+A DEALER hears only three things (`tend`): that the wrong node has answered at its address, what a
+member says to a node that it does not dial (`core/topology/speakers.py`), and an empty frame from a node
+that cannot take this one's protocol (`core/topology/negotiation.py`).
 
 Each message is one frame (`protocol/codec.py`). With ZeroMQ's option `IMMEDIATE` a peer that is not
 connected refuses at once; otherwise messages would wait for it without end.
@@ -27,12 +28,14 @@ import zmq.backend
 
 from kvnode import config
 from kvnode.core.state.outbox import Sends
+from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
 from kvnode.net.dialer import Dialer, new_dealer, tune
 from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol.codec import (
     MEMBER_PROTOCOL,
     NODE,
+    OLDEST_PROTOCOL,
     PROTOCOL_VERSION,
     Decoder,
     Greeting,
@@ -95,6 +98,7 @@ class Transport:
         self._callers: dict[NodeId, bytes] = {}
         """A node that is not dialled -> the connection on which it spoke last."""
         self._speakers: Speakers
+        self.negotiation = Negotiation()
         self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
         self._tend_at = 0.0
         self.strangers = Strangers()
@@ -133,6 +137,8 @@ class Transport:
         """
         self._speakers = Speakers(ring, self._me, self._boot, self.address, self.generation)
         wanted = {m.id: m.address for m in (*outside, *ring.members) if m.id != self._me}
+        self.negotiation.set_peers(wanted)
+        self._speakers.speak(self.negotiation.protocol)
         for peer, (dialer, _) in list(self._dialers.items()):
             if wanted.get(peer) != dialer.resolver.address:
                 self._data.pop(peer).close(0)
@@ -185,8 +191,8 @@ class Transport:
                 continue
             greeting, messages, _ = read
             first = messages[0] if messages else None
-            if greeting.version != MEMBER_PROTOCOL:
-                self._warn_of_protocol(greeting)
+            if first is None:
+                self._negotiate(greeting)
             elif isinstance(first, Failed):
                 ring = self._speakers.ring
                 if not ring.cluster_id:
@@ -305,15 +311,19 @@ class Transport:
                     self._send_client(connection, refusals)
             if not (self._guard.is_member(user) if of_node else messages):
                 return None
-        if greeting.version != (MEMBER_PROTOCOL if of_node else PROTOCOL_VERSION):
-            if of_node:
-                self._warn_of_protocol(greeting)
+        if not of_node and greeting.version != PROTOCOL_VERSION:
             return self._drop("other_version")
-        if self._speakers.misdirected(greeting):
+        if self._speakers.misdirected(greeting) and (
+            not of_node or greeting.knows_any(OLDEST_PROTOCOL, MEMBER_PROTOCOL)
+        ):
             return self._turn_back(connection, greeting, messages)
         if not of_node:
             return connection, messages
         peer = self._speakers.sender(greeting)
+        if self.negotiation.agreed.get(peer) is not greeting and not self._negotiate(greeting):
+            if greeting.newest:  # a release that tells no range reads no answer
+                self._send_back(connection, [])
+            return self._drop("other_version")
         if peer not in self._dialers:
             self._callers.pop(peer, None)
             self._callers[peer] = connection
@@ -321,12 +331,16 @@ class Transport:
                 del self._callers[next(iter(self._callers))]
         return peer, messages
 
-    def _warn_of_protocol(self, greeting: Greeting) -> None:
-        self.strangers.warn(
-            f"{greeting.name} speaks member protocol {greeting.version}, and this node speaks "
-            f"{MEMBER_PROTOCOL}: they cannot work together. Run the same release on all members",
-            time.monotonic(),
-        )
+    def _negotiate(self, greeting: Greeting) -> bool:
+        """Note which protocols a node knows. Returns whether its frame may be acted on."""
+        negotiation, speakers = self.negotiation, self._speakers
+        ours = not speakers.misdirected(greeting)
+        admitted = ours and negotiation.admits(speakers.sender(greeting), greeting)
+        if speakers.protocol != negotiation.protocol:
+            speakers.speak(negotiation.protocol)
+        if not admitted and (problem := negotiation.problem(greeting)):
+            self.strangers.warn(problem, time.monotonic())
+        return admitted
 
     def _turn_back(
         self, connection: bytes, greeting: Greeting, messages: list[Message]

@@ -12,7 +12,7 @@ from collections.abc import Callable
 import psutil
 
 from kvnode import __version__
-from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.codec import MEMBER_PROTOCOL, OLDEST_PROTOCOL
 from kvnode.protocol.reports import NodeReport, Setting, Stranger
 from kvnode.protocol.types import NodeId
 from kvnode.shell.doors import Doors
@@ -61,7 +61,7 @@ class ProcessVitals:
             disk_free_bytes=stats.disk_free_bytes,
             version=__version__,
             doors=doors.views() if doors is not None else (),
-            protocol=MEMBER_PROTOCOL,
+            protocols=(OLDEST_PROTOCOL, MEMBER_PROTOCOL),
             strangers=self._strangers(),
             settings=self._settings(),
             counters=stats.counters | dict(self._transport_counters),

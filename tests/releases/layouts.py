@@ -1,6 +1,7 @@
 """The layouts of frames and stored records, read from their types: `make layouts` records them.
 
-    protocol.txt   what members say to each other; changes only with a new protocol number
+    protocol.txt   what members say to each other; changes only with a new protocol number,
+                   and then keeps all that the last release says
     format.txt     what a data directory holds; changes only with a new format number
     clients.txt    what clients send and read; only gains optional fields, messages and values
 
@@ -197,6 +198,23 @@ def breaks(old: Layout, new: Layout) -> list[str]:
     return wrong
 
 
+def cannot_roll(releases: list[Path], new: Layout, oldest: int) -> list[str]:
+    """Why members of these releases could not work beside one that knows `oldest` up to `new`."""
+    numbers = {
+        release: json.loads((release / "manifest.json").read_text())["protocol"]
+        for release in releases
+        if (release / "protocol.txt").exists()
+    }
+    if numbers and oldest > max(numbers.values()):
+        return [f"OLDEST_PROTOCOL must stay {max(numbers.values())}, that of the last release"]
+    return [
+        f"members of {release.name} break: {why}"
+        for release, number in numbers.items()
+        if number >= oldest
+        for why in breaks(read(release / "protocol.txt"), new)
+    ]
+
+
 def refusals(name: str, old: Layout, new: Layout) -> list[str]:
     """Why the new layout may not be recorded in place of the old one."""
     if name not in NUMBERED:
@@ -206,7 +224,7 @@ def refusals(name: str, old: Layout, new: Layout) -> list[str]:
             for why in breaks(read(release / "clients.txt"), new)
         ]
     if int(new["number"]) > released(name):
-        return []
+        return cannot_roll(RELEASES, new, codec.OLDEST_PROTOCOL) if name == "protocol" else []
     return [
         f"{name} {new['number']} is released; raise it: {each}" for each in differences(old, new)
     ]

@@ -7,6 +7,7 @@ The release's own code fills a cluster. One node is stopped, the others are kill
     export.jsonl, console.kvrec     an export and a recording of that cluster
     frames.json                     what its client sent to one node, and what the node answered
     clients.txt                     the layout of those frames
+    protocol.txt                    the layout of frames between members, which the next release keeps
     manifest.json                   its protocol and format, and what was written
 
 and `surface.txt` gains its public surface. Its clock is a year behind, so that the tests read old
@@ -261,6 +262,8 @@ def record(folder: Path) -> None:
     }
     (folder / "frames.json").write_bytes(msgspec.json.format(msgspec.json.encode(frames())) + b"\n")
     layouts.write(folder / "clients.txt", layouts.clients())
+    if told["protocol"] > 1:  # no later release speaks protocol 1 with members
+        layouts.write(folder / "protocol.txt", layouts.protocol())
     (folder / "manifest.json").write_text(json.dumps(told) + "\n")
     surface.RECORD.write_text("".join(f"{fact}\n" for fact in sorted(facts | surface.recorded())))
 

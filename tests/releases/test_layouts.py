@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -68,4 +69,17 @@ def test_a_change_cannot_be_recorded_under_a_released_number(name: str) -> None:
     number = layouts.released(name)
     old = {"number": str(number), **message(KEY)}
     assert layouts.refusals(name, old, {"number": str(number), **message(KEY, TTL)})
-    assert not layouts.refusals(name, old, {"number": str(number + 1), **message(KEY, TTL)})
+    assert not layouts.refusals(name, old, {**layouts.current(name), "number": str(number + 1)})
+
+
+def test_the_next_protocol_keeps_what_the_last_release_says(tmp_path: Path) -> None:
+    """Or the two could not be members of one cluster. The release after the next is free of it."""
+    first, second = tmp_path / "first", tmp_path / "second"
+    for release, number, layout in ((first, 2, message(KEY, TTL)), (second, 3, message(KEY))):
+        release.mkdir()
+        (release / "manifest.json").write_text(f'{{"protocol": {number}}}')
+        layouts.write(release / "protocol.txt", layout)
+    assert not layouts.cannot_roll([first], message(KEY, TTL, COLOR), oldest=2)
+    assert "members of first break" in layouts.cannot_roll([first], message(KEY), oldest=2)[0]
+    assert "must stay 2" in layouts.cannot_roll([first], message(KEY, TTL), oldest=3)[0]
+    assert not layouts.cannot_roll([first, second], message(KEY), oldest=3)

@@ -117,6 +117,10 @@ EXAMPLES = {
         kvctl node stats n1
         kvctl node stats n1 -o json
     """,
+    "node can-stop": """
+        kvctl node can-stop n2
+        kvctl node can-stop n2 n5 -o json
+    """,
     "node start": """
         kvctl node start n3 n4
         kvctl node start n3 --name test

@@ -150,6 +150,29 @@ def _one(ctl: Ctl, node: str) -> tuple[ClusterReport, Member, NodeReport | None]
     raise NoSuchObject(f"the cluster has no node {node}", "kvctl node ls")
 
 
+@command(app, name="can-stop")
+def can_stop(ctl: Ctl, nodes: NodeArgs) -> None:
+    """Tell whether nodes can be stopped now without the loss of a quorum.
+
+    Exit 0 if so, and 8 if not. It stops nothing, and works for any cluster.
+    """
+    from kvctl.client.errors import NoSuchObject, Refused
+    from kvctl.facts.shape import known
+    from kvctl.facts.stopping import stop_problem
+    from kvctl.output import Table, View, show
+
+    cluster, targets = ctl.look(), list(dict.fromkeys(nodes))
+    names = {member.id for member, _ in known(cluster)}
+    if unknown := [node for node in targets if node not in names]:
+        raise NoSuchObject(f"the cluster has no node {unknown[0]}", "kvctl node ls")
+    if problem := stop_problem(cluster, targets):
+        raise Refused(problem, "kvctl check")
+    data: Object = {"nodes": targets, "can_stop": True}
+    rows = tuple((show(node), "yes") for node in targets)
+    lines: list[Object] = [{"node": node, "can_stop": True} for node in targets]
+    ctl.show(View("node.can-stop", data, Table(("NODE", "CAN STOP"), rows), lines))
+
+
 @command(app)
 def start(
     ctl: Ctl,

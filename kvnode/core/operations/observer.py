@@ -166,6 +166,7 @@ class Observer:
             id=local.me,
             epoch=local.routes.epoch,
             boot=local.boot,
+            protocol=local.protocol,
             uptime_ms=int(local.now - local.started),
             wall_ms=local.wall,
             p50_ms=p50,

@@ -26,6 +26,7 @@ from kvnode.core.state.routes import Routes
 from kvnode.core.state.standing import Standing
 from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
+from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis, NodeId, WallMillis
@@ -37,8 +38,8 @@ class Local:
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "batch_from", "boot", "clock", "clocks_apart",
         "counters", "deaf", "disk_id", "durability", "events", "generation", "latency",
-        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "questions", "rng",
-        "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
+        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "protocol", "questions",
+        "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
         "waiting_since",
     )  # fmt: skip
 
@@ -72,6 +73,9 @@ class Local:
         self.outbox = Outbox(store, me)
         self.routes = Routes(ring, me)
         self.peers = Peers(settings.avoid_ms)
+        self.protocol = MEMBER_PROTOCOL
+        """The newest protocol that all peers know. Nothing newer may be sent, or stored where it
+        would be passed on. It may fall between turns."""
         self.standing = Standing()
         self.events = EventLog(me)
         self.counters: Counter[str] = Counter()

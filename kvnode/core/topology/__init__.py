@@ -20,4 +20,5 @@ lostring.py    keeps a new disk from going by owners that have missed a flip
 outsiders.py   nodes that stand outside and may join
 addresses.py   a member that comes back under a new address, and a clone that may not
 speakers.py    whom a frame is from, and whether it is meant for this node
+negotiation.py which protocol members of different releases speak
 """

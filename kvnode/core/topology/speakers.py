@@ -17,7 +17,14 @@ from __future__ import annotations
 from collections import Counter
 from zlib import crc32
 
-from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, PROTOCOL_VERSION, Greeting, encode_greeting
+from kvnode.protocol.codec import (
+    MEMBER_PROTOCOL,
+    NODE,
+    OLDEST_PROTOCOL,
+    PROTOCOL_VERSION,
+    Greeting,
+    encode_greeting,
+)
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.topology import AskRing, ClaimRefused, Founder, RingTold
 from kvnode.protocol.types import NodeId
@@ -49,16 +56,23 @@ class Speakers:
         self._generations = Counter(former.id for former in ring.removed)
         self._to: dict[NodeId, bytes] = {}
         self.to_clients = self._greeting(PROTOCOL_VERSION, "")
-        self.to_callers = self._greeting(MEMBER_PROTOCOL, "")
+        self.speak(MEMBER_PROTOCOL)
+
+    def speak(self, protocol: int) -> None:
+        """Greet nodes in this protocol from now on."""
+        self.protocol = protocol
+        self._to.clear()
+        self.to_callers = self._greeting(protocol, "")
         """For answers to a node on the connection that it has dialled."""
 
     def to(self, peer: NodeId) -> bytes:
         """The beginning of each frame that this node sends to the address of a peer."""
         if peer not in self._to:
-            self._to[peer] = self._greeting(MEMBER_PROTOCOL, peer)
+            self._to[peer] = self._greeting(self.protocol, peer)
         return self._to[peer]
 
     def _greeting(self, version: int, to: str) -> bytes:
+        to_node = version != PROTOCOL_VERSION
         return encode_greeting(
             Greeting(
                 version=version,
@@ -70,6 +84,8 @@ class Speakers:
                 place=self._place,
                 to=to,
                 to_generation=self._generations.get(NodeId(to), 0),
+                oldest=OLDEST_PROTOCOL if to_node else 0,
+                newest=MEMBER_PROTOCOL if to_node else 0,
             )
         )
 

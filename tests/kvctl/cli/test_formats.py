@@ -51,6 +51,7 @@ RUNS = {
     "node info": "n1",
     "node stats": "n1",
     "node config": "n1",
+    "node can-stop": "n1",
     "node start": "n1",
     "node stop": "n3 --dry-run",
     "node logs": "n1",
