@@ -38,6 +38,7 @@ from kvnode.shell.ending import FAILED, BugReports, end_soon, tell_end
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.flags import BadFlag, Configured, command_line, configure
 from kvnode.shell.log import LEVELS, LogWriter, node_log
+from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.security import KeyFiles, Security
 from kvnode.shell.serve import CannotServe, Launch, Place, serve
 from kvnode.shell.store import DURABILITIES, Engine, StoreFailed
@@ -61,6 +62,8 @@ def run(typed: argparse.Namespace) -> None:
         configured = read_configuration(typed)
         launch = launch_of(configured)
         writer = open_log(configured.flags.log_file)
+        if launch.monitor is not None:
+            serve_metrics(read_address(configured.flags.metrics), launch.monitor)
     except (BadBootstrap, BadFlag, NotAnAddress) as problem:
         print(f"kvnode: {problem}", file=sys.stderr)
         raise SystemExit(2) from None
@@ -135,6 +138,16 @@ def open_log(path: Path | None) -> LogWriter:
         raise Stop(f"cannot write the log {path}: {error.strerror}") from error
 
 
+def serve_metrics(address: str, monitor: Monitor) -> None:
+    """Answer scrapes and probes from now on. Raises `Stop`."""
+    from kvnode.shell.monitoring.server import MetricsServer  # its libraries are slow to load
+
+    try:
+        MetricsServer(address, monitor).start()
+    except OSError as error:
+        raise Stop(f"cannot listen for --metrics on {address}: {error.strerror}") from error
+
+
 def launch_of(configured: Configured) -> Launch:
     """What the flags ask for. Raises `Stop`, `BadBootstrap` or `NotAnAddress`."""
     flags = configured.flags
@@ -162,6 +175,7 @@ def launch_of(configured: Configured) -> Launch:
         allow_faults=flags.allow_faults,
         reports=flags.data / "reports" if flags.data is not None else None,
         security=security,
+        monitor=Monitor() if flags.metrics else None,
     )
 
 

@@ -9,6 +9,8 @@ live/        whole clusters of real processes
 kvctl/       the command line and the Python clients
 console/     the full-screen console
 manual/      the pages of the manual, and their examples
+ops/         rolling upgrades, Prometheus and systemd: `make test-ops`
+kube/        the image, the compose file and the manifests: `make test-kube`
 harness/     what these tests share
 mutants/     planted bugs, and the tests that must notice them: `make mutants`
 suites/      runs the tests of other projects against our front doors

@@ -27,8 +27,8 @@ from tools.live.watching import eventually as eventually
 
 COMMAND_S = 60
 HOMES: list[Path] = []
-collect_ignore = ["hosts"]
-"""Those tests need root, and have a target of their own."""
+collect_ignore = ["hosts", "ops", "kube"]
+"""Those tests need root or further programs, and have targets of their own."""
 LONG_FOLDERS = ("live", "console", "sim", "kvctl", "shell", "tests")
 
 # A job that a shell runs in the background has Ctrl-C ignored, and one under nohup SIGHUP. So would all

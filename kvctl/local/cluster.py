@@ -95,6 +95,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     """How far the port for Redis clients is above that of each node; 0 if there is none."""
     memcached_above: int = MEMCACHED_PORTS
     """The same for memcached clients."""
+    metrics_above: int = 0
+    """The same for metrics and probes."""
     config: str = ""
     """The path of a settings file for every node. Empty for none."""
     founding: str = ""
@@ -118,9 +120,10 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def above(self) -> dict[str, int]:
-        """The same for the doors that are open. With keys, that of memcached needs TLS."""
+        """The same for the ports that are open, metrics too. With keys, memcached needs TLS."""
         shut = "memcached" if self.secure and not self.tls_cert else ""
-        return {name: above for name, above in self.door_offsets.items() if name != shut}
+        wanted = self.door_offsets | {"metrics": self.metrics_above}
+        return {name: above for name, above in wanted.items() if above and name != shut}
 
     def doors(self, node: NodeSpec) -> dict[str, str]:
         """Protocol -> the address at which a node lets its clients in."""

@@ -82,10 +82,38 @@ def status_view(
             for one in report.strangers
         ],
     }
-    agreed = "agreed" if data["epoch_agreed"] else "NOT AGREED"
     versions = {report.version for report in reports_of(cluster)}
+    table = Table(
+        columns=STATUS_COLUMNS,
+        rows=tuple(
+            _status_row(cluster, node, report)
+            for node, (_, report) in zip(nodes, known(cluster), strict=True)
+        ),
+        right=frozenset(STATUS_COLUMNS)
+        - {"--", "Node", "Address", "Faults", "Durability", "Version"},
+        wide_from=10,
+        always=frozenset(["Side"] * quorums.split + ["Version"] * (len(versions) > 1)),
+        shed=("P99", "Owns", "For it", "Address", "Load", "Faults", "Hints", "Keys"),
+        above=(*_head(cluster, quorums, up, versions), *LEGEND),
+        below=(
+            *(
+                f"{show(node)} ended: {show(why)}. next: " + suggest("kvctl node start {}", node)
+                for node, why in ended.items()
+            ),
+            *((progress_text(way),) if way.partitions else ()),
+            *_guests(cluster),
+            *_dropped(cluster),
+        ),
+    )
+    return View("status", data, table, nodes)
+
+
+def _head(cluster: ClusterReport, quorums: Quorums, up: int, versions: set[str]) -> tuple[str, ...]:
+    """The lines above the table of `status`."""
+    ring = cluster.ring
+    agreed = "agreed" if epoch_agreed(cluster) else "NOT AGREED"
     version = f"  version {show(min(versions))}" if len(versions) == 1 else ""
-    head = (
+    return (
         f"Cluster {show(ring.cluster)}  {up} of {len(ring.members)} nodes up  epoch {ring.epoch} "
         f"{agreed}  n={ring.n}{version}",
         f"Quorums of {ring.q} partitions: {quorums.counts}",
@@ -100,29 +128,6 @@ def status_view(
         *(f"  side {i}: {show(text)}" for i, text in split_sides(quorums)),
         *([f"  {quorums.puts_text}"] * quorums.split),
     )
-    table = Table(
-        columns=STATUS_COLUMNS,
-        rows=tuple(
-            _status_row(cluster, node, report)
-            for node, (_, report) in zip(nodes, known(cluster), strict=True)
-        ),
-        right=frozenset(STATUS_COLUMNS)
-        - {"--", "Node", "Address", "Faults", "Durability", "Version"},
-        wide_from=10,
-        always=frozenset(["Side"] * quorums.split + ["Version"] * (len(versions) > 1)),
-        shed=("P99", "Owns", "For it", "Address", "Load", "Faults", "Hints", "Keys"),
-        above=(*head, *LEGEND),
-        below=(
-            *(
-                f"{show(node)} ended: {show(why)}. next: " + suggest("kvctl node start {}", node)
-                for node, why in ended.items()
-            ),
-            *((progress_text(way),) if way.partitions else ()),
-            *_guests(cluster),
-            *_dropped(cluster),
-        ),
-    )
-    return View("status", data, table, nodes)
 
 
 def split_sides(quorums: Quorums) -> Iterator[tuple[int, str]]:

@@ -168,3 +168,26 @@ the client does not."""
 
 UNREAD_MS_MAX = 2_000
 """A client that has read nothing for so long, though something waits for it, is disconnected."""
+
+# ---- the HTTP port for metrics and probes -------------------------------------------------------
+
+HTTP_CONNECTIONS_MAX = 32
+"""Open connections. For a further one the oldest is closed."""
+
+HTTP_HEAD_BYTES_MAX = 8 * 1024
+"""Longest request line and headers. A longer request is answered with 431."""
+
+HTTP_SILENT_S = 10.0
+"""A connection on which nothing moves for so long is closed."""
+
+SCRAPE_S_MIN = 0.5
+"""Scrapes within this time get the same answer, so that the loop is asked for no more samples."""
+
+SAMPLE_S_MAX = 5.0
+"""How long a scrape waits for the loop. Then it is answered with 503."""
+
+TURN_AGE_S_MAX = 30.0
+"""`/healthz` fails when the loop has begun no turn for so long. An idle one turns four times a second."""
+
+UNANSWERED_CLIENTS_MAX = 100_000
+"""Clients whose open requests are remembered, to count their outcomes. Beyond that all are forgotten."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
+from itertools import accumulate
 
 SUB_BITS = 6
 SUB = 1 << SUB_BITS
@@ -58,6 +59,16 @@ class Histogram:
         while found and not found[-1]:
             found.pop()
         return tuple(found)
+
+    def cumulative(self, bounds_us: Sequence[int]) -> tuple[list[int], int]:
+        """How many values are at most each of these ascending bounds, and the sum of all values."""
+        counts, total_us = [0] * (len(bounds_us) + 1), 0
+        for index, count in enumerate(self._counts):
+            if count:
+                middle = (_upper_us(index - 1) + 1 + _upper_us(index)) // 2
+                counts[bisect_left(bounds_us, middle)] += count
+                total_us += middle * count
+        return list(accumulate(counts[:-1])), total_us
 
     def copy(self) -> Histogram:
         """What has been counted so far, for `since`."""

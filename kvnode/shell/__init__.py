@@ -13,6 +13,7 @@ faults.py      what an ordered fault does; `faulty.py` puts it between the loop 
 flags.py       the flags of `kvnode run`, also from a file and the environment
 joining.py     how a new node learns of its cluster, or founds it
 vitals.py      the process and the disk in figures
+monitoring/    metrics, probes, and the word to a service manager
 log.py         the text log
 ending.py      reports of bugs, and an end that does not hang
 wake.py        how other threads wake the loop

@@ -28,6 +28,7 @@ from kvnode.protocol.types import Address, Millis
 from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
+from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.transport import POLLIN
 
@@ -45,6 +46,7 @@ class Loop:
         tell: Callable[[Event], None],
         bugs: BugReports = NOWHERE,
         doors: Doors | None = None,
+        monitor: Monitor | None = None,
     ) -> None:
         self._node, self._local = node, node.local
         self._bugs = bugs
@@ -62,10 +64,16 @@ class Loop:
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
         self._doors = doors
+        self._monitor = monitor
         self._stop_read, self._stop_write = os.pipe()
         os.set_blocking(self._stop_write, False)
         self.failure = ""
         """Why the node stopped by itself; empty while it runs."""
+
+    @property
+    def left(self) -> bool:
+        """Whether the node has left the cluster, as it was asked to."""
+        return self._node.shaping.topology.left
 
     def stop(self) -> None:
         """End `run` soon. Safe to call from a signal handler."""
@@ -98,7 +106,7 @@ class Loop:
                 )
                 if self._node.halt:
                     # Whoever left as it was asked to has come to a good end.
-                    self.failure = "" if self._node.shaping.topology.left else self._node.halt
+                    self.failure = "" if self.left else self._node.halt
                     return
             self._drain()
         except StoreFailed as failed:
@@ -132,6 +140,8 @@ class Loop:
         arrived: Iterable[tuple[Address, list[Message]]] = self._arrived(now) if listen else ()
         if visited and self._doors is not None:
             arrived = chain(arrived, self._doors.receive(now, wall + self._local.median_ahead))
+        if self._monitor is not None:
+            arrived = self._monitor.outcomes.watch(arrived)
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
@@ -143,23 +153,30 @@ class Loop:
 
     def _arrived(self, now: Millis) -> Iterator[tuple[Address, list[Message]]]:
         """What the sockets hold. Clients that do not read, or ask for too much, are turned away."""
-        node, transport = self._node, self._transport
+        transport = self._transport
         self._follow_ring()  # a ring that this turn began with decides who speaks as a member
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:
-                node.turn_away(sender, messages)
+                self._turn_away(sender, messages)
             else:
                 yield sender, messages
         for client, messages in transport.sharing.take_refused():
-            node.turn_away(client, messages)
+            self._turn_away(client, messages)
         if transport.drained:
             self._local.waiting_since = 0
         elif not self._local.waiting_since:
             self._local.waiting_since = now
 
-    def _look(self, _: Turn) -> None:
+    def _turn_away(self, client: Address, messages: list[Message]) -> None:
+        if self._monitor is not None:
+            self._monitor.outcomes.note(client, messages)
+        self._node.turn_away(client, messages)
+
+    def _look(self, turn: Turn) -> None:
         """Before anything leaves: see who reads, and dial new neighbours."""
+        if self._monitor is not None:
+            self._monitor.on_turn(turn)
         if self._transport.unread.timed:
             self._tell_of_cut(self._transport.unread.watch(self._local.now), config.UNREAD_MS_MAX)
         if self._sockets.security is not None:

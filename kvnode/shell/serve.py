@@ -45,6 +45,8 @@ from kvnode.shell.faulty import Injector
 from kvnode.shell.joining import CannotJoin, Founding, ask_for_ring, may_stand_outside
 from kvnode.shell.log import level_of
 from kvnode.shell.loop import Loop
+from kvnode.shell.monitoring.monitor import Monitor
+from kvnode.shell.monitoring.systemd import notify_ready
 from kvnode.shell.security import Security
 from kvnode.shell.store import Engine, StoreFailed
 from kvnode.shell.transport import Transport
@@ -85,6 +87,13 @@ class Launch(NamedTuple):
     reports: Path | None
     """The folder for reports of bugs."""
     security: Security | None
+    monitor: Monitor | None
+    """None without `--metrics`."""
+
+    def set_phase(self, phase: str) -> None:
+        """Have probes tell why the node does not serve."""
+        if self.monitor is not None:
+            self.monitor.phase = phase
 
     def in_force(self) -> tuple[Setting, ...]:
         """What the node runs with now. Its list of identities may have been read again."""
@@ -107,10 +116,14 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
         text = "the data directory decides: the ring in it is used, the flags are not"
         log.info(text, extra={"kind": "start"})
     elif launch.seeds:
+        launch.set_phase("it asks the members of --join for the ring")
         save_first_ring(engine, lambda: join(launch))
     transport = listen(launch, boot, log)
     try:
         if engine.identity.ring is None:
+            # Whoever starts the founders one after the other must not wait for the first one.
+            notify_ready("waits for the other founders")
+            launch.set_phase("it waits for the other founders")
             save_first_ring(engine, lambda: found_cluster(launch, transport, log))
         ring, transport.generation = settle_ring(launch.me, engine, log)
         transport.join_ring(ring)
@@ -120,7 +133,9 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
         tune_interpreter()
         text = f"{me} serves {address} at epoch {ring.epoch}, boot {boot}"
         log.info("%s", text, extra={"kind": "start"})
+        notify_ready(f"{me} serves {address}")
         loop.run()
+        launch.set_phase("it stops")
         if loop.failure:
             end_soon()
             tell_end(log, loop.failure)
@@ -129,7 +144,8 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
             transport.doors.close()
         transport.close()
     if not loop.failure:
-        log.info("%s stopped", me, extra={"kind": "stop"})
+        how = "has left the cluster" if loop.left else "stopped"
+        log.info("%s %s", me, how, extra={"kind": "stop"})
     return not loop.failure
 
 
@@ -175,7 +191,9 @@ def assemble(
     doors = open_doors(node, transport, launch.doors, launch.allow_faults) if launch.doors else None
     if "redis" in launch.doors:
         node.membership.redis = told_door(launch.me.address, launch.doors["redis"].advertised)
-    loop = Loop(node, faults, log_event(log), BugReports(launch.reports), doors)
+    loop = Loop(node, faults, log_event(log), BugReports(launch.reports), doors, launch.monitor)
+    if launch.monitor is not None:
+        launch.monitor.attach(node, transport.unread)
     return loop
 
 

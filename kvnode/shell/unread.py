@@ -91,6 +91,11 @@ class Line:
         self.look_at = self.sent + config.UNREAD_LOOK_BYTES
         return True
 
+    @property
+    def connected(self) -> bool:
+        """Whether the connection is still open. Any thread may ask."""
+        return self._end is not None and _look(self.fd)[0] == self._end
+
     def cut(self) -> None:
         """Close the connection. ZeroMQ notices, and drops what it kept for it."""
         if _look(self.fd)[0] == self._end:

@@ -3,6 +3,7 @@
 test_network.py cuts, names and addresses, under load;  test_page.py  docs/three-machines.md
 network.py      hosts, their addresses and names, and cuts between them
 site.py         a keyed cluster on such hosts, and the clients that watch it
+pages.py        the commands of a page, run on a host
 load.py         on the clients' host: a workload, and the checker's verdict on its history
 probe.py        on the clients' host: when each node served a write
 nameserver.py   a name server that can fall silent

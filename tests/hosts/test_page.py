@@ -1,56 +1,23 @@
-"""docs/three-machines.md, block by block, in one shell on a host that is no member.
-
-The blocks are read from the page itself. `ssh` and `scp` are stand-ins that reach the test's hosts.
-"""
+"""docs/three-machines.md, block by block, in one shell on a host that is no member."""
 
 from __future__ import annotations
 
-import re
 import shutil
-import subprocess
-from contextlib import suppress
 
 import pytest
 
 from tests.harness.kvctl.terminal import Terminal
-from tests.hosts.network import ROOT, Host, ip4
+from tests.hosts.network import ROOT, ip4
+from tests.hosts.pages import follow, sections
 from tests.hosts.site import Site
 
 PAGE = ROOT / "docs/three-machines.md"
 CONSOLE = "kvctl dashboard"
-SECTION_S = 240
-STAND_INS = r"""
-ssh() { local home=$HOME/../$1; nsenter -t "$(cat "$home/etc/pid")" -n -m -w"$home" \
-        env -i HOME="$home" PATH="$PATH" sh -c "$2" < /dev/null; }
-scp() { local to=${!#}; cp "${@:1:$#-1}" "$HOME/../${to%%:*}/${to#*:}"; }
-"""
-
-
-def sections() -> dict[str, str]:
-    """The number of a section -> its commands."""
-    parts = re.findall(r"(?ms)^## (\d)\. (.*?)(?=^## |\Z)", PAGE.read_text())
-    found = {number: "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", text)) for number, text in parts}
-    assert "".join(found.values()) == "".join(
-        re.findall(r"(?ms)^```sh\n(.*?)^```", PAGE.read_text())
-    )
-    return found
-
-
-def follow(op: Host, commands: str) -> str:
-    """The output of commands, which must all succeed. Their shell functions stay for later ones."""
-    script = f"{STAND_INS}\ntouch functions; . ./functions\n{commands}\ndeclare -f > functions"
-    output = op.home / "output"
-    output.unlink(missing_ok=True)
-    shell = op.spawn(["bash", "-ec", f"exec 2> errors\n{script}"], output.name)
-    with suppress(subprocess.TimeoutExpired):
-        shell.wait(SECTION_S)
-    assert shell.returncode == 0, output.read_text() + (op.home / "errors").read_text()[-2000:]
-    return output.read_text()
 
 
 @pytest.mark.skipif(shutil.which("redis-cli") is None, reason="redis-cli is not installed")
 def test_from_the_page_alone_a_keyed_cluster_is_founded_used_grown_and_mended(site: Site) -> None:
-    hosts, op, page = site.add_hosts(5), site.op, sections()
+    hosts, op, page = site.add_hosts(5), site.op, sections(PAGE)
     del op.env["KVCTL_KEY"]
     site.network.set_names({host.name: ip4(host.number) for host in hosts})
     assert page.keys() == set("12345")

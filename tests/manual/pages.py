@@ -14,8 +14,8 @@ from typing import NamedTuple
 from tests.harness.source import ROOT
 
 FOR_DEVELOPERS = ("docs/contributing.md",)
-ON_HOSTS = ("docs/three-machines.md",)
-"""`make test-hosts` runs this page."""
+ON_HOSTS = ("docs/three-machines.md", "docs/monitoring.md", "docs/deployment.md")
+"""`make test-hosts`, `make test-ops` and `make test-kube` run these pages."""
 TUTORIAL = "docs/tutorial.md"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 

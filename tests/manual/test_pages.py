@@ -19,6 +19,7 @@ from kvctl.facts.rules import HELP
 from kvnode import __version__
 from kvnode.config import Settings
 from kvnode.shell.flags import FLAGS, option
+from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
 from tests.manual.pages import FENCE, ON_HOSTS, pages, read, user_pages
 
@@ -97,6 +98,18 @@ def test_every_rule_of_check_has_an_entry_in_the_runbook() -> None:
     assert set(re.findall(r"^### (.+)", runbook, re.MULTILINE)) == rules
 
 
+def test_every_metric_and_every_alert_is_told() -> None:
+    """A row for each metric, and for each alert the entry that it names. And none that is gone."""
+    page = read("docs/monitoring.md")
+    table = page.partition("\n## Metrics\n")[2].partition("\n| label of")[0]
+    told = re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m)^\| ([^|]+)", table)))
+    assert sorted(told) == sorted(metric.name for metric in METRICS)
+    rules = read("deploy/prometheus/alerts.yml")
+    alerts = re.findall(r"alert: (\w+)", rules)
+    assert re.findall(r"(?m)^### (.+)", page.partition("\n## Alerts\n")[2]) == alerts
+    assert re.findall(r"runbook: docs/monitoring.md#(\w+)", rules) == [a.lower() for a in alerts]
+
+
 def test_every_method_of_the_client_is_told() -> None:
     """On the page of the Python client."""
     told = set(re.findall(r"\w+", " ".join(re.findall(r"`[^`\n]+`", read("docs/python.md")))))
@@ -149,3 +162,6 @@ def test_the_changelog_begins_with_this_version() -> None:
     """The package, the programs and the changelog name one version."""
     assert tomllib.loads(read("pyproject.toml"))["project"]["version"] == __version__
     assert re.findall(r"(?m)^## (.+)", read("CHANGELOG.md"))[0] == __version__
+    files = ("docs/deployment.md", "deploy/compose.yaml", "deploy/kubernetes/kustomization.yaml")
+    for file in (*files, "deploy/Containerfile"):
+        assert set(re.findall(r"(?:kvctl:|newTag: )(\d\S+)", read(file))) == {__version__}, file

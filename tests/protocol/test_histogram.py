@@ -123,3 +123,15 @@ def test_coarse_counts_go_into_classes_for_people() -> None:
     for us, times in ((0, 1), (900, 2), (1_200, 4), (19_000, 8), (23_000, 16)):
         counted.record(us, times)
     assert coarse_counts(counted.coarse(), (1, 20)) == [3, 12, 16]
+
+
+@LAWS
+@given(st.lists(_us, max_size=50))
+def test_cumulative_counts_and_the_sum_are_right_within_the_error(values: list[int]) -> None:
+    """They are what Prometheus gets."""
+    bounds = (100, 2_500, 1_000_000)
+    counts, total_us = of(values).cumulative(bounds)
+    for bound, count in zip(bounds, counts, strict=True):
+        assert sum(us <= bound * 0.98 for us in values) <= count
+        assert count <= sum(us <= bound * 1.02 for us in values)
+    assert total_us == pytest.approx(sum(values), rel=0.016)

@@ -85,6 +85,10 @@ def up(
         int | None,
         typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for memcached clients."),
     ] = None,
+    metrics: Annotated[
+        int | None,
+        typer.Option(metavar="PORT", min=0, max=65535, help="Port of n1 for Prometheus; 0: none."),
+    ] = None,
     no_redis: Annotated[bool, typer.Option("--no-redis", help="Keep Redis clients out.")] = False,
     no_memcached: Annotated[
         bool, typer.Option("--no-memcached", help="Keep memcached clients out.")
@@ -115,6 +119,7 @@ def up(
     doors = {
         "redis": door_port("redis", redis, shut=no_redis or fronts is False),
         "memcached": door_port("memcached", memcached, shut=no_memcached or fronts is False),
+        "metrics": metrics,
     }
     asked: dict[str, int | str | None] = {
         "nodes": nodes,
@@ -202,8 +207,10 @@ def with_doors(
     above |= {
         name: port and port - spec.base_port for name, port in ports.items() if port is not None
     }
+    metrics_above = above.pop("metrics", spec.metrics_above)
     spec = msgspec.structs.replace(
         spec,
+        metrics_above=metrics_above,
         fronts=any(above.values()),
         redis_above=above.get("redis", 0),
         memcached_above=above.get("memcached", 0),
@@ -289,6 +296,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "tls_key": spec.tls_key,
         "redis": 0,
         "memcached": 0,
+        "metrics": 0,
         **{protocol: spec.base_port + above for protocol, above in spec.above.items()},
     }
     if asked["config"]:
@@ -372,6 +380,8 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
         ctl.note("Redis clients can come in, too: " + redis_cli(cluster, door.rpartition(":")[2]))
+    if metrics := cluster.spec.doors(cluster.spec.nodes[0]).get("metrics"):
+        ctl.note(f"metrics of {cluster.spec.nodes[0].name}: http://{metrics}/metrics")
     with suppress(KvError):
         _warn_of_another(ctl, cluster)
     ctl.note(

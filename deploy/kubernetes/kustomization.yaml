@@ -1,0 +1,21 @@
+# See docs/deployment.md "Kubernetes".
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+
+resources:
+  - services.yaml
+  - statefulset.yaml
+  - disruption.yaml
+
+images:
+  - name: kvctl
+    newTag: 0.2.0
+
+# The Secret's name ends with a hash of these files, so a change restarts the pods one by one.
+secretGenerator:
+  - name: kvnode-keys
+    files:
+      - keys/nodes.key
+      - keys/identities
+      - keys/doors.crt
+      - keys/doors.pem

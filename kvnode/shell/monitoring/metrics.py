@@ -1,0 +1,181 @@
+"""Every metric of a node, and its text for Prometheus. docs/monitoring.md "Metrics" has a row for each.
+
+Promises: names follow Prometheus' conventions: base units, and `_total` for counters. Labels take their
+values from short fixed lists. Never: has a key, a value or a client as a label, or runs on the loop's thread.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
+
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.metrics_core import Metric
+from prometheus_client.registry import Collector
+
+from kvnode.protocol.histogram import Histogram
+from kvnode.protocol.ring import majority
+from kvnode.shell.monitoring.monitor import Figures
+
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+BOUNDS_US = (100, 250, 500, *(step * 10**e for e in (2, 3, 4, 5) for step in (10, 25, 50)), 10**7)
+"""The upper ends of the buckets of each histogram: from 0.1 ms to 10 s."""
+LOGIN_CAUSES = ("key", "password", "certificate", "handshake", "anonymous", "role")
+DROP_REASONS = ("malformed", "foreign", "other_version", "unread")
+
+Value = float | Histogram | Mapping[tuple[str, ...], float] | None
+
+
+class Declared(NamedTuple):
+    """One metric. A name that ends with `_total` is a counter. None leaves a metric out."""
+
+    name: str
+    help: str
+    read: Callable[[Figures], Value]
+    labels: tuple[str, ...] = ()
+
+
+def _counter(name: str) -> Callable[[Figures], Value]:
+    return lambda sample: sample.report.counters.get(name, 0)
+
+
+def _counters(prefix: str, known: tuple[str, ...]) -> Callable[[Figures], Value]:
+    return lambda s: {(name,): s.report.counters.get(prefix + name, 0) for name in known}
+
+
+def _info(sample: Figures) -> Value:
+    report = sample.report
+    return {(report.id, sample.ring.cluster, report.version, report.engine, report.durability): 1}
+
+
+def _members(sample: Figures) -> Value:
+    states = Counter(peer.state for peer in sample.report.peers)
+    states["up"] += sample.ring.member(sample.report.id) is not None
+    return {(state,): states[state] for state in ("up", "suspect", "down")}
+
+
+def _without_quorum(sample: Figures) -> Value:
+    down = {peer.node for peer in sample.report.peers if peer.state == "down"}
+    lost = {i for i, member in enumerate(sample.ring.members) if member.id in down}
+    owner_sets = Counter(sample.ring.owners) if lost else {}
+    return sum(n for each, n in owner_sets.items() if len({*each} - lost) < majority(len(each)))
+
+
+def _hint_age(sample: Figures) -> Value:
+    report = sample.report
+    return max([0, *(report.wall_ms - h.oldest_ms for h in report.hints if h.count)]) / 1000
+
+
+def _repair_age(sample: Figures) -> Value:
+    report = sample.report
+    if report.repair is None or len(sample.ring.members) < 2 or sample.ring.n < 2:
+        return 0
+    since = report.repair.oldest_ms or report.repair.since_ms
+    return max(0, report.wall_ms - since if since else report.uptime_ms) / 1000
+
+
+def _connections(sample: Figures) -> Value:
+    doors = {(door.protocol,): door.connections for door in sample.report.doors}
+    return {("native",): sum(line.connected for line in sample.lines), **doors}
+
+
+def _on_disk(read: Callable[[Figures], Value]) -> Callable[[Figures], Value]:
+    return lambda sample: None if sample.report.engine == "memory" else read(sample)
+
+
+METRICS = (
+    Declared("info", "Always 1; the labels describe the node.", _info,
+             ("node", "cluster", "version", "engine", "durability")),
+    Declared("ready", "1 while /readyz succeeds.", lambda s: s.ready),
+    Declared("writable", "1 while the node takes new writes.", lambda s: s.report.writable),
+    Declared("member_protocol", "The protocol spoken with other members.", lambda s: s.report.protocol),
+    Declared("ring_epoch", "The epoch of the ring that the node holds.", lambda s: s.ring.epoch),
+    Declared("members", "Members by their state, as this node sees them.", _members, ("state",)),
+    Declared("partitions_without_quorum", "Partitions most of whose owners are down for this node.",
+             _without_quorum),
+    Declared("partitions_recovering", "Partitions in which this node counts for no quorum yet.",
+             lambda s: max(s.report.recovering, s.report.voteless)),
+    Declared("requests_total", "Requests that clients sent to this node.", lambda s: s.requests,
+             ("kind", "mode", "outcome")),
+    Declared("request_duration_seconds", "Time of the gets and puts that this node coordinated.",
+             lambda s: s.latency),
+    Declared("commit_duration_seconds", "Time until the writes of a turn are durable.",
+             lambda s: s.commits),
+    Declared("turn_duration_seconds", "Time of a turn of the loop.", lambda s: s.turns),
+    Declared("sibling_reads_total", "Gets answered with concurrent versions.", lambda s: s.sibling_reads),
+    Declared("keys", "Live keys on this node.", lambda s: s.report.keys),
+    Declared("data_bytes", "Bytes of those keys and their values.", lambda s: s.report.value_bytes),
+    Declared("hints", "Hints kept for other nodes.", lambda s: sum(h.count for h in s.report.hints)),
+    Declared("hints_bytes", "Bytes of those hints.", lambda s: sum(h.bytes for h in s.report.hints)),
+    Declared("hints_age_seconds", "Age of the oldest hint.", _hint_age),
+    Declared("hints_delivered_total", "Hints handed to their owners.", _counter("hints_delivered")),
+    Declared("hints_refused_total", "Hints for which there was no room.", _counter("hints_refused")),
+    Declared("repair_age_seconds", "Longest time since a partition was compared.", _repair_age),
+    Declared("repair_differences", "Pairs of partition and owner that are known to differ.",
+             lambda s: s.report.needs_repair),
+    Declared("repair_keys_total", "Keys repaired by anti-entropy.",
+             lambda s: s.report.repair.keys_repaired if s.report.repair else 0),
+    Declared("read_repairs_total", "Copies repaired after a read.", _counter("read_repairs")),
+    Declared("moving_partitions", "Partitions of the cluster on their way to other owners.",
+             lambda s: len(s.ring.moves)),
+    Declared("move_received_bytes_total", "Bytes received in moves.",
+             lambda s: s.report.moves.bytes_received if s.report.moves else 0),
+    Declared("move_sent_bytes_total", "Bytes sent in moves.",
+             lambda s: s.report.moves.bytes_sent if s.report.moves else 0),
+    Declared("clock_skew_seconds", "How far the wall clocks of the members are apart.",
+             lambda s: s.clocks_apart_ms / 1000),
+    Declared("disk_used_bytes", "Size of the data directory.", _on_disk(lambda s: s.report.disk_bytes)),
+    Declared("disk_free_bytes", "Free space on its file system.",
+             _on_disk(lambda s: s.report.disk_free_bytes)),
+    Declared("damaged_rows_total", "Reads of rows that failed their checksum.",
+             _on_disk(_counter("unreadable_rows"))),
+    Declared("cache_hits_total", "Reads served by the cache.", _on_disk(_counter("cache_hits"))),
+    Declared("cache_misses_total", "Reads that went to the table.", _on_disk(_counter("cache_misses"))),
+    Declared("connections", "Open connections, of clients and of other nodes.", _connections,
+             ("protocol",)),
+    Declared("commands_total", "Commands of Redis and memcached clients.",
+             lambda s: {(door.protocol,): door.commands for door in s.report.doors}, ("protocol",)),
+    Declared("refused_logins_total", "Connections and commands refused for lack of a right.",
+             _counters("denied_", LOGIN_CAUSES), ("cause",)),
+    Declared("dropped_frames_total", "Frames that were not acted on.",
+             _counters("dropped_", DROP_REASONS), ("reason",)),
+)  # fmt: skip
+
+
+class SampleCollector(Collector):
+    """The metrics of one sample. Without one, the node does not serve, and says only that."""
+
+    def __init__(self, sample: Figures | None) -> None:
+        self._sample = sample
+
+    def collect(self) -> Iterator[Metric]:
+        """One family for each metric that has a value."""
+        for metric in METRICS:
+            absent = 0 if metric.name == "ready" else None
+            value = absent if self._sample is None else metric.read(self._sample)
+            if value is not None:
+                yield _family(metric, value)
+
+
+def _family(metric: Declared, value: float | Histogram | Mapping[tuple[str, ...], float]) -> Metric:
+    name = f"kvnode_{metric.name}"
+    if isinstance(value, Histogram):
+        counts, sum_us = value.cumulative(BOUNDS_US)
+        buckets = [(str(us / 1e6), count) for us, count in zip(BOUNDS_US, counts, strict=True)]
+        buckets.append(("+Inf", value.total))
+        return HistogramMetricFamily(name, metric.help, buckets=buckets, sum_value=sum_us / 1e6)
+    kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
+    family = kind(name, metric.help, labels=metric.labels)
+    for labels, number in value.items() if isinstance(value, Mapping) else [((), value)]:
+        family.add_metric(labels, float(number))
+    return family
+
+
+def exposition(sample: Figures | None) -> bytes:
+    """The body of `/metrics`: those of the node, and the usual ones of a process."""
+    registry = CollectorRegistry()
+    registry.register(SampleCollector(sample))
+    ProcessCollector(registry=registry)
+    return generate_latest(registry)

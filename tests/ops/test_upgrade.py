@@ -1,0 +1,216 @@
+"""docs/operations.md "Upgrade", with real processes of builds whose wire differs."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from kvctl.operate.look import look
+from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.reports import NodeReport
+from kvnode.shell.disk.format import FORMAT
+from tests.conftest import Kvctl, Ran, eventually
+from tests.ops.builds import TODAY, Build, later
+from tools.live.procs import START_S, Cluster
+
+MODES = ("eventual", "quorum", "strong")
+PATIENCE_S = 30
+"""The deadline of a request: a machine that stalls is no failure of the upgrade."""
+
+
+class Fleet(Cluster):
+    """Three nodes, and an operator who follows the manual."""
+
+    def __init__(self, home: Path, kvctl: Kvctl) -> None:
+        super().__init__(home, 3, "-q", "16")
+        self._kvctl = kvctl
+
+    def kvctl(self, line: str) -> Ran:
+        return self._kvctl(*line.split(), "--connect", self.endpoints, "-o", "json")
+
+    def found(self) -> None:
+        for name in self.names:
+            self.start(name, wrap=TODAY.wrap)
+        self.wait_up(sure=True)
+
+    def install(self, name: str, build: Build) -> None:
+        """Wait for `can-stop`, stop the node, and start this build at once."""
+        allowed = eventually(lambda: self.kvctl(f"node can-stop {name}").code == 0, START_S)
+        assert allowed, self.kvctl(f"node can-stop {name}").errors
+        assert self.stop(name) == 0, self.log(name)
+        self.start(name, wrap=build.wrap)
+
+    def reports(self) -> list[NodeReport]:
+        with self.client(PATIENCE_S) as client:
+            return [report for report in look(client).reports if report is not None]
+
+    def wait_for(self, protocol: int, *builds: Build) -> list[NodeReport]:
+        """Wait until the nodes run these builds and all speak this protocol. Returns their reports."""
+        wanted, reports = [(build.version, protocol) for build in builds], []
+
+        def reached() -> bool:
+            reports[:] = self.reports()
+            return [(report.version, report.protocol) for report in reports] == wanted
+
+        assert eventually(reached, START_S), [self.log(name)[-1500:] for name in self.names]
+        return reports
+
+    def finding(self, rule: str) -> dict[str, str]:
+        return next(each for each in self.kvctl("check").json["rules"] if each["rule"] == rule)
+
+
+@pytest.fixture
+def fleet(tmp_path: Path, kvctl: Kvctl) -> Iterator[Fleet]:
+    with closing(Fleet(tmp_path, kvctl)) as made:
+        made.found()
+        yield made
+
+
+@contextmanager
+def load(fleet: Fleet) -> Iterator[Callable[[], None]]:
+    """A client in each mode writes new keys and reads them, and one counts. No request may fail, and in
+    the end every write is there. Yields a function that waits until each has made some more.
+    """
+    stop, done = threading.Event(), dict.fromkeys((*MODES, "counter"), 0)
+
+    def work(way: str) -> None:
+        with fleet.client(PATIENCE_S) as kv:
+            for number in itertools.takewhile(lambda _: not stop.wait(0.002), itertools.count(1)):
+                if way == "counter":
+                    assert kv.incr("counter") == number
+                else:
+                    kv.put(f"{way}:{number}", b"%d" % number, mode=way)
+                    item = kv.fetch(f"{way}:{number}", mode=way)
+                    assert way == "eventual" or item.value == b"%d" % number
+                done[way] = number
+
+    def more() -> None:
+        goal = {way: count + 20 for way, count in done.items()}
+        eventually(lambda: all(done[w] >= goal[w] or clients[w].done() for w in goal), START_S)
+        for way, client in clients.items():
+            assert done[way] >= goal[way] and not client.done(), (way, client.exception(0))
+
+    with ThreadPoolExecutor(len(done)) as pool:
+        clients = {way: pool.submit(work, way) for way in done}
+        try:
+            more()
+            yield more
+        finally:
+            stop.set()
+        for client in clients.values():
+            client.result()
+    print(f"no request failed: {done}")
+    assert fleet.kvctl("wait converged --timeout 50s").code == 0
+    expected = {f"{way}:{n}".encode(): b"%d" % n for way in MODES for n in range(1, done[way] + 1)}
+    with fleet.client(PATIENCE_S) as kv:
+        assert {item.key: item.value for item in kv.scan()} == expected | {
+            b"counter": b"%d" % done["counter"]
+        }
+
+
+def total(reports: list[NodeReport], counter: str) -> int:
+    return sum(report.counters.get(counter, 0) for report in reports)
+
+
+def test_two_releases_are_rolled_out_under_load_and_no_request_fails(
+    fleet: Fleet, tmp_path: Path
+) -> None:
+    """The second one converts the directories, and does not know today's protocol any more. In between,
+    one node goes back to today's release.
+    """
+    following, last = later(tmp_path / "next", 1), later(tmp_path / "last", 2, new_format=True)
+    with load(fleet) as more:
+        fleet.install("n1", following)
+        fleet.install("n2", following)
+        fleet.wait_for(MEMBER_PROTOCOL, following, following, TODAY)
+        more()
+        mixed = fleet.wait_for(MEMBER_PROTOCOL, following, following, TODAY)
+        for counter in (
+            "envelopes",
+            "dropped_messages",
+            "dropped_malformed",
+            "dropped_other_version",
+        ):
+            assert total(mixed, counter) == 0, counter
+        assert fleet.finding("versions")["state"] == "WARN"
+
+        fleet.install("n3", following)
+        fleet.wait_for(MEMBER_PROTOCOL + 1, following, following, following)
+        assert eventually(lambda: total(fleet.reports(), "envelopes") > 100, START_S)
+
+        fleet.install("n2", TODAY)
+        fleet.wait_for(MEMBER_PROTOCOL, following, TODAY, following)
+        more()
+        fleet.install("n2", following)
+
+        for name in fleet.names:
+            fleet.install(name, last)
+        fleet.wait_for(MEMBER_PROTOCOL + 2, last, last, last)
+        more()
+    assert fleet.finding("versions")["state"] == "OK"
+    assert not any("knows member protocol" in fleet.log(name) for name in fleet.names)
+
+
+def test_a_node_two_releases_ahead_is_named_and_nothing_is_lost(
+    fleet: Fleet, tmp_path: Path
+) -> None:
+    """The others serve on, and may not be stopped. With the right release it catches up."""
+    ahead = later(tmp_path / "last", 2)
+    with load(fleet) as more:
+        more()
+    fleet.install("n3", ahead)
+    theirs = f"{MEMBER_PROTOCOL + 1} to {MEMBER_PROTOCOL + 2}"
+    for name, text in (
+        ("n1", f"n3 knows member protocol {theirs}"),
+        ("n3", f"node knows {theirs}"),
+    ):
+        assert eventually(lambda: text in fleet.log(name), START_S), fleet.log(name)  # noqa: B023
+    assert eventually(lambda: fleet.finding("versions")["state"] == "FAIL", START_S)
+    refused = fleet.kvctl("node can-stop n1")
+    assert refused.code == 8 and "partitions would have no quorum" in refused.errors
+    with fleet.client(PATIENCE_S) as kv:
+        for number in range(20):
+            kv.put(f"meanwhile:{number}", b"x", mode="quorum")
+    fleet.install("n3", TODAY)
+    assert fleet.kvctl("wait converged --timeout 50s").code == 0
+    with fleet.client(PATIENCE_S) as kv:
+        assert len(list(kv.scan("meanwhile:"))) == 20
+        assert kv.get("quorum:1", mode="quorum", r="all").value == b"1"
+
+
+def test_a_downgrade_after_a_migration_is_refused_and_changes_nothing(
+    fleet: Fleet, tmp_path: Path
+) -> None:
+    """Both ways out work: the new release again, and the old one on an empty directory."""
+    following, directory = later(tmp_path / "next", 1, new_format=True), tmp_path / "n1"
+    with fleet.client(PATIENCE_S) as kv:
+        kv.put("kept", b"1", w="all")
+
+    def files() -> dict[str, bytes]:
+        return {file.name: file.read_bytes() for file in directory.glob("*.db")}
+
+    def serves(build: Build) -> None:
+        fleet.wait_for(MEMBER_PROTOCOL, build, TODAY, TODAY)
+        assert eventually(lambda: fleet.reports()[0].keys == 1, START_S)
+
+    fleet.install("n1", following)
+    serves(following)
+    assert fleet.stop("n1") == 0
+    before = files()
+    fleet.start("n1", wrap=TODAY.wrap)
+    assert fleet.processes["n1"].wait(START_S) == 1
+    assert f"has format {FORMAT + 1}, this kvnode reads format {FORMAT}" in fleet.log("n1")
+    assert files() == before != {}
+
+    fleet.start("n1", wrap=following.wrap)
+    serves(following)
+    assert fleet.stop("n1") == 0
+    directory.rename(tmp_path / "converted")
+    fleet.start("n1", wrap=TODAY.wrap)
+    serves(TODAY)
