@@ -297,9 +297,7 @@ def put(
     if problem and meta and problem == meta_problem(ask.value, meta):
         raise Invalid(problem)
     if problem:
-        raise Invalid(
-            problem, "cut it into parts, under a key each, or set max_pair_bytes of the nodes"
-        )
+        raise Invalid(problem, "cut it into parts, under a key each, or raise that limit")
     return ask
 
 

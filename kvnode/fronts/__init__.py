@@ -19,8 +19,5 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     transaction.py   MULTI and EXEC as one request
     answers.py       replies that need neither node nor connection: settings, users, names
     resp.py          the Redis protocol: bytes to commands, replies to bytes
-    memcached.py     one connection of a memcached client
-    meta.py          the meta commands of memcached
-    tally.py         what memcached clients have done, for `stats`
-    memctext.py      the memcached protocol: bytes to lines with their data
+    memcached/       the three protocols of memcached
 """

@@ -16,13 +16,14 @@ from kvnode.core.functions.numbers import integer, real
 from kvnode.fronts.answers import REDIS_VERSION
 from kvnode.fronts.asking import Ask
 from kvnode.fronts.cluster import Guide
-from kvnode.fronts.memcached import MEMCACHED_VERSION
+from kvnode.fronts.memcached.connection import MEMCACHED_VERSION
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority
 
 NO_FLUSH = Problem(
     "ERR this would delete the data of every client, and is off. "
-    "kvctl delete --prefix deletes keys that begin alike, and the setting allow_flush allows this."
+    "The setting allow_flush, or kvctl up --allow-flush, allows it; kvctl delete --prefix deletes "
+    "keys that begin alike."
 )
 NO_DEBUG = Problem(
     "ERR of DEBUG there is only SLEEP, on nodes that allow faults. kvctl fault breaks nodes on purpose."
@@ -140,7 +141,7 @@ class About:
             "maxconns": GUESTS_MAX,
             "evictions": "off",
             "cas_enabled": "yes",
-            "binding_protocol": "ascii",
+            "binding_protocol": "auto-negotiate",
             "item_size_max": self._settings.max_pair_bytes,
             "flush_enabled": "yes" if self._settings.allow_flush else "no",
         }

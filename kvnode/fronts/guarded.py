@@ -18,8 +18,10 @@ from kvnode.fronts import answers
 from kvnode.fronts.asking import Known, Request
 from kvnode.fronts.commands import PARENTS, Spec, look_up
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.memcached import UNKNOWN, MemcachedConnection
-from kvnode.fronts.memctext import CommandLine
+from kvnode.fronts.memcached.binary import Opcode
+from kvnode.fronts.memcached.connection import UNKNOWN, MemcachedConnection
+from kvnode.fronts.memcached.packets import Packet, ResponseStatus
+from kvnode.fronts.memcached.text import CommandLine
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import Command
 
@@ -116,13 +118,29 @@ class GuardedMemcached(MemcachedConnection, Guarded):
     """A memcached client, who gets its identity by the certificate of its TLS handshake."""
 
     def _accept_line(self, line: CommandLine) -> None:
-        names = ["|".join(word.decode("latin-1") for word in line.words[:n]) for n in (2, 1)]
-        name = next((name for name in names if (MEMCACHED, name) in NEEDS), None)
-        who = self.login.identity
-        if name is None:
+        name = _action(line.words)
+        if not name:
             line = CommandLine([], None, UNKNOWN)
-        elif not self.login.permits(name):
-            why = denial(who, (MEMCACHED, name)) if who is not None else "no identity"
+        elif why := self._denial(name):
             quiet = [b"noreply"] if line.words[-1] == b"noreply" else []
             line = CommandLine(quiet, None, Problem(f"CLIENT_ERROR {why}"))
         super()._accept_line(line)
+
+    def _carry_out(self, opcode: Opcode, packet: Packet) -> None:
+        words = packet.key.split() if opcode.name == "stats" else []
+        if why := self._denial(_action([opcode.name.encode(), *words])):
+            return self._respond(packet.error(ResponseStatus.DENIED, why.encode()))
+        return super()._carry_out(opcode, packet)
+
+    def _denial(self, name: str) -> str:
+        """Why this connection may not send a command; empty if it may."""
+        if self.login.permits(name):
+            return ""
+        who = self.login.identity
+        return denial(who, (MEMCACHED, name)) if who is not None else "no identity"
+
+
+def _action(words: Sequence[bytes]) -> str:
+    """The name under which a memcached command has its role; empty if it has none."""
+    names = ["|".join(word.decode("latin-1") for word in words[:n]) for n in (2, 1)]
+    return next((name for name in names if (MEMCACHED, name) in NEEDS), "")

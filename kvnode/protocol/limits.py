@@ -13,6 +13,9 @@ from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import HASH, LEASE_BITS, STRING, unpack_meta
 
+PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
+"""Where the limit of a pair is set. Every error for a size says so."""
+
 
 def pair_problem(ask: Put, limit: int) -> str:
     """What is wrong with a key and its value, as a sentence; empty when they can be stored."""
@@ -20,7 +23,7 @@ def pair_problem(ask: Put, limit: int) -> str:
         len(ask.value) if ask.value is not None else 0
     )
     if size > limit:
-        return f"key and value are {size} bytes together, the most is {limit}"
+        return f"key and value are {size} bytes together, the most is {limit} ({PAIR_SETTING})"
     return meta_problem(ask.value, ask.meta) if ask.meta else ""
 
 

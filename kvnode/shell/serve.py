@@ -31,9 +31,9 @@ from kvnode.fronts.about import About
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.guarded import GuardedMemcached, GuardedRedis
-from kvnode.fronts.memcached import MemcachedConnection
+from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.tally import Tally
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
@@ -236,7 +236,7 @@ def open_doors(
     memcached = GuardedMemcached if security else MemcachedConnection
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: redis(number, guide.better, mode),
-        "memcached": lambda number: memcached(number, tally),
+        "memcached": lambda number: memcached(number, tally, node.local.settings.max_pair_bytes),
     }
     about = About(
         report=node.report,

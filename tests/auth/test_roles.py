@@ -10,9 +10,10 @@ from kvnode import config
 from kvnode.auth.guard import OTHERS
 from kvnode.auth.identities import Identities, Principal
 from kvnode.auth.roles import MEMCACHED, NEEDS, REDIS, Role, needed
-from kvnode.fronts import memcached, memctext
 from kvnode.fronts.commands import PARENTS, SPECS
-from kvnode.fronts.meta import META
+from kvnode.fronts.memcached import connection as memcached
+from kvnode.fronts.memcached import text as memctext
+from kvnode.fronts.memcached.meta import META
 from kvnode.protocol import messages as m
 from tests.harness.fronts.logins import (
     PASSWORD,

@@ -12,18 +12,23 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE, Content, Pairs, Problem
+from kvnode.core.functions import Content, Pairs, Problem
+from kvnode.core.functions.content import too_large
 from kvnode.core.functions.memcached import LEASED, STALE
 from kvnode.core.functions.stored import content_of, meta_of
-from kvnode.fronts.memcached import MemcachedConnection
+from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.tally import Tally
 from kvnode.protocol.types import Version
 from tests.harness.fronts.dialogue import read_dialogue
 from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
 from tests.harness.fronts.one_dict import OneDict
 
 DIALOGUE = read_dialogue(Path(__file__).with_name("memcached.dialogue"))
+TOO_LARGE = (
+    b"SERVER_ERROR object too large for cache: key and value may have %d bytes "
+    b"(max_pair_bytes; kvctl up --max-pair)\r\n"
+)
 
 
 def talk(data: str, node: OneDict | None = None) -> str:
@@ -64,7 +69,7 @@ def test_errors_of_the_node_are_errors_of_the_server() -> None:
     """In words that a memcached library understands."""
     for problem, line in (
         (Problem("TRYAGAIN no majority"), b"SERVER_ERROR TRYAGAIN no majority\r\n"),
-        (TOO_LARGE, b"SERVER_ERROR object too large for cache\r\n"),
+        (too_large(10), TOO_LARGE % 10),
     ):
         for data in (b"get a b\r\n", b"incr a 1\r\n", b"mg a v\r\n", b"ma a v\r\n", b"md a\r\n"):
             connection = MemcachedConnection(1)
@@ -79,9 +84,7 @@ def test_a_value_that_is_too_large_is_skipped() -> None:
     size = config.PAIR_BYTES_CEILING + 1
     data = b"set a 0 0 %d\r\n%b\r\nmn\r\n" % (size, b"x" * size)
     pieces = [data[start : start + 100_000] for start in range(0, len(data), 100_000)]
-    assert OneDict().serve(MemcachedConnection(1), *pieces) == (
-        b"SERVER_ERROR object too large for cache\r\nMN\r\n"
-    )
+    assert OneDict().serve(MemcachedConnection(1), *pieces) == TOO_LARGE % (size - 1) + b"MN\r\n"
 
 
 def test_quit_closes_and_so_does_a_line_without_an_end() -> None:

@@ -54,7 +54,11 @@ def test_what_a_client_sent_before_it_left_is_carried_out(doors: dict[str, int])
         ("redis", b"*1\r\n*1\r\n_\r\n", NESTED),
         ("redis", b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET evil 1\r\n", b""),
         ("memcached", b"POST / HTTP/1.1\r\nHost: x\r\n\r\nset evil 0 0 1\r\n1\r\n", b""),
-        ("memcached", b"\x80\x0b" + bytes(22), b""),
+        (
+            "memcached",
+            b"\x80\x09\0\0" + bytes(20),
+            b"\x81\x09\0\0\0\0\0\4\0\0\0\x11" + bytes(12) + b"Invalid arguments",
+        ),
     ],
 )
 def test_what_is_no_command_ends_the_connection(
@@ -71,7 +75,8 @@ def test_what_cannot_be_stored_is_refused_and_the_connection_goes_on(doors: dict
     sets = [(b"SET", key, b"1"), (b"SET", key + b"x", b"2"), (b"SET", key, bytes(1_000_000))]
     assert told(doors["redis"], b"".join(map(pack_command, [*sets, (b"GET", key)]))) == (
         b"+OK\r\n-ERR a key has 1 to 1024 bytes here, this one has 1025\r\n"
-        b"-ERR string exceeds maximum allowed size (max_pair_bytes)\r\n$1\r\n1\r\n"
+        b"-ERR string exceeds maximum allowed size: key and value may have 1000000 bytes "
+        b"(max_pair_bytes; kvctl up --max-pair)\r\n$1\r\n1\r\n"
     )
 
 

@@ -17,9 +17,9 @@ import pytest
 
 from kvnode import config
 from kvnode.core.functions.packing import pack_reply
-from kvnode.fronts.memcached import MemcachedConnection
+from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.tally import Tally
 from kvnode.protocol.messages import Transact, Written
 from kvnode.shell.doors import Doors
 from kvnode.shell.serve import told_door

@@ -20,6 +20,8 @@ from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound
 from kvctl.output import suggest
+from kvnode.config import PAIR_BYTES_CEILING
+from kvnode.protocol.limits import PAIR_SETTING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -135,7 +137,10 @@ def given_value(value: str | None, file: str | None) -> bytes:
     else:
         raw = key_bytes(value or "")
     if len(raw) > VALUE_BYTES_READ:
-        raise Invalid(f"the value is larger than {VALUE_BYTES_READ} bytes")
+        raise Invalid(
+            f"the value is larger than {VALUE_BYTES_READ} bytes; a pair never has more than "
+            f"{PAIR_BYTES_CEILING} ({PAIR_SETTING})"
+        )
     return raw
 
 

@@ -21,6 +21,7 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.commands import SPECS
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.types import HASH as HASH
@@ -86,7 +87,12 @@ GONE = Content(None)
 WRONG_TYPE = Problem("WRONGTYPE Operation against a key holding the wrong kind of value")
 SYNTAX = Problem("ERR syntax error")
 NOT_AN_INTEGER = Problem("ERR value is not an integer or out of range")
-TOO_LARGE = Problem("ERR string exceeds maximum allowed size (max_pair_bytes)")
+EXCEEDS = "ERR string exceeds maximum allowed size"
+TOO_LARGE = Problem(
+    f"{EXCEEDS}: key and value may never have more than {config.PAIR_BYTES_CEILING} bytes "
+    f"({PAIR_SETTING})"
+)
+"""What a function says, which does not know the node's limit."""
 
 
 class Refused(Exception):
@@ -158,4 +164,14 @@ def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
     A function knows neither the key nor the node's setting `max_pair_bytes`, so whoever proposes its
     result asks here.
     """
-    return TOO_LARGE if len(client_key(key)) + len(content.value or b"") > limit else None
+    return too_large(limit) if len(client_key(key)) + len(content.value or b"") > limit else None
+
+
+def too_large(limit: int) -> Problem:
+    """The error for a key and value of more than `limit` bytes."""
+    return Problem(f"{EXCEEDS}: key and value may have {limit} bytes ({PAIR_SETTING})")
+
+
+def is_too_large(problem: Problem) -> bool:
+    """Whether this is the error for the size of a pair."""
+    return problem.text.startswith(EXCEEDS)

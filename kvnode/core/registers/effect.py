@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvnode.core.functions import GONE, Content, Outcome, apply, size_problem
+from kvnode.core.functions.content import TOO_LARGE, too_large
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, meta_of
 from kvnode.protocol.requests import Put
@@ -51,7 +52,9 @@ def effect_of(
 
 def within(limit: int, key: bytes, outcome: Outcome) -> Outcome:
     """The outcome of a function, or the error that its value is too large for this key."""
-    problem = None if outcome.content is None else size_problem(key, outcome.content, limit)
+    if outcome.content is None:
+        return Outcome(too_large(limit)) if outcome.reply is TOO_LARGE else outcome
+    problem = size_problem(key, outcome.content, limit)
     return outcome if problem is None else Outcome(problem)
 
 

@@ -12,6 +12,7 @@ from kvnode.core.functions import (
     GONE,
     HASH,
     READS,
+    TOO_LARGE,
     Content,
     Outcome,
     Problem,
@@ -22,7 +23,6 @@ from kvnode.core.functions import (
 
 NOW = 1_800_000_000_000
 OK = Simple("OK")
-TOO_LARGE = Problem("ERR string exceeds maximum allowed size (max_pair_bytes)")
 MINUTE = 60_000
 
 
@@ -110,7 +110,10 @@ def test_a_result_over_the_limit_is_refused_and_nothing_is_written() -> None:
 
     assert run("APPEND y", full) == Outcome(TOO_LARGE)
     assert size_problem(b"key", Content(b"1234567"), 10) is None
-    assert size_problem(b"key", Content(b"12345678"), 10) == TOO_LARGE
+    assert size_problem(b"key", Content(b"12345678"), 10) == Problem(
+        "ERR string exceeds maximum allowed size: key and value may have 10 bytes "
+        "(max_pair_bytes; kvctl up --max-pair)"
+    )
 
 
 words = st.one_of(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE, Reply, Simple, pack_step
-from kvnode.core.functions.content import NOT_AN_INTEGER
+from kvnode.core.functions import Reply, Simple, pack_step
+from kvnode.core.functions.content import NOT_AN_INTEGER, too_large
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
 from kvnode.protocol import messages as m
@@ -66,7 +66,7 @@ def test_a_command_that_fails_costs_its_neighbours_nothing() -> None:
     """Its value would be too large."""
     hand = Hand()
     second = behind(hand, counting(hand), INCR, command(b"APPEND", bytes(10_000)), INCR)
-    assert replies(hand.say(N2, m.Accepted(second.rid))) == [2, TOO_LARGE, 3]
+    assert replies(hand.say(N2, m.Accepted(second.rid))) == [2, too_large(10_000), 3]
 
 
 def test_of_those_that_name_one_version_only_the_first_finds_it() -> None:

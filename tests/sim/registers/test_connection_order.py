@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode.fronts.desk import Desk
-from kvnode.fronts.memcached import MemcachedConnection
+from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.protocol.messages import Put
 from kvnode.protocol.types import DEFAULT, STRONG
 from kvnode.sim.judge.redis import ErrorReply

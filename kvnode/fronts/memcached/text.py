@@ -1,4 +1,4 @@
-"""The memcached protocol as bytes: lines, and the data behind some of them.
+"""The text protocol of memcached as bytes: lines, and the data behind some of them.
 
 Promises: the same bytes give the same requests, however they are split. Data that belongs to a wrong
 command is skipped exactly where memcached skips it. Never: carries anything out.
@@ -9,27 +9,27 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE as TOO_LARGE_FOR_REDIS
 from kvnode.core.functions import Problem
-from kvnode.core.functions.content import Refused
+from kvnode.core.functions.content import Refused, is_too_large
 from kvnode.core.functions.memcached import BAD_LINE, signed, unsigned
 
 STORAGE = {b"set", b"add", b"replace", b"append", b"prepend", b"cas"}
 """Commands with data, in the classic protocol."""
 
-BINARY = b"\x80"
-"""The first byte of the binary protocol. Its clients send no line end, and would wait for ever."""
+OVERSIZED = bytes(config.PAIR_BYTES_CEILING + 1)
+"""Stands for a value that no node may store, and that was skipped."""
 
 LENGTH_MAX = (1 << 31) - 3
 """Longest data that memcached believes in: with its line end it has 31 bits."""
 
-TOO_LARGE = Problem("SERVER_ERROR object too large for cache")
 BAD_DATA = Problem("CLIENT_ERROR bad data chunk")
 
 
 def error_line(problem: Problem) -> bytes:
     """A problem as a memcached client reads it. Those of the node have other words for Redis."""
-    text = TOO_LARGE.text if problem == TOO_LARGE_FOR_REDIS else problem.text
+    text = problem.text
+    if is_too_large(problem):
+        text = f"SERVER_ERROR object too large for cache:{text.partition(':')[2]}"
     if not text.startswith(("CLIENT_ERROR", "SERVER_ERROR", "ERROR")):
         text = f"SERVER_ERROR {text}"
     return f"{text}\r\n".encode("latin-1", "replace")
@@ -54,8 +54,6 @@ class Lines:
         self._buffer = bytearray()
         self._waiting: tuple[list[bytes], int] | None = None
         """A command whose data is not there yet, and how long that is."""
-        self._spoken = False
-        """Whether there has been a line."""
         self._skipped = 0
         """Bytes that are still to be dropped, of data that was too large."""
 
@@ -76,9 +74,6 @@ class Lines:
             return None
         if self._waiting is not None:
             return self._with_data(*self._waiting)
-        if self._buffer.startswith(BINARY) and not self._spoken:
-            self.broken = True
-            return None
         end = self._buffer.find(b"\n")
         if end < 0:
             many = self._buffer.lstrip(b" ").startswith((b"get ", b"gets "))
@@ -87,7 +82,6 @@ class Lines:
             return None
         words = bytes(self._buffer[:end]).removesuffix(b"\r").split(b" ")
         del self._buffer[: end + 1]
-        self._spoken = True
         return self._begin([word for word in words if word])
 
     def _begin(self, words: list[bytes]) -> CommandLine | None:
@@ -100,7 +94,7 @@ class Lines:
             return CommandLine(words)
         if length > config.PAIR_BYTES_CEILING:
             self._skipped = length + 2
-            return CommandLine(words, None, TOO_LARGE)
+            return CommandLine(words, OVERSIZED)
         self._waiting = (words, length)
         return self._with_data(words, length)
 

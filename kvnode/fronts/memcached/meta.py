@@ -29,7 +29,7 @@ from kvnode.core.functions.memcached import (
     unsigned,
 )
 from kvnode.fronts.asking import Known, Request, Run, Then
-from kvnode.fronts.memctext import error_line
+from kvnode.fronts.memcached.text import error_line
 from kvnode.fronts.pipeline import Packer
 
 Words = Sequence[bytes]

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kvnode import config
-from kvnode.core.functions import Pairs, Problem, Reply, Simple
+from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import OK
 from kvnode.core.functions.memcached import EXISTS, NOT_FOUND
 from kvnode.fronts.asking import Fan, Request, Run, Then
@@ -56,7 +56,9 @@ class Tally:
                 self.count(first, reply)
 
     def _count(self, run: Run, reply: Reply) -> None:
-        kind = KINDS.get(run.function, "set")
+        kind = KINDS.get(run.args[0] if run.function == STORED else run.function, "set")
+        if run.function == STORED and isinstance(reply, tuple):
+            reply = reply[0]
         end = "misses" if reply in (None, NOT_FOUND) else "badval" if reply == EXISTS else "hits"
         names = ("cmd_set" if kind == "cas" else f"cmd_{kind}", f"{kind}_{end}")
         for name in names:

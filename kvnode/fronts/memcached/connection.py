@@ -3,7 +3,7 @@
 Promises: it answers as memcached 1.6 does, in the order of the commands, whatever bytes arrive.
 Never: does anything itself, as `redis.py`.
 
-What a command means stands in docs/memcached.md. `meta.py` has the meta commands.
+What a command means stands in docs/memcached.md. `meta.py` and `binary.py` have the other commands.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from kvnode import config
-from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import Refused
+from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple, is_blind
+from kvnode.core.functions.content import Refused, too_large
 from kvnode.core.functions.memcached import BAD_EXPIRY, BAD_LINE, signed, unsigned
 from kvnode.fronts.asking import (
     Ask,
@@ -28,11 +28,14 @@ from kvnode.fronts.asking import (
 )
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.databases import in_database
-from kvnode.fronts.memctext import CommandLine, Lines, error_line
-from kvnode.fronts.meta import META
+from kvnode.fronts.memcached import binary
+from kvnode.fronts.memcached.binary import ON_KEYS, OPCODES, Opcode
+from kvnode.fronts.memcached.meta import META
+from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
+from kvnode.fronts.memcached.tally import Tally
+from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.scans import flush
-from kvnode.fronts.tally import Tally
 
 MEMCACHED_VERSION = "1.6.18"
 """The version whose meaning this is. Libraries ask for it."""
@@ -45,38 +48,84 @@ NO_DELAY = Problem("CLIENT_ERROR flush_all works at once or not at all here")
 NO_SLABS = Problem("CLIENT_ERROR there are no slabs here")
 NO_LIMIT = Problem("CLIENT_ERROR nothing is evicted here, so there is no limit to set")
 
+STORING = {b"mc:" + name for name in (*STORAGE, b"refill")}
+"""Functions whose first argument is a value."""
+
 Words = Sequence[bytes]
 
 
 class MemcachedConnection(Connection):
-    """Lines in, lines out."""
+    """Lines or packets, as the first byte decides."""
 
-    def __init__(self, number: int, tally: Tally | None = None) -> None:
-        """`tally` is shared with the other connections of the node."""
+    def __init__(
+        self, number: int, tally: Tally | None = None, limit: int = config.PAIR_BYTES_CEILING
+    ) -> None:
+        """`tally` is shared with the other connections of the node. `limit` is `max_pair_bytes`."""
         super().__init__(number)
         self._tally = tally or Tally()
-        self._lines = Lines()
+        self._limit = limit
+        self._parser: Lines | Packets | None = None
 
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
-        if self._closing:
+        if self._closing or not data:
             return
-        for line in self._lines.feed(data):
-            if line.words == [b"quit"] or _is_http(line):
+        if self._parser is None:
+            self._parser = Packets() if data[0] == REQUEST else Lines()
+        for command in self._parser.feed(data):
+            if isinstance(command, Packet):
+                self._accept_packet(command)
+            elif command.words == [b"quit"] or _is_http(command):
                 self._closing = True
+            else:
+                self._accept_line(command)
+            if self._closing:
                 return
-            self._accept_line(line)
-        self._closing = self._lines.broken
+        self._closing = self._parser.broken
 
     def _accept_line(self, line: CommandLine) -> None:
-        """The only way in for commands: `guarded.py` checks them here."""
+        """The only way in for lines: `guarded.py` checks them here."""
         if line.words[:1] == [b"stats"]:
             self._pipeline.add(self._stats(tuple(line.words[1:])), show)
+        elif line.words[:1] == [b"flush_all"]:
+            self._pipeline.add(*_read(line))
         else:
-            request, packer = _read(line)
-            if line.words[:1] != [b"flush_all"]:  # which has stored keys already
-                request = in_database(request, 0)
-            self._pipeline.add(request, partial(self._counted, request, packer))
+            self._add(*_read(line))
+
+    def _accept_packet(self, packet: Packet) -> None:
+        opcode = OPCODES.get(packet.opcode)
+        if packet.problem or (opcode is not None and not opcode.fits(packet)):
+            self._closing = True
+            self._respond(packet.error(packet.problem or ResponseStatus.INVALID))
+        elif opcode is None:
+            self._respond(packet.error(ResponseStatus.UNKNOWN_COMMAND))
+        else:
+            self._carry_out(opcode, packet)
+
+    def _carry_out(self, opcode: Opcode, packet: Packet) -> None:
+        """The only way in for binary commands: `guarded.py` checks them here."""
+        match opcode.name:
+            case "stats":
+                words = tuple(packet.key.split())
+                self._pipeline.add(self._stats(words), partial(binary.stats, packet))
+            case "flush_all":
+                request = Known(NO_DELAY) if any(packet.extras) else flush(0)
+                self._pipeline.add(request, partial(binary.done, opcode, packet))
+            case "version":
+                self._respond(packet.response(MEMCACHED_VERSION.encode()))
+            case "mn" | "quit":
+                self._closing = opcode.name == "quit"
+                self._respond(b"" if opcode.quiet else packet.response())
+            case name:
+                self._add(*ON_KEYS[name](opcode, packet))
+
+    def _respond(self, response: bytes) -> None:
+        self._pipeline.add(Known(None), lambda _: response)
+
+    def _add(self, request: Request, packer: Packer) -> None:
+        """A command on keys."""
+        stored = in_database(_within(self._limit, request), 0)
+        self._pipeline.add(stored, partial(self._counted, request, packer))
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
         return Then(Ask(b"STATS", words), lambda told: Known(self._tally.stats(words, told)))
@@ -84,6 +133,22 @@ class MemcachedConnection(Connection):
     def _counted(self, request: Request, packer: Packer, reply: Reply) -> bytes:
         self._tally.count(request, reply)
         return packer(reply)
+
+
+def _within(limit: int, request: Request) -> Request:
+    """The request, or its refusal if it stores too much. A refused plain `set` deletes the old value:
+    its client ignores the error, and must not read what it meant to replace.
+    """
+    run = request.first if type(request) is Then else request
+    if type(run) is not Run:
+        return request
+    function, *args = run.args if run.function == STORED else (run.function, *run.args)
+    if function not in STORING or len(run.key) + len(args[0]) <= limit:
+        return request
+    if function != b"mc:set" or not is_blind(function, args):
+        return Known(too_large(limit))
+    delete = Run(run.key, b"mc:delete")
+    return Then(delete, lambda reply: Known(first_problem([reply]) or too_large(limit)))
 
 
 def _is_http(line: CommandLine) -> bool:
