@@ -16,10 +16,18 @@ FRONT_TIMEOUT_MS = 2_000
 that too few owners answered."""
 
 UNSENT_BYTES_MAX = 1024 * 1024
-"""A client that leaves more replies than this unread is not listened to until it reads them."""
+"""Replies that a client may leave unread. Beyond them its further commands are kept as bytes, and are
+carried out only while those are more than the replies."""
 
-UNSENT_MS_MAX = 10_000
-"""A client that reads nothing of its replies for so long is disconnected."""
+PIPELINE_BYTES_MAX = 256 * 1024 * 1024
+"""Unread replies and kept commands of all clients of a node. Beyond it, nothing is read from clients
+with more than `UNSENT_BYTES_MAX` unread."""
+
+PIPELINE_STALL_MS = 1_000
+"""If such a client then reads nothing for so long, the rest of its pipeline is refused."""
+
+UNSENT_MS_MAX = 60_000
+"""A client that has replies to read, and neither reads nor sends for so long, is disconnected."""
 
 DOOR_IDLE_S, DOOR_PROBE_S = 60, 10
 """After how many seconds of silence TCP probes a client of a front door, and how often. After

@@ -14,9 +14,14 @@ from abc import ABC, abstractmethod
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.functions import Reply
+from kvnode.core.functions import Problem, Reply
 from kvnode.fronts.asking import Question
 from kvnode.fronts.pipeline import Pipeline
+
+TOO_LONG = Problem(
+    "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
+    f"may have {config.PIPELINE_BYTES_MAX >> 20} MB on a node. Send fewer commands before you read"
+)
 
 
 class Due(Struct, frozen=True, gc=False):
@@ -44,11 +49,20 @@ class Connection(ABC):
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
+        self.refused = False
+        """Whether its pipeline was too long. No further command is carried out then."""
+        self.refusals = 0
+        """Commands that have come since, and have not been told so yet."""
 
     @property
     def full(self) -> bool:
         """Whether the client has sent so much that nothing more should be read from it now."""
         return self._pipeline.commands - self._pipeline.answered >= config.UNANSWERED_MAX
+
+    @property
+    def idle(self) -> bool:
+        """Whether none of its commands is under way, or waits."""
+        return not self._pipeline.entries
 
     @property
     def commands(self) -> int:
@@ -63,13 +77,27 @@ class Connection(ABC):
         """The client sends no more. What it has sent is still carried out and answered."""
         self._closing = True
 
+    def refuse(self) -> None:
+        """Carry out what has been received, and refuse all that follows."""
+        self.refused = True
+
+    @abstractmethod
+    def _refusal_text(self) -> bytes:
+        """`TOO_LONG` in this protocol."""
+
     def answer(self, number: int, reply: Reply) -> None:
         """The node's answer to a question."""
         self._pipeline.answer(number, reply)
 
-    def take(self) -> Due:
-        """What is to be done now. To be called after `receive` and `answer`."""
+    def take(self, *, paused: bool = False) -> Due:
+        """What is to be done now. To be called after `receive` and `answer`. `paused`: the client has
+        so much to read that no further command begins.
+        """
         pipeline, entries = self._pipeline, self._pipeline.entries
-        questions = pipeline.questions() if entries else []
+        questions = pipeline.questions(paused=paused) if entries else []
         output = pipeline.output() if entries and entries[0].shown is not None else b""
-        return Due(questions, output, self._closing and not entries)
+        if self.refusals and not (entries or paused):
+            count = min(self.refusals, config.UNANSWERED_MAX)
+            self.refusals -= count
+            output += self._refusal_text() * count
+        return Due(questions, output, self._closing and not (entries or self.refusals))

@@ -100,12 +100,12 @@ class Desk:
                 reply = as_newest(question, message.record, wall)
             self.connection.answer(rid - 1, reply)
 
-    def take(self, wall: WallMillis) -> Errand:
+    def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""
         messages: list[m.Message] = []
         output = b""
         while True:
-            due = self.connection.take()
+            due = self.connection.take(paused=paused)
             output += due.output
             known = False
             for number, question in due.questions:

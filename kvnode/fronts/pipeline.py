@@ -139,13 +139,13 @@ class Pipeline:
             for entry in entries:
                 entry.shown = entry.packer(reply)
 
-    def questions(self) -> list[tuple[int, Question]]:
+    def questions(self, *, paused: bool = False) -> list[tuple[int, Question]]:
         """Goes on with every command that can, and returns what the node is to be asked, with the
-        number under which it answers.
+        number under which it answers. `paused`: no further command begins.
         """
         asked: list[tuple[int, Question]] = []
         waiting = self._waiting
-        while self._going_on or (waiting and not self._asked):
+        while self._going_on or (waiting and not (self._asked or paused)):
             if self._going_on:
                 self._go_on(self._going_on.popleft(), asked)
             elif len(waiting) == 1:

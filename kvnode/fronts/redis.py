@@ -23,7 +23,7 @@ from kvnode.core.functions.numbers import integer
 from kvnode.fronts import answers, databases, scans
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, first_problem
 from kvnode.fronts.commands import TOP, Spec, describe, help_of, look_up
-from kvnode.fronts.connection import Connection
+from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.keyed import SPECIAL, in_mode, request_of
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.resp import NULL_ARRAY, Command, Requests, pack
@@ -128,10 +128,17 @@ class RedisConnection(Connection):
         """Bytes from the client."""
         if self._closing:
             return
+        if self.refused:
+            # Each gets its error: a client that lost its connection would send all of it again.
+            self.refusals += len(self._requests.feed(data))
+            return
         self._accept_all(self._requests.feed(data))
         if self._requests.problem is not None and not self._closing:
             self._pipeline.add(Known(self._requests.problem), self._packer())
             self._closing = True
+
+    def _refusal_text(self) -> bytes:
+        return pack(TOO_LONG)
 
     # ---- from a command to a request -----------------------------------------------------------
 

@@ -1,11 +1,15 @@
 """The front doors of a node: sockets for clients of Redis and memcached.
 
 Promises: thousands of connections cost the loop one descriptor. Commands that were received are
-carried out, also if their client has gone. A client that does not read its replies is not listened to
-until it does, and is disconnected in the end. Never: blocks, or knows what a command means.
+carried out, also if their client has gone. A client may write a long pipeline before it reads, within
+`PIPELINE_BYTES_MAX` for all clients. Never: blocks, or knows what a command means.
 
     accept ─► bytes ─► `fronts/redis.py` ─► `fronts/desk.py` ─► messages ─► the node, as from any client
     bytes ◄─ replies in order ◄───────────────────────────────◄ answers
+
+Of a client that writes and does not read, either the commands or their replies must be kept, and
+either may be a thousand times the other. So its commands wait as bytes, and go on while they are more
+than its replies: it costs at most twice what the cheaper way would.
 """
 
 from __future__ import annotations
@@ -111,7 +115,10 @@ class Door:
 class Guest:
     """One connection."""
 
-    __slots__ = ("closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "socket")
+    __slots__ = (
+        "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
+        "socket",
+    )  # fmt: skip
 
     def __init__(self, connection: socket.socket, name: ClientId, desk: Desk, door: Door) -> None:
         self.socket = connection
@@ -120,8 +127,12 @@ class Guest:
         self.door = door
         self.out = bytearray()
         """Replies that the client has not taken yet."""
+        self.backlog = bytearray()
+        """What it has sent while it had too many of them, and is not parsed yet."""
+        self.paused = False
+        """Whether its commands were held back when it was served last."""
         self.moved_at: Millis = 0
-        """When it last took any, while there are some."""
+        """When it last took or sent anything, while it has replies to take."""
         self.events = IN
         """What its socket is watched for; 0 while it is not, and once it is closed."""
         self.ended = False
@@ -132,7 +143,14 @@ class Guest:
     @property
     def changes(self) -> bool:
         """Whether the loop may have to wait for something else than before. Mostly it only listens."""
-        return bool(self.out) or self.events != IN or self.desk.connection.full
+        if self.out or self.backlog or self.paused or self.events != IN:
+            return True
+        return self.desk.connection.full or self.desk.connection.refused
+
+    @property
+    def behind(self) -> bool:
+        """Whether it has more replies to take than a client that reads has."""
+        return len(self.out) > config.UNSENT_BYTES_MAX
 
     @property
     def visitor(self) -> Visitor:
@@ -179,7 +197,11 @@ class Doors:
         self._dismissed: list[Guest] = []
         """Connections that somebody has ended. They may be in use until the turn is over."""
         self._unread: set[int] = set()
-        """Descriptors of clients that have replies to take."""
+        """Descriptors of clients that have replies to take, or a backlog."""
+        self._crowded = False
+        """Whether those had `PIPELINE_BYTES_MAX` at the end of the last turn."""
+        self._resumed: dict[Guest, None] = {}
+        """Connections that can go on in the next turn, although nothing arrives for them."""
         self._counted_at: Millis = 0
         """When the commands of each door were counted last."""
 
@@ -207,7 +229,7 @@ class Doors:
     @property
     def ready(self) -> bool:
         """Whether the node's next turn has something from here already."""
-        return bool(self._asked)
+        return bool(self._asked or self._resumed)
 
     @property
     def visitors(self) -> list[Visitor]:
@@ -239,11 +261,19 @@ class Doors:
                 door.count(passed)
 
     def cut_deaf(self, now: Millis) -> list[str]:
-        """Disconnect clients that read nothing of their replies, and return who they were."""
-        if not self._unread:
+        """Keep what clients leave unread within its limit. Disconnect those that do nothing at all,
+        and return who they were.
+        """
+        if not (self._unread or self._crowded):
             return []
         guests = [self._guests[fd] for fd in self._unread]
-        deaf = [guest for guest in guests if now - guest.moved_at > config.UNSENT_MS_MAX]
+        kept = sum([len(guest.out) + len(guest.backlog) for guest in guests])
+        was, self._crowded = self._crowded, kept >= config.PIPELINE_BYTES_MAX
+        for guest in guests if was or self._crowded else ():
+            if self._crowded and guest.behind and now - guest.moved_at > config.PIPELINE_STALL_MS:
+                guest.desk.connection.refuse()
+            self._watch(guest)
+        deaf = [g for g in guests if g.out and now - g.moved_at > config.UNSENT_MS_MAX]
         who = [f"the {guest.door.protocol} client at {guest.visitor.address}" for guest in deaf]
         for guest in deaf:
             self._close(guest)
@@ -253,6 +283,14 @@ class Doors:
         """What clients ask of the node now."""
         asked, self._asked = self._asked, []
         yield from asked
+        resumed, self._resumed = self._resumed, {}
+        for guest in resumed:
+            try:
+                messages = self._resume(guest, now, wall) if guest.name in self.guests else []
+            except Exception as bug:  # noqa: BLE001 -- as below
+                messages = self._drop(guest, bug)
+            if messages:
+                yield guest.name, messages
         selected = self._selected
         if not selected:
             selected.extend(self._selector.select(0))
@@ -314,20 +352,58 @@ class Doors:
             return []
         except OSError:
             data = b""
-        speaker = guest.desk.connection
+        guest.moved_at = now
+        if guest.backlog or (data and guest.behind):
+            guest.backlog += data
+            guest.ended = not data
+            self._watch(guest)
+            return []
         if not data:
             guest.ended = True
-            speaker.end()
             self._watch(guest)
-            return self._serve(guest, now, wall)
-        before = speaker.commands
-        speaker.receive(data)
-        guest.door.commands += speaker.commands - before
+        return self._parse(guest, data, now, wall)
+
+    def _parse(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
+        speaker = guest.desk.connection
+        if data:
+            before = speaker.commands
+            speaker.receive(data)
+            guest.door.commands += speaker.commands - before
+        if guest.ended and not guest.backlog:
+            speaker.end()
         return self._serve(guest, now, wall)
+
+    def _pauses(self, guest: Guest) -> bool:
+        """Whether a client's commands must wait until it reads."""
+        return guest.behind and (self._crowded or len(guest.out) > len(guest.backlog))
+
+    def _parses(self, guest: Guest) -> bool:
+        """Whether more of a client's backlog can be parsed. Refused commands are only counted."""
+        speaker = guest.desk.connection
+        return bool(guest.backlog) and (
+            speaker.refused or not (speaker.full or self._pauses(guest))
+        )
+
+    def _resume(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
+        """Go on with what was held back. A refused connection ends when all is said."""
+        data, speaker = b"", guest.desk.connection
+        if self._parses(guest):
+            data = bytes(guest.backlog[: config.READ_BYTES])
+            del guest.backlog[: config.READ_BYTES]
+        elif (
+            speaker.refused and speaker.idle and not (guest.out or speaker.refusals or guest.ended)
+        ):
+            with suppress(BlockingIOError, ConnectionError):
+                data = guest.socket.recv(config.READ_BYTES)
+            guest.ended = not data
+        messages = self._parse(guest, data, now, wall)
+        self._watch(guest)
+        return messages
 
     def _serve(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
         """Send what is due to the client, and return what is due to the node."""
-        errand = guest.desk.take(wall)
+        guest.paused = bool(guest.out) and self._pauses(guest)
+        errand = guest.desk.take(wall, paused=guest.paused)
         guest.closes = guest.closes or errand.closes
         if errand.output:
             if not guest.out:
@@ -375,9 +451,16 @@ class Doors:
         fd = guest.socket.fileno()
         if fd not in self._guests:
             return
-        listens = len(guest.out) <= config.UNSENT_BYTES_MAX and not guest.desk.connection.full
+        speaker = guest.desk.connection
+        if speaker.refused:
+            listens = not (guest.backlog and self._crowded)
+        else:
+            listens = not (self._crowded if guest.behind else speaker.full or guest.backlog)
         events = (IN if listens and not guest.ended else 0) | (OUT if guest.out else 0)
-        (self._unread.add if guest.out else self._unread.discard)(fd)
+        (self._unread.add if guest.out or guest.backlog else self._unread.discard)(fd)
+        unpaused = guest.paused and not self._pauses(guest)
+        if unpaused or self._parses(guest) or (speaker.refused and speaker.idle and not guest.out):
+            self._resumed[guest] = None
         self._select(guest, events)
 
     def _select(self, guest: Guest, events: int) -> None:

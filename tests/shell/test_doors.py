@@ -9,9 +9,12 @@ import struct
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 
+import hiredis
 import psutil
 import pytest
 
@@ -20,13 +23,109 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
-from kvnode.protocol.messages import Transact, Written
-from kvnode.shell.doors import Doors
+from kvnode.protocol.messages import Get, Got, Transact, Written
+from kvnode.shell.doors import IN, Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
+from tests.harness.core.hand import blob, version
+from tests.harness.fronts.redis_server import pack_command
 from tools.live.procs import free_ports
 
 FILES = 160
+
+
+def turn(doors: Doors, now: float = 0) -> None:
+    """A turn of a node in which every key has a value of 1,000 bytes, and every function answers 1."""
+    for name, messages in list(doors.receive(now, 0)):
+        steps = [
+            [b"v" * 1000 if s.function == b"GET" else 1 for s in ask.steps]
+            if isinstance(ask, Transact)
+            else None
+            for ask in messages
+        ]
+        replies = [pack_reply(1 if each is None else tuple(each)) for each in steps]
+        answers = [
+            Got(ask.rid, 1, blob(version(1, 1, value=b"v" * 1000)), register=True)
+            if isinstance(ask, Get)
+            else Written(ask.rid, 1, 2, 2, 1, 1, {}, reply=reply)
+            for ask, reply in zip(messages, replies, strict=True)
+        ]
+        doors.hear(name, answers)
+    assert (doors.cut_deaf(now), doors.bugs) == ([], [])
+
+
+def kept(doors: Doors) -> int:
+    """The bytes that the doors keep for their clients."""
+    return sum(len(guest.out) + len(guest.backlog) for guest in doors.guests.values())
+
+
+def write_all(doors: Doors, client: socket.socket, data: bytes, ms: float = 0) -> int:
+    """Send without reading, in turns of so many milliseconds. Returns the most that was kept."""
+    rest, now, most, deadline = memoryview(data), 0.0, 0, time.monotonic() + 100
+    while rest:
+        assert time.monotonic() < deadline, "the node listens no more"
+        with suppress(BlockingIOError):
+            rest = rest[client.send(rest) :]
+        # Time passes only while the node is deaf: how long the kernel takes must not matter.
+        now += ms * any(not guest.events & IN for guest in doors.guests.values())
+        turn(doors, now)
+        most = max(most, kept(doors))
+    return most
+
+
+def read_all(doors: Doors, client: socket.socket) -> list[object]:
+    """The replies until the node hangs up."""
+    reader, replies, deadline = hiredis.Reader(), [], time.monotonic() + 100
+    while time.monotonic() < deadline:
+        turn(doors)
+        with suppress(BlockingIOError):
+            if not (data := client.recv(1 << 16)):
+                return replies
+            reader.feed(data)
+            replies += iter(reader.gets, False)
+    raise AssertionError("the node does not hang up")
+
+
+@pytest.fixture
+def visited() -> Iterator[tuple[Doors, socket.socket]]:
+    """A Redis door and its client, between which the kernel holds little."""
+    doors = Doors(Random(1), lambda connection, ask: None)
+    doors.open("redis", "127.0.0.1", 0, RedisConnection)
+    (door,) = doors._doors.values()
+    with closing(doors), socket.socket() as client:
+        for each in (door.listener, client):
+            each.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
+            each.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 200_000)
+        client.connect(door.listener.getsockname())
+        client.setblocking(False)
+        yield doors, client
+
+
+@pytest.mark.parametrize("key_bytes", [100, 1000])
+def test_a_client_may_write_a_long_pipeline_before_it_reads(visited, key_bytes: int) -> None:
+    """It costs the node about its commands or its replies, whichever are less."""
+    doors, client = visited
+    data = pack_command([b"GET", b"k" * key_bytes]) * 20_000
+
+    most = write_all(doors, client, data + pack_command([b"INCR", b"last"]))
+    client.shutdown(socket.SHUT_WR)
+
+    assert read_all(doors, client) == [b"v" * 1000] * 20_000 + [1]
+    assert most < len(data) + 2 * config.UNSENT_BYTES_MAX
+
+
+def test_each_command_beyond_the_limit_gets_an_error_that_says_why(visited, monkeypatch) -> None:
+    """A client that lost its connection instead would send the first ones again."""
+    monkeypatch.setattr(config, "PIPELINE_BYTES_MAX", 5_000_000)
+    doors, client = visited
+
+    most = write_all(doors, client, pack_command([b"GET", b"k" * 1000]) * 20_000, ms=100)
+    replies = read_all(doors, client)
+
+    served = replies.count(b"v" * 1000)
+    assert 1_000 < served < 5_000 < len(replies) == 20_000
+    assert all("pipeline is too long" in str(reply) for reply in replies[served:])
+    assert most < 6_000_000
 
 
 def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
@@ -35,19 +134,8 @@ def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
     doors = Doors(Random(1), lambda connection, ask: None)
     doors.open("redis", "127.0.0.1", port, RedisConnection)
     with socket.create_connection(("127.0.0.1", port), 10) as client:
-        client.settimeout(0.01)
-        ask = b"*2\r\n$4\r\nECHO\r\n$60000\r\n" + b"x" * 60_000 + b"\r\n"
-
-        def stuck() -> bool:
-            """Send until the node listens no more, because nobody takes its replies."""
-            try:
-                client.sendall(ask)
-            except TimeoutError:
-                return True
-            assert not list(doors.receive(0, 0))
-            return False
-
-        assert eventually(stuck, 30)
+        client.setblocking(False)
+        write_all(doors, client, pack_command([b"ECHO", bytes(60_000)]) * 300)
         doors.on_turn(config.COMMANDS_LATELY_MS, 0)
         (view,) = doors.views()
         assert (view.protocol, view.address, view.connections) == (

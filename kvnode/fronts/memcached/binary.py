@@ -58,8 +58,9 @@ _WITH_QUIET_FORM = {
     (0x07, 0x17): Opcode("quit", keyed=False),
     (0x08, 0x18): Opcode("flush_all", (0, 4), keyed=False),
 }
+NOOP = 0x0A
 OPCODES = {
-    0x0A: Opcode("mn", keyed=False),
+    NOOP: Opcode("mn", keyed=False),
     0x0B: Opcode("version", keyed=False),
     0x10: Opcode("stats", keyed=None),
     0x1C: Opcode("touch", (4,)),

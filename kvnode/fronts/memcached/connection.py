@@ -26,7 +26,7 @@ from kvnode.fronts.asking import (
     first_problem,
     problem_among,
 )
-from kvnode.fronts.connection import Connection
+from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.databases import in_database
 from kvnode.fronts.memcached import binary
 from kvnode.fronts.memcached.binary import ON_KEYS, OPCODES, Opcode
@@ -64,11 +64,17 @@ class MemcachedConnection(Connection):
         super().__init__(number)
         self._tally = tally or Tally()
         self._limit = limit
+        self._refused_any = False
+        """One error stands for all refused commands: many of them expect no reply."""
         self._parser: Lines | Packets | None = None
 
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
         if self._closing or not data:
+            return
+        if self.refused:
+            self.refusals += not self._refused_any
+            self._refused_any = True
             return
         if self._parser is None:
             self._parser = Packets() if data[0] == REQUEST else Lines()
@@ -82,6 +88,11 @@ class MemcachedConnection(Connection):
             if self._closing:
                 return
         self._closing = self._parser.broken
+
+    def _refusal_text(self) -> bytes:
+        if isinstance(self._parser, Packets):
+            return binary.failure(Packet(binary.NOOP, 0), TOO_LONG)
+        return error_line(TOO_LONG)
 
     def _accept_line(self, line: CommandLine) -> None:
         """The only way in for lines: `guarded.py` checks them here."""
