@@ -332,7 +332,7 @@ def test_a_batch_of_more_messages_than_the_limit_is_nothing() -> None:
     "message",
     [
         m.Get(rid=1, key=b"", r=0, mode=0, timeout_ms=0),
-        m.Get(rid=1, key=b"k" * (config.KEY_BYTES_MAX + 1), r=0, mode=0, timeout_ms=0),
+        m.Get(rid=1, key=b"k" * (config.STORED_KEY_BYTES_MAX + 1), r=0, mode=0, timeout_ms=0),
         m.Get(rid=1, key=b"k", r=0, mode=3, timeout_ms=0),
         m.Get(rid=1, key=b"k", r=0, mode=-1, timeout_ms=0),
         m.Get(rid=-1, key=b"k", r=0, mode=0, timeout_ms=0),
@@ -345,7 +345,12 @@ def test_a_batch_of_more_messages_than_the_limit_is_nothing() -> None:
         m.Scan(rid=1, after=b"", prefix=b"", limit=0, r=0, timeout_ms=0),
         m.Scan(rid=1, after=b"", prefix=b"", limit=config.SCAN_PAGE_MAX + 1, r=0, timeout_ms=0),
         m.Scan(
-            rid=1, after=b"k" * (config.KEY_BYTES_MAX + 1), prefix=b"", limit=1, r=0, timeout_ms=0
+            rid=1,
+            after=b"k" * (config.STORED_KEY_BYTES_MAX + 1),
+            prefix=b"",
+            limit=1,
+            r=0,
+            timeout_ms=0,
         ),
         m.ReadReplica(1, 1, b"k", b"d" * 17),
         m.ReplicaRefused(1, "x" * 4_097),
