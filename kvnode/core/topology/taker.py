@@ -142,7 +142,7 @@ class Taker:
         self._not_before: Millis = 0.0
         """When copying may begin. What a lost disk had helped to decide must have come to the
         sources by then."""
-        self._wait_ms = int(local.store.fact(TAKE_LATER) or 0)
+        self.wait_ms = int(local.store.fact(TAKE_LATER) or 0)
         """What was left of that wait when it was noted last. The next boot goes on from there."""
         self._unheard: dict[NodeId, Millis] = {}
         """Sources that leave this node's questions without an answer, and since when. Others may hear
@@ -169,14 +169,14 @@ class Taker:
         self._withdrawn, self._next_ready = bool(self._taken), 0.0
 
     def _note_wait(self, ms: int) -> None:
-        self._wait_ms = ms
+        self.wait_ms = ms
         self._outbox.note(TAKE_LATER, b"%d" % ms if ms else b"")
 
     def _wait(self, now: Millis) -> None:
         """Count the wait down. Only time in which this node ran counts: that needs no true clock."""
-        self._not_before = self._not_before or now + self._wait_ms
+        self._not_before = self._not_before or now + self.wait_ms
         left = max(0, ceil(self._not_before - now))
-        if not left or left <= self._wait_ms - config.WAIT_NOTED_MS:
+        if not left or left <= self.wait_ms - config.WAIT_NOTED_MS:
             self._note_wait(left)
 
     # ---- which partitions ------------------------------------------------------------------
@@ -270,7 +270,7 @@ class Taker:
 
     def on_tick(self, now: Millis) -> None:
         """Take the next steps of a few partitions; tell the steward which are ready."""
-        if self._wait_ms:
+        if self.wait_ms:
             self._wait(now)
         if not self._taken:
             return
@@ -533,6 +533,10 @@ class Taker:
     @property
     def waiting(self) -> str:
         """What the first waiting partition waits for; empty if none waits."""
+        if self.wait_ms and self._taken:
+            return (
+                f"this disk is new or lost data: it waits {self.wait_ms // 1000} s for late writes"
+            )
         return next((t.waiting for t in self._taken.values() if t.waiting and not t.ready), "")
 
     @property

@@ -247,7 +247,10 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         operators.stop()
         breaker.mend()
         mended = world.now_ms
-        world.converge(HEALS_WITHIN_MS)
+        # Partitions move to a lost disk only once the writes that it had confirmed are over.
+        takers = [node.node.shaping.taking for node in world.nodes.values() if node.up]
+        waits = any(taker.wait_ms for taker in takers) and not world.shaped
+        world.converge(HEALS_WITHIN_MS + waits * settings.write_deadline_ms)
         healed_ms = int(world.now_ms - mended)
         if case.load.mode == "strong":
             world.run_until(lambda: world.voting, HEALS_WITHIN_MS)

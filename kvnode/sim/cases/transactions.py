@@ -37,6 +37,7 @@ class TransactionClients:
         self._world = world
         self._case = case
         self._planned = len(case.ops)
+        self._read_all = False
         self._waiting: Counter[bytes] = Counter()
         """Group -> how many packets wait for replies."""
         self.histories: dict[bytes, list[Transaction]] = {}
@@ -62,10 +63,15 @@ class TransactionClients:
             if isinstance(told := self.histories[group][-1].told, ErrorReply):
                 text = f"once all is mended {node} says {told.text}"
                 broken.append(Violation("heals", group, text))
+        self._read_all = True
 
     def judgement(self) -> Judgement:
-        """The verdict on all replies."""
-        return judge_transactions(self.histories)
+        """The verdict on all replies. Lists can be judged only after their last read."""
+        if self._read_all:
+            return judge_transactions(self.histories)
+        return judge_transactions(
+            {g: h for g, h in self.histories.items() if not g.startswith(LIST)}
+        )
 
     def _act(self, op: PlannedOp) -> None:
         world = self._world
