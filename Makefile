@@ -21,8 +21,18 @@ PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-
 # One more than two cores, because tests of real nodes mostly wait.
 WORKERS ?= 3
 
-test: setup  ## run the tests that every change must pass
-	$(PYTEST) -n $(WORKERS)
+# Folders of long runs, which have the next two targets.
+SIMULATED := $(addprefix tests/sim/,seeds healing registers topology)
+LIVE := tests/live tests/net tests/manual/test_tutorial.py
+
+test: setup  ## run the tests: about six minutes
+	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=,$(SIMULATED) $(LIVE))
+
+test-sim: setup  ## run the long stories and seeds of the simulator
+	$(PYTEST) -n 2 --timeout 900 $(SIMULATED)
+
+test-live: setup  ## break and change clusters of real nodes
+	$(PYTEST) -n $(WORKERS) $(LIVE)
 
 # Everything, more seeds, and the invariants after every simulated turn: half an hour to an hour.
 test-all: setup  ## run every case and more seeds: up to an hour
