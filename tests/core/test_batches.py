@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.core.values.store import Aside
@@ -136,6 +137,34 @@ def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
         assert cluster.kinds <= {m.WriteBatch, m.PrepareBatch, m.AcceptBatch, m.BatchAnswer}
 
 
+def test_a_bug_in_one_write_of_a_batch_costs_only_that_write(monkeypatch):
+    def effect(asks, *rest):
+        if asks[0].key == b"b":
+            raise ValueError("planted")
+        return effect_of(asks, *rest)
+
+    monkeypatch.setattr("kvnode.core.registers.proposal.effect_of", effect)
+    cluster, bugs = Cluster(batches=True), []
+    cluster.hands[N1].node._on_bug = lambda *bug: bugs.append(bug)
+    monkeypatch.setattr(cluster.hands[N1].node, "check_invariants", lambda: None)
+    requests = [replace(put(key, mode=STRONG), rid=rid) for rid, key in enumerate(KEYS, 1)]
+    replies, _ = cluster.outcome(requests)
+    assert replies == {1: b"", 2: (m.Error.UNAVAILABLE, False), 3: b""}
+    assert bugs and not cluster.hands[N1].node._proposer.load
+
+
+def test_a_batch_waits_for_slow_commits_until_its_deadline():
+    """Each of two commits takes 450 ms of the 1,000 that the write has."""
+    hand = batching()
+    hand.node._proposer.batches._silent = lambda _: False
+    sent = hand.say(CLIENT, put(mode=STRONG))
+    for kind in (m.PrepareBatch, m.AcceptBatch):
+        order = one(N2, sent, kind)
+        assert hand.wait(450) == []
+        sent = hand.say(N2, m.BatchAnswer(order.rid, 1, []))
+    assert one(CLIENT, sent, m.Written).acked == 2
+
+
 def batching():
     hand = Hand()
     hand.local.batch_from = 0
@@ -210,7 +239,7 @@ def test_the_expiry_of_a_key_and_a_write_of_it_never_share_a_ballot():
     keep_register(hand, b"a", value=version(7, -60_000, expires_at=WALL - 1))
     hand.node.begin(hand.now, hand.wall, 0)
     hand.node._proposer.expire(b"a")
-    sent = to(N2, hand.hear(CLIENT, put(b"a", mode=STRONG)))
+    sent = to(N2, hand.hear(CLIENT, replace(put(b"a", mode=STRONG), timeout_ms=0)))
     [single], [batch] = ([s for s in sent if type(s) is k] for k in (m.Prepare, m.PrepareBatch))
     assert batch.keys == [b"a"] and single.ballot != batch.ballot
 

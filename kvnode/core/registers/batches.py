@@ -18,7 +18,7 @@ majority in time. If a value was proposed, its write id tells whether it was cho
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from msgspec import Struct
 
@@ -34,6 +34,8 @@ from kvnode.core.state.modes import vacant
 from kvnode.core.values.consensus import ACCEPT, PREPARE, Phase, Poll, Register
 from kvnode.protocol.messages import AcceptBatch, BatchAnswer, Get, PrepareBatch
 from kvnode.protocol.types import NO_BALLOT, Ballot, Millis, NodeId, Record, encode_record
+
+T = TypeVar("T")
 
 
 class SingleRounds(Protocol):
@@ -83,8 +85,9 @@ class RoundBatches:
         self._stragglers = stragglers
         self._silent = silent
         self._rids = local.questions.asker(from_node(BatchAnswer, self._on_answer))
-        self._filling: dict[frozenset[NodeId], RoundBatch] = {}
-        """Owners -> the batch that writes of this turn join. Invariant: empty between turns."""
+        self._filling: dict[tuple[frozenset[NodeId], int], RoundBatch] = {}
+        """Owners and time left, within a factor of two -> the batch that writes of this turn join.
+        Invariant: empty between turns."""
         self._sent: dict[int, RoundBatch] = {}
         self.load = 0
         """Invariant: the number of rounds in all batches."""
@@ -98,10 +101,10 @@ class RoundBatches:
         local = self._local
         if local.peers.avoided or local.routes.pending or one.epoch != local.routes.epoch:
             return False
-        owners = frozenset(one.poll.members)
-        batch = self._filling.get(owners)
+        group = frozenset(one.poll.members), int(one.deadline - local.now).bit_length()
+        batch = self._filling.get(group)
         if batch is None:
-            batch = self._filling[owners] = RoundBatch(
+            batch = self._filling[group] = RoundBatch(
                 ballot=self._ballots.above(NO_BALLOT),
                 poll=one.poll.anew(),
                 phase=PREPARE,
@@ -161,6 +164,7 @@ class RoundBatches:
         local, batch = self._local, self._sent.get(answer.rid)
         refused = len(answer.skipped) >= answer.count
         if batch is None:
+            # One skipped key was outbid, and is carried on by another, or is a hole that heals.
             self._stragglers.heard(answer.rid, sender, missed=refused)
         elif local.now >= batch.deadline or sender not in batch.poll.waiting:
             local.ignore("batch_answer")
@@ -187,22 +191,34 @@ class RoundBatches:
         if local.standing.refusal:
             return self._retry(batch.rounds)
         wall, room = local.expires_by, config.BATCHED_BYTES_MAX
-        rounds, records = [], []
+        rounds, records, others = [], [], []
         for one in self._agreed(batch):
             current = as_of(wall, one.record, ballot)
-            proposal = current if isinstance(one.ask, Get) else proposal_for(local, one, current)
-            if len(proposal) == 1 and room > 0:
-                one.proposed = proposal
+            try:
+                is_read = isinstance(one.ask, Get)
+                proposal = current if is_read else proposal_for(local, one, current)
+                record = encode_record(proposal) if len(proposal) == 1 and room > 0 else b""
+            except AssertionError:
+                raise
+            except Exception:  # noqa: BLE001 -- a round of its own meets the bug again, and reports it
+                self._retry([one])
+                continue
+            if record:
+                one.proposed = proposal  # type: ignore[assignment]
                 rounds.append(one)
-                records.append(encode_record(proposal))
-                room -= len(records[-1])
+                records.append(record)
+                room -= len(record)
             else:
                 one.poll, one.asked = batch.poll, batch.asked
-                self._single.promised(one, proposal)
-        if not rounds:
-            return None
+                others.append((one, proposal))
+        if rounds:
+            self._accept(batch, rounds, records)
+        return _each(others, lambda other: self._single.promised(*other))
+
+    def _accept(self, promised: RoundBatch, rounds: list[Round], records: list[bytes]) -> None:
+        local, ballot = self._local, promised.ballot
         batch = RoundBatch(
-            ballot=ballot, poll=batch.poll.anew(), phase=ACCEPT, rounds=rounds, skipped=set()
+            ballot=ballot, poll=promised.poll.anew(), phase=ACCEPT, rounds=rounds, skipped=set()
         )
         self.load += len(rounds)
         rid, keys = self._open(batch), [one.ask.key for one in rounds]
@@ -216,7 +232,6 @@ class RoundBatches:
                 records=records,
             )
             local.outbox.send(node, order)
-        return None
 
     def _finish(self, rid: int, batch: RoundBatch) -> None:
         """A majority has accepted: the values are chosen."""
@@ -224,9 +239,10 @@ class RoundBatches:
         for node in sorted(poll.lost):
             self._stragglers.miss(keys, node)
         self._stragglers.wait(rid, keys, poll.waiting, batch.deadline)
-        for one in self._agreed(batch):
+        rounds = self._agreed(batch)
+        for one in rounds:
             one.poll, one.phase, one.asked = poll, ACCEPT, batch.asked
-            self._single.chosen(one)
+        _each(rounds, self._single.chosen)
 
     # ---- trouble ---------------------------------------------------------------------------
 
@@ -256,13 +272,12 @@ class RoundBatches:
             self._retry(self._close(rid).rounds)
 
     def on_tick(self, now: Millis) -> None:
-        """Give up batches that have used half of their time, and owners that are known to be out."""
+        """Give up batches in which a deadline has passed, and owners that are known to be out."""
         suspected = self._local.peers.suspected
         for rid, batch in list(self._sent.items()):
-            waited = now - batch.asked
-            if waited >= batch.deadline - now:
+            if now >= batch.deadline:
                 self._retry(self._close(rid).rounds)
-            elif suspected or waited > config.SILENT_AGAIN_MS:
+            elif suspected or now - batch.asked > config.SILENT_AGAIN_MS:
                 for node in batch.poll.waiting:
                     silent = batch.phase == PREPARE and self._silent(node)
                     if rid in self._sent and (silent or node in suspected):
@@ -280,3 +295,17 @@ class RoundBatches:
         assert self.load == len(self.rounds), f"{len(self.rounds)} wait, {self.load} are counted"
         for batch in self._sent.values():
             assert not batch.poll.enough and not batch.poll.hopeless, "a batch does not go on"
+
+
+def _each(items: Iterable[T], act: Callable[[T], None]) -> None:
+    """Act on all items even if one raises: a round that nobody holds would block its key for ever."""
+    bug = None
+    for item in items:
+        try:
+            act(item)
+        except AssertionError:
+            raise
+        except Exception as error:  # noqa: BLE001 -- it is raised below
+            bug = bug or error
+    if bug is not None:
+        raise bug

@@ -408,4 +408,5 @@ def test_a_taker_that_lost_its_disk_waits_in_its_next_boot_too() -> None:
             hand.say(owner, m.Beat(m.Alive(owner, 1, 1, wall_ms=WALL, steady_ms=WALL, epoch=1)))
         sent = to(N3, hand.wait(config.TRANSFER_RETRY_MS))
         assert any(isinstance(said, m.AskBatch) for said in sent) != waits
+        assert ("for late writes" in hand.node.shaping.view().waiting) == waits
         hand.wait(hand.local.settings.write_deadline_ms / 2)
