@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from kvctl.client.errors import Conflict, KvError
 from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.redis.kinds import KIND_NAMES, unpack_collection
 from kvnode.protocol.requests import Story
 from kvnode.protocol.types import (
     HASH,
@@ -41,12 +42,24 @@ class Sibling(Struct, frozen=True):
     expires_at: int = 0
     """When the value expires, in wall milliseconds; 0 for never."""
     meta: int = 0
-    """What the Redis and memcached ports keep beside the value: see `is_hash` and `flags`."""
+    """What the Redis and memcached ports keep beside the value: see `kind` and `flags`."""
 
     @property
     def is_hash(self) -> bool:
         """Whether this is a hash of a Redis client. `value` is then its fields, as a msgpack map."""
         return unpack_meta(self.meta)[0] == HASH
+
+    @property
+    def kind(self) -> str:
+        """`string`, or what a Redis client has made: `hash`, `list`, `set` or `zset`."""
+        return KIND_NAMES.get(unpack_meta(self.meta)[0], "unknown")
+
+    @property
+    def members(self) -> list[bytes] | dict[bytes, bytes] | dict[bytes, float] | None:
+        """What is packed in `value`: a list for a list or set, a dict for a hash or sorted set. None
+        for a string.
+        """
+        return unpack_collection(unpack_meta(self.meta)[0], self.value)  # type: ignore[no-any-return]
 
     @property
     def flags(self) -> int:

@@ -90,6 +90,7 @@ KIND_LEVELS = dict.fromkeys(
     (
         "overloaded",
         "unread",
+        "script",
         "votes",
         "clock",
         "stall",

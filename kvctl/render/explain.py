@@ -16,6 +16,7 @@ from typing import TypeAlias
 import msgspec
 
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64, utc
+from kvctl.render.collections import readable
 from kvctl.render.dots import LEGEND, DotNames, dots_in, seen_by
 from kvctl.render.keys import dot_json
 from kvctl.render.register import (
@@ -153,7 +154,11 @@ def version_json(version: Version, wall_ms: int) -> Object:
 
 def version_text(version: Version) -> str:
     """The value of a version, for people."""
-    return "(deleted)" if version.value is None else f'"{_short(show(version.value))}"'
+    return (
+        "(deleted)"
+        if version.value is None
+        else f'"{_short(show(readable(version.value, version.meta)))}"'
+    )
 
 
 def _short(text: str, most: int = 60) -> str:

@@ -22,6 +22,7 @@ from kvctl.output import (
     text_or_base64,
     utc,
 )
+from kvctl.render.collections import readable
 from kvnode.protocol import requests as m
 from kvnode.protocol.types import MODES, unpack_meta
 
@@ -100,7 +101,7 @@ def sibling_json(sibling: Sibling) -> Object:
         "dot": dot_json(sibling.actor, sibling.time),
         "written_at": utc(sibling.written_at),
         "expires_at": utc(sibling.expires_at or None),
-    }
+    } | ({} if sibling.kind == "string" else {"kind": sibling.kind})
 
 
 def item_json(item: Item) -> Object:
@@ -119,7 +120,12 @@ def _values_json(item: Item) -> Object:
 def get_view(item: Item) -> View:
     """The view of `get`, for the formats that show more than the value."""
     rows = tuple(
-        (show(s.value), utc(s.written_at) or "-", utc(s.expires_at or None) or "-", item.context)
+        (
+            show(readable(s.value, s.meta)),
+            utc(s.written_at) or "-",
+            utc(s.expires_at or None) or "-",
+            item.context,
+        )
         for s in item.siblings
     )
     return View("get", item_json(item), Table(("VALUE", "WRITTEN", "EXPIRES", "CONTEXT"), rows))
@@ -127,7 +133,10 @@ def get_view(item: Item) -> View:
 
 def siblings_text(item: Item) -> str:
     """Every sibling, and how to merge them, for stderr."""
-    lines = [f"  {utc(s.written_at)}  {s.actor:016x}  {show(s.value)}" for s in item.siblings]
+    lines = [
+        f"  {utc(s.written_at)}  {s.actor:016x}  {show(readable(s.value, s.meta))}"
+        for s in item.siblings
+    ]
     merged = suggest("  kvctl put {} MERGED --context {}", item.key, item.context)
     return "\n".join([*lines, "merge them, then:", merged])
 
@@ -187,7 +196,7 @@ def scan_json(item: Item) -> Object:
 
 def scan_row(item: Item) -> tuple[str, ...]:
     """The row for one key of a scan, with its siblings side by side."""
-    values = " | ".join(show(s.value) for s in item.siblings)
+    values = " | ".join(show(readable(s.value, s.meta)) for s in item.siblings)
     return (show(item.key), values, "register" if item.register else "-", str(len(item.siblings)))
 
 
@@ -255,7 +264,7 @@ def export_value(sibling: Sibling) -> Object:
     optional = {
         "encoding": encoding != "utf-8" and encoding,
         "expires_at": utc(sibling.expires_at or None),
-        "kind": sibling.is_hash and "hash",
+        "kind": sibling.kind != "string" and sibling.kind,
         "flags": sibling.flags,
         "lease": unpack_meta(sibling.meta)[2],
     }

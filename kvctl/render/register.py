@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kvctl.output import Object, show, text_or_base64, utc
+from kvctl.render.collections import readable
 from kvctl.render.dots import Dot, DotNames
 from kvctl.render.keys import dot_json
 from kvnode.protocol import requests as m
@@ -116,5 +117,5 @@ def _ballot(ballot: Ballot, names: DotNames) -> str:
 def _value(version: Version) -> str:
     if version.value is None:
         return "(deleted)"
-    text = show(version.value)
+    text = show(readable(version.value, version.meta))
     return f'"{text if len(text) <= VALUE_CHARS_MAX else text[: VALUE_CHARS_MAX - 1] + "…"}"'

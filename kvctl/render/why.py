@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from kvctl.facts.health import span
 from kvctl.output import Object, Table, View, cells, key_fields, show, suggest, tally, utc, word
+from kvctl.render.collections import readable
 from kvctl.render.dots import LEGEND, Dot, DotNames, by_time, dot_of, dots_in, seen_by
 from kvctl.render.explain import (
     hints_of,
@@ -361,7 +362,8 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
 def _value(version: Version) -> str:
     if version.value is None:
         return "(deleted)"
-    return f'"{cut(show(version.value[: 4 * VALUE_CELLS + 4]), VALUE_CELLS)}"'
+    value = readable(version.value, version.meta)
+    return f'"{cut(show(value[: 4 * VALUE_CELLS + 4]), VALUE_CELLS)}"'
 
 
 def _returning(result: str) -> str:

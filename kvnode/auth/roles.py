@@ -55,7 +55,8 @@ _MESSAGES: dict[Role, tuple[type, ...]] = {
 
 _COMMANDS: dict[tuple[str, Role], str] = {
     (REDIS, Role.READ): """
-        randomkey keys scan dbsize wait object object|help multi exec discard unwatch
+        randomkey keys scan dbsize wait object object|help multi exec discard watch unwatch
+        script script|load script|exists script|help
         ping echo quit reset hello auth select time info readonly readwrite asking
         client client|id client|getname client|setname client|setinfo client|info client|no-evict
         client|no-touch client|reply client|tracking client|getredir client|help
@@ -67,6 +68,7 @@ _COMMANDS: dict[tuple[str, Role], str] = {
     """,
     (REDIS, Role.ADMIN): """
         flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
+        script|flush script|kill
     """,
     (MEMCACHED, Role.READ): "get gets me mn stats version verbosity quit",
     # `mg` writes: it takes the lease of a stale value.
@@ -81,7 +83,7 @@ flags tell whether they write."""
 NEEDS: dict[Action, Role] = {
     **{kind: role for role, kinds in _MESSAGES.items() for kind in kinds},
     **{
-        (REDIS, name): Role.WRITE if "write" in spec.flags else Role.READ
+        (REDIS, name): Role.READ if "readonly" in spec.flags else Role.WRITE
         for name, spec in SPECS.items()
         if spec.first or spec.numkeys
     },

@@ -16,6 +16,7 @@ socket.
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
+    scripts.py      Lua scripts; unions and random picks of collections
     auth.py         keys and roles: connections without an identity, the log of refusals
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
@@ -33,6 +34,7 @@ from kvnode.config.healing import *
 from kvnode.config.liveness import *
 from kvnode.config.registers import *
 from kvnode.config.requests import *
+from kvnode.config.scripts import *
 from kvnode.config.settings import *
 from kvnode.config.storage import *
 from kvnode.config.topology import *

@@ -178,6 +178,7 @@ class Node:
         self._proposer = self._registering.proposer
         self._reception: Reception = Reception(self._local, self._requesting, self._registering)
         self._admission, self._glances = self._reception.admission, self._reception.glances
+        self.scripts = self._reception.transactions.scripts
 
     def _wire_healing(self) -> None:
         self._healing = healing = Healing(
@@ -412,9 +413,7 @@ class Node:
                 self._admission.refuse(client, ask)
 
     def _heard(self, peer: NodeId, message: m.Message) -> None:
-        """A message from a peer, while some peer is avoided: a heartbeat says less than an
-        answer.
-        """
+        """A message from a peer, while some peer is avoided: a heartbeat says less than an answer."""
         peers = self._local.peers
         if peers.beats(peer) if isinstance(message, m.Beat | m.Gossip) else peers.answered(peer):
             self._local.event("heard", f"{peer} answers again")

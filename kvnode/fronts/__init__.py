@@ -16,6 +16,7 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     keyed.py         Redis commands on keys, as requests to the node
     scans.py         commands about all keys: SCAN, KEYS, DBSIZE, FLUSHDB
     databases.py     the stored keys of a command; MOVE and COPY
+    scripts/         EVAL and its relatives, and what a script's commands do
     transaction.py   MULTI and EXEC as one request
     answers.py       replies that need neither node nor connection: settings, users, names
     resp.py          the Redis protocol: bytes to commands, replies to bytes

@@ -8,37 +8,48 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kvnode.core.functions import READS, Problem, Reply, is_blind
-from kvnode.core.functions.content import OK, WRONG_TYPE, Refused
+from kvnode import config
+from kvnode.core.functions import FUNCTIONS, READS, Problem, Reply, combining, is_blind, several
+from kvnode.core.functions.collection import at_least
+from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.lcs import lcs
+from kvnode.core.functions.numbers import integer
 from kvnode.fronts.asking import (
     Fan,
     Known,
     Order,
     Request,
     Run,
+    Then,
+    Together,
     first_problem,
     problem_among,
 )
-from kvnode.fronts.commands import Spec
+from kvnode.fronts.commands import TOP, Spec
 from kvnode.protocol.types import STRONG
 
 Args = Sequence[bytes]
 
+TOO_FEW_KEYS = Problem("ERR Number of keys can't be greater than number of args")
 NOT_STRINGS = Problem("ERR The specified keys must contain string values")
 
 
-def request_of(spec: Spec, args: Args) -> Request:
-    """What a command asks of the node. `args` are the words behind its name."""
+def request_of(spec: Spec, args: Args, seed: int) -> Request:
+    """What a command asks of the node. `args` are the words behind its name. `seed` is for commands that
+    pick at random, and should differ from call to call.
+    """
     name = spec.name.upper().encode()
     try:
         if name in SPECIAL:
             return SPECIAL[name](args)
+        if name in combining.FUNCTIONS:
+            return _combining(spec, name, args)
         if name.startswith(b"OBJECT|"):
             return Run(args[1], b"OBJECT", (args[0],))
     except Refused as refused:
         return Known(refused.problem)
-    return Run(args[0], name, tuple(args[1:]))
+    seeded = (b"%d" % seed,) if "random" in spec.flags else ()
+    return Run(args[0], name, (*seeded, *args[1:]))
 
 
 # ---- several keys ------------------------------------------------------------------------------
@@ -60,7 +71,7 @@ def _counting(function: bytes) -> Callable[[Args], Request]:
 
 
 def _values(replies: Sequence[Reply]) -> Reply:
-    """MGET shows null where there is a hash."""
+    """MGET shows null where there is no string."""
     shown = tuple(None if reply == WRONG_TYPE else reply for reply in replies)
     return first_problem(shown) or shown
 
@@ -112,6 +123,44 @@ def _across(function: bytes, keys: Args, args: Args = ()) -> Request:
     return Fan((run,), lambda replies: replies[0], Order.AT_ONCE)
 
 
+def _combining(spec: Spec, function: bytes, args: Args) -> Request:
+    """A function of `core/functions/combining.py`. One that only reads needs no lock: its keys are read
+    at one moment, and combined here.
+    """
+    if spec.numkeys:
+        _check_key_count(spec, args)
+    keys = spec.keys((function, *args))
+    rest = args[len(keys) + bool(spec.numkeys) :]
+    if len(keys) > config.COMBINED_KEYS_MAX:
+        limit = f"at most {config.COMBINED_KEYS_MAX} keys here"
+        raise Refused(Problem(f"ERR {function.decode()} takes {limit}"))
+    if function.endswith(b"MPOP"):
+        keys.append(keys[0])  # a run without further keys would be taken for a function of one
+        return _across(function, keys, (*keys, *rest))
+    if "write" in spec.flags:
+        return _across(function, keys, rest)
+
+    def join(replies: Sequence[Reply]) -> Reply:
+        held = dict(zip(keys, map(several.content_in, replies), strict=True))
+        try:
+            return first_problem(replies) or combining.FUNCTIONS[function](keys, rest, held)[0]
+        except Refused as refused:
+            return refused.problem
+
+    return Fan(tuple(Run(key, b"kv:read") for key in keys), join, Order.AT_ONCE)
+
+
+def _check_key_count(spec: Spec, args: Args) -> None:
+    """Raises `Refused` with Redis' error, which depends on the command."""
+    text, left = args[spec.numkeys - 1], len(args) - spec.numkeys
+    if spec.name in ("lmpop", "zmpop", "sintercard"):
+        count = at_least(1, text, Problem("ERR numkeys should be greater than 0"))
+    elif (count := integer(text)) < 1:
+        raise Refused(Problem(f"ERR at least 1 input key is needed for '{spec.name}' command"))
+    if count > left:
+        raise Refused(TOO_FEW_KEYS if spec.name == "sintercard" else SYNTAX)
+
+
 SPECIAL: dict[bytes, Callable[[Args], Request]] = {
     b"DEL": _counting(b"DEL"),
     b"UNLINK": _counting(b"UNLINK"),
@@ -125,6 +174,15 @@ SPECIAL: dict[bytes, Callable[[Args], Request]] = {
     b"RENAMENX": lambda args: _across(b"RENAMENX", args),
 }
 """Commands that are more than one run, or none."""
+
+PLAIN = {
+    spelled: spec
+    for name, spec in TOP.items()
+    for spelled in (name.encode(), name.upper().encode())
+    if name.upper().encode() in FUNCTIONS and name.upper().encode() not in SPECIAL
+    if name != "object" and "random" not in spec.flags
+}
+"""Commands that are one function of one key and their arguments, as clients spell them."""
 
 
 # ---- weaker modes ------------------------------------------------------------------------------
@@ -144,6 +202,8 @@ def in_mode(request: Request, mode: int, *, reads: bool) -> Request:
             if not isinstance(moved[0], Run):
                 return moved[0]
             return Fan(tuple(run for run in moved if isinstance(run, Run)), request.join)
+        case Then(Together((script,))) if script.key and mode != STRONG:
+            return Known(_needs_strong(script.function))
         case _:
             return request
 

@@ -14,19 +14,21 @@ What a command means stands in docs/redis.md.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Sequence
 
 from kvnode import config
-from kvnode.core.functions import FUNCTIONS, Problem, Reply, Simple
+from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer
 from kvnode.fronts import answers, databases, scans
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, first_problem
 from kvnode.fronts.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.connection import TOO_LONG, Connection
-from kvnode.fronts.keyed import SPECIAL, in_mode, request_of
+from kvnode.fronts.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.resp import NULL_ARRAY, Command, Requests, pack
+from kvnode.fronts.scripts.requests import ScriptCache
 from kvnode.fronts.transaction import transaction
 from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
@@ -74,14 +76,6 @@ def nowhere(_: int) -> Problem | None:
     return None
 
 
-PLAIN = {
-    spelled: spec
-    for name, spec in TOP.items()
-    for spelled in (name.encode(), name.upper().encode())
-    if name.upper().encode() in FUNCTIONS and name.upper().encode() not in SPECIAL
-    if name != "object"
-}
-"""Commands that are one function of one key, as clients spell them."""
 ORDERS = {b"connection": True, b"keys": False}
 """What KV.ORDER takes -> whether a command waits for earlier ones on other keys."""
 
@@ -89,9 +83,19 @@ ORDERS = {b"connection": True, b"keys": False}
 class RedisConnection(Connection):
     """The state that Redis keeps for a client, and the commands that change it."""
 
-    def __init__(self, number: int, better: Better = nowhere, mode: int = STRONG) -> None:
-        """`better` knows which node serves a slot better than this one. `mode` is the one to begin in."""
+    def __init__(
+        self,
+        number: int,
+        better: Better = nowhere,
+        mode: int = STRONG,
+        scripts: ScriptCache | None = None,
+    ) -> None:
+        """`better` knows which node serves a slot better than this one. `mode` is the one to begin in.
+        `scripts` are those of the node.
+        """
         super().__init__(number)
+        self._scripts = ScriptCache() if scripts is None else scripts
+        self._seeds = itertools.count(number << 32)
         self._first_mode = mode
         self._better = better
         self._requests = Requests()
@@ -216,7 +220,11 @@ class RedisConnection(Connection):
                 return Known(help_of(parent))
             if parent in ASKED:
                 return Ask(parent.upper().encode(), tuple(command[1:]))
-            request = databases.in_database(request_of(spec, command[1:]), self.db)
+            if spec.name in self._scripts.commands:
+                request = self._scripts.request(spec.name, command[1 + bool(word) :])
+            else:
+                request = request_of(spec, command[1:], next(self._seeds))
+            request = databases.in_database(request, self.db)
             return in_mode(request, self.mode, reads="readonly" in spec.flags)
         try:
             return own(command[1 + ("|" in spec.name) :])

@@ -22,7 +22,8 @@ import hiredis
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import OK
+from kvnode.core.functions.content import OK, NullArray, Rows, Unordered
+from kvnode.core.functions.numbers import double_text
 
 Command = list[bytes]
 """The name of a command, and its arguments."""
@@ -262,10 +263,16 @@ def pack(reply: Reply, version: int = 2) -> bytes:
             line = text.replace("\r", " ").replace("\n", " ")
             return b"-%b\r\n" % line.encode("latin-1", "replace")
         case float():
-            number = repr(reply).removesuffix(".0").encode()
+            number = double_text(reply)
             return pack(number) if version == 2 else b",%b\r\n" % number
         case Pairs(items):
             head = b"*%d\r\n" % (2 * len(items)) if version == 2 else b"%%%d\r\n" % len(items)
             return head + b"".join([pack(part, version) for pair in items for part in pair])
+        case Rows(items):
+            return pack(Pairs(items)) if version == 2 else pack(items, version)
+        case Unordered(members):
+            return (b"*" if version == 2 else b"~") + pack(members, version)[1:]
+        case NullArray():
+            return NULL_ARRAY[version]
         case tuple():
             return b"*%d\r\n" % len(reply) + b"".join([pack(part, version) for part in reply])

@@ -30,7 +30,7 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
         match part:
             case Run():
                 runs.append(part)
-            case Fan(several):
+            case Fan(several) | Then(Together(several)):
                 runs += several
             case Known():
                 continue
@@ -63,6 +63,9 @@ def _apart(parts: Sequence[Request], replies: Reply) -> Reply:
                 shown.append(reply)
             case Fan(runs, join):
                 shown.append(join([next(rest) for _ in runs]))
+            case Then(_, then):  # a script
+                known = then((next(rest),))
+                shown.append(known.reply if isinstance(known, Known) else None)
             case _:
                 shown.append(next(rest))
     return tuple(shown)

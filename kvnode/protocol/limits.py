@@ -6,12 +6,11 @@ anything that the caller does not give it.
 
 from __future__ import annotations
 
-import msgspec
-
 from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.kinds import KIND_NAMES, kind_problem
 from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
-from kvnode.protocol.types import HASH, LEASE_BITS, STRING, unpack_meta
+from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
 
 PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 """Where the limit of a pair is set. Every error for a size says so."""
@@ -32,19 +31,9 @@ def meta_problem(value: bytes | None, meta: int) -> str:
     kind, _, lease = unpack_meta(meta)
     if value is None:
         return "a delete or a function has no kind and no flags"
-    if kind not in (STRING, HASH) or lease >> LEASE_BITS:
+    if kind not in KIND_NAMES or lease >> LEASE_BITS:
         return f"meta {meta} is not the kind and flags of any value"
-    if kind == HASH and not hash_fields(value):
-        return "the value is not a hash: that is a msgpack map of one field or more"
-    return ""
-
-
-def hash_fields(value: bytes) -> dict[bytes, bytes]:
-    """The fields packed in the value of a hash; none if it is no such value."""
-    try:
-        return msgspec.msgpack.decode(value, type=dict[bytes, bytes])
-    except msgspec.MsgspecError:
-        return {}
+    return "" if kind == STRING else kind_problem(kind, value)
 
 
 def newcomer_problem(ring: Ring, name: str, address: str = "") -> str:

@@ -23,6 +23,8 @@ ENDINGS = frozenset((COMMIT, ABORT, RELEASE))
 INTENT_WRITES = ENDINGS | {HOLD}
 NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""
+SCRIPT = b"EVAL"
+"""The function of a step that is a Lua script (`fronts/scripts`). Without keys, its key is empty."""
 
 
 class KeyStep(Struct, frozen=True, array_like=True, gc=False):
@@ -60,7 +62,8 @@ class Transact(Wire, frozen=True, tag=35):
     @property
     def keys(self) -> list[bytes]:
         """Every key that it uses, once."""
-        keys = dict.fromkeys([step.key for step in self.steps]) | dict.fromkeys(self.watched)
+        named = [step.key for step in self.steps if step.key or step.function != SCRIPT]
+        keys = dict.fromkeys(named) | dict.fromkeys(self.watched)
         for step in self.steps:
             if step.more:
                 keys |= dict.fromkeys(step.more)

@@ -4,6 +4,7 @@ serve.py       a node from its start to its end: begin here
 loop.py        one thread: reads messages, takes a turn, sends, commits, acknowledges
 transport.py   frames over ZeroMQ. `sharing.py` and `unread.py` keep greedy and deaf clients in bounds
 strangers.py   other nodes that answer at the addresses of members
+lua/           the child process that runs scripts
 doors.py       sockets for clients of Redis and memcached
 security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises

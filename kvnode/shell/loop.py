@@ -28,6 +28,7 @@ from kvnode.protocol.types import Address, Millis
 from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
+from kvnode.shell.lua.process import LuaProcess
 from kvnode.shell.monitoring.monitor import Monitor
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.transport import POLLIN
@@ -65,6 +66,7 @@ class Loop:
         self._wake_at: Millis = 0.0
         self._doors = doors
         self._monitor = monitor
+        self._lua = LuaProcess()
         self._stop_read, self._stop_write = os.pipe()
         os.set_blocking(self._stop_write, False)
         self.failure = ""
@@ -93,11 +95,15 @@ class Loop:
                 local.deaf = behind = self._engine.behind
                 asked = doors is not None and doors.ready
                 everything = own if doors is None else [*own, *doors.descriptors()]
+                if lua := self._lua.polled:
+                    everything = [*everything, *lua]
                 ready = dict(
                     _poll(quiet if behind else everything, 0 if asked else self._patience())
                 )
                 if self._stop_read in ready:
                     break
+                if lua and ready.pop(lua[0][0], 0):
+                    self._run_scripts(readable=True)
                 heard, engine_ready = router in ready, engine_fd in ready
                 self.turn(
                     listen=heard or (not behind and bool(self._transport.sharing.queues)),
@@ -116,6 +122,8 @@ class Loop:
                 f"{self._node.id} stops, for there is a bug in kvnode: {self._bugs.write(bug)}. "
                 "Start it again: what it acknowledged is on its disk"
             )
+        finally:
+            self._lua.close()
 
     def turn(self, *, listen: bool = True, visited: bool = True, engine_ready: bool = True) -> None:
         """One turn, with what has come by the transport (`listen`) and by the front doors (`visited`).
@@ -145,11 +153,21 @@ class Loop:
         driver.turn(now, wall, self._durable, arrived)
         if gathers:
             self._engine.gather(False)
+        if self._node.scripts.due:
+            self._run_scripts(readable=False)
         self._local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
         if not listen:
             self._local.waiting_since = 0
         if self._local.events.number != self._told:
             self._tell_events()
+
+    def _run_scripts(self, *, readable: bool) -> None:
+        """Give the Lua process the node's jobs, and the node the results, for its next turn."""
+        scripts, lua = self._node.scripts, self._lua
+        for result in lua.exchange(scripts.take_jobs(), readable=readable):
+            scripts.on_result(result)
+        while lua.warnings:
+            self._local.event("script", lua.warnings.pop(0))
 
     def _arrived(self, now: Millis) -> Iterator[tuple[Address, list[Message]]]:
         """What the sockets hold. Clients that do not read, or ask for too much, are turned away."""

@@ -34,6 +34,7 @@ from kvnode.fronts.guarded import GuardedMemcached, GuardedRedis
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.scripts.requests import ScriptCache
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
@@ -230,12 +231,12 @@ def open_doors(
 ) -> Doors:
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
-    mode = MODES[node.local.settings.redis_mode]
+    mode, scripts = MODES[node.local.settings.redis_mode], ScriptCache()
     tally, security = Tally(), transport.security
     redis = GuardedRedis if security else RedisConnection
     memcached = GuardedMemcached if security else MemcachedConnection
     spoken: dict[str, Callable[[int], Connection]] = {
-        "redis": lambda number: redis(number, guide.better, mode),
+        "redis": lambda number: redis(number, guide.better, mode, scripts),
         "memcached": lambda number: memcached(number, tally, node.local.settings.max_pair_bytes),
     }
     about = About(

@@ -118,13 +118,18 @@ def fill(kv: Any, prefix: str, keys: dict[str, Any]) -> None:
 
 
 def through_doors(port: int, prefix: str, told: dict[str, Any]) -> None:
-    """Write a hash, a counter and a value with flags, where the release has doors."""
+    """Write collections, a counter and a value with flags, where the release has doors."""
     import pymemcache
     import redis
 
     with redis.Redis("127.0.0.1", port + 1_000, protocol=2) as door:
         door.hset(prefix + "hash", mapping={"f": "1", "g": "2"})
         door.incrby(prefix + "counter", 41)
+        told["collections"] = b"zadd" in door.command_list()
+        if told["collections"]:
+            door.rpush(prefix + "list", "b", "a", "b")
+            door.sadd(prefix + "set", "a", "b")
+            door.zadd(prefix + "zset", {"a": 1.5, "b": -2})
     pymemcache.Client(("127.0.0.1", port + 2_000)).set(
         prefix + "flags", b"v", flags=42, noreply=False
     )

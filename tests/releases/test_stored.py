@@ -54,7 +54,8 @@ def assert_holds(kv: Client, keys: dict[str, Any], *, expiry_ms: int = 0) -> Non
         if item.found:
             assert abs(item.expires_at - told["expires_at"]) <= expiry_ms, key
     listed = {item.key.decode("latin-1") for item in kv.scan()}
-    of_doors = {key for key in listed if key.endswith((":hash", ":counter", ":flags"))}
+    kinds = (":hash", ":list", ":set", ":zset", ":counter", ":flags")
+    of_doors = {key for key in listed if key.endswith(kinds)}
     assert listed - of_doors == {key for key, told in keys.items() if told["values"]}
 
 
@@ -134,6 +135,10 @@ def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl:
         with redis.Redis("127.0.0.1", ports[3] + REDIS_PORTS) as door:
             assert door.hgetall(prefix + "hash") == {b"f": b"1", b"g": b"2"}
             assert door.incr(prefix + "counter") == 42
+            if told.get("collections"):
+                assert door.lrange(prefix + "list", 0, -1) == [b"b", b"a", b"b"]
+                assert door.smembers(prefix + "set") == {b"a", b"b"}
+                assert door.zmscore(prefix + "zset", ["a", "b"]) == [1.5, -2]
         address = ("127.0.0.1", ports[3] + MEMCACHED_PORTS)
         with closing(pymemcache.Client(address, deserializer=lambda *got: got[1:])) as other:
             assert other.get(prefix + "flags") == (b"v", 42)

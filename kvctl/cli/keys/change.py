@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import msgspec
 import typer
@@ -23,10 +23,22 @@ from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.output import suggest
-from kvnode.protocol.limits import hash_fields
+from kvnode.protocol.redis.kinds import by_score, pack_collection
 
 if TYPE_CHECKING:
     from kvctl.client.items import Item, Sibling
+
+EDITED: dict[str, tuple[Any, str, str]] = {
+    "hash": (dict[str, str], "object whose values are text in quotes", "field"),
+    "list": (list[str], "array of text in quotes", "element"),
+    "set": (list[str], "array of text in quotes", "member"),
+    "zset": (
+        dict[str, float | Literal["inf", "-inf"]],
+        "object whose values are numbers",
+        "member",
+    ),
+}
+"""Kind -> its type as JSON, that type in words, and what it consists of."""
 
 START, MIDDLE, END = b"<<<<<<< siblings", b"=======", b">>>>>>>"
 """The lines around and between siblings in an editor."""
@@ -94,10 +106,10 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     """Change a value in $VISUAL or $EDITOR. Siblings are shown together, to be merged.
 
     Nothing is written if the text is unchanged. If somebody else has written the key meanwhile, your
-    text is kept in a file. A hash of a Redis client is edited as a JSON object.
+    text is kept in a file. A hash, list, set or sorted set of a Redis client is edited as JSON.
     """
     item = ctl.client().fetch(key_bytes(key), mode=key_mode(mode))
-    as_json = hash_as_json(item)
+    as_json = collection_as_json(item)
     before = as_json or editable(item.siblings)
     draft = Path(tempfile.mkdtemp(prefix="kvctl-edit-")) / "value"
     draft.write_bytes(before)
@@ -108,7 +120,8 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
             return ctl.note("unchanged: nothing was written")
         if any(line.startswith((START, END)) for line in after.splitlines()):
             raise Conflict("the text still has the marks between siblings: leave one value")
-        value = item.changed_to(hash_from_json(after) if as_json else after)
+        packed = collection_from_json(after, item.siblings[0].kind) if as_json else after
+        value = item.changed_to(packed)
         written = ctl.writer().put(item.key, value, if_match=item.context, mode=mode, story=True)
     except KvError as error:
         error.hint = f"your text is in {draft}"
@@ -119,26 +132,35 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     return show_receipt(ctl, "put", written, judged=True)
 
 
-def hash_as_json(item: Item) -> bytes:
-    """The fields of a hash as a JSON object. Empty for another value, or if a field is no text."""
-    if len(item.siblings) != 1 or not item.is_hash:
+def collection_as_json(item: Item) -> bytes:
+    """A hash, list, set or sorted set as JSON. Empty for another value, or if a part is no text."""
+    from kvctl.render.collections import as_json
+
+    if len(item.siblings) != 1:
         return b""
     try:
-        fields = {k.decode(): v.decode() for k, v in hash_fields(item.siblings[0].value).items()}
+        text = as_json(item.siblings[0].value, item.siblings[0].meta, "strict")
     except UnicodeDecodeError:
         return b""
-    return msgspec.json.format(msgspec.json.encode(fields)) + b"\n"
+    return text and msgspec.json.format(text) + b"\n"
 
 
-def hash_from_json(text: bytes) -> bytes:
-    """The packed hash with the fields of this JSON object. Raises `Invalid`."""
+def collection_from_json(text: bytes, kind: str) -> bytes:
+    """The packed collection of this kind that a JSON text shows. Raises `Invalid`."""
+    form, rule, part = EDITED[kind]
     try:
-        fields = msgspec.json.decode(text, type=dict[str, str])
+        found = msgspec.json.decode(text, type=form)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise Invalid(f"a hash is a JSON object whose values are text in quotes: {error}") from None
-    if not fields:
-        raise Invalid("a hash has at least one field: delete the key instead")
-    return msgspec.msgpack.encode({k.encode(): v.encode() for k, v in fields.items()})
+        raise Invalid(f"a {kind} is a JSON {rule}: {error}") from None
+    if not found:
+        raise Invalid(f"a {kind} has at least one {part}: delete the key instead")
+    if kind == "hash":
+        return pack_collection({k.encode(): v.encode() for k, v in found.items()})
+    if kind == "zset":
+        return pack_collection(by_score({k.encode(): float(v) for k, v in found.items()}))
+    return pack_collection(
+        [each.encode() for each in (dict.fromkeys(found) if kind == "set" else found)]
+    )
 
 
 def editable(siblings: tuple[Sibling, ...]) -> bytes:

@@ -22,7 +22,8 @@ from kvctl.client.requests import key_bytes
 from kvnode import config
 from kvnode.config.tomlfile import nearest
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.types import FLAG_BITS, HASH, LEASE_BITS, STRING, pack_meta
+from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.types import FLAG_BITS, LEASE_BITS, pack_meta
 
 LINE_CHARS_MAX = 6 * config.FRAME_BYTES_MAX + 1024 * 1024
 """No export has a longer line: a key's values fit into one frame, and a byte takes at most six
@@ -34,7 +35,7 @@ EXCERPT = 60
 VALUE_FIELDS = ("value", "encoding", "expires_at", "kind", "flags", "lease")
 COLUMNS = ("key", "key_encoding", "db", "register", *VALUE_FIELDS)
 FIELDS = (*COLUMNS, "siblings", "beside")
-KINDS = {"string": STRING, "hash": HASH}
+KINDS = {name: kind for kind, name in KIND_NAMES.items()}
 _TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _SECONDS, _MILLISECONDS = (1e9, 1e11), (1e12, 1e14)
 """Unix times from 2001 to 5138 in either unit. The ranges lie apart, so a number tells its unit."""
@@ -180,7 +181,7 @@ def _value(fields: Mapping[str, object]) -> Sibling:
     value = _bytes(given if isinstance(given, str) else _as_json(given), encoding, "value")
     kind = "string" if fields.get("kind") is None else str(fields["kind"]).lower()
     if kind not in KINDS:
-        raise Invalid(f"kind must be {' or '.join(KINDS)}, not {excerpt(kind)!r}")
+        raise Invalid(f"kind must be one of {', '.join(KINDS)}, not {excerpt(kind)!r}")
     flags, lease = _bits(fields, "flags", FLAG_BITS), _bits(fields, "lease", LEASE_BITS)
     meta = pack_meta(KINDS[kind], flags, lease)
     if problem := meta and meta_problem(value, meta):

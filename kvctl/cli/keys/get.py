@@ -19,7 +19,7 @@ from kvctl.client.items import NotFound
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
-    from kvctl.client.items import Item
+    from kvctl.client.items import Item, Sibling
 
 
 class Reading(NamedTuple):
@@ -65,11 +65,22 @@ def show_value(ctl: Ctl, key: str, how: Reading) -> None:
 
         ctl.show(get_view(item))
     elif not ctl.wants_story:
-        if item.is_hash:
-            ctl.note(
-                suggest("a hash of a Redis client: redis-cli hgetall {} shows its fields", item.key)
-            )
-        print_values([sibling.value for sibling in item.siblings], raw=how.raw)
+        print_values([printed(ctl, item, value, how) for value in item.siblings], raw=how.raw)
+
+
+def printed(ctl: Ctl, item: Item, value: Sibling, how: Reading) -> bytes:
+    """A value as `get` prints it. Programs get the packed bytes of a hash, and with `--raw` of all."""
+    if value.kind == "string":
+        return value.value
+    if value.is_hash and (how.raw or not sys.stdout.isatty()):
+        ctl.note(
+            suggest("a hash of a Redis client: redis-cli hgetall {} shows its fields", item.key)
+        )
+        return value.value
+    from kvctl.render.collections import as_json
+
+    ctl.note(f"a {value.kind} of a Redis client, {'packed' if how.raw else 'as JSON'}")
+    return value.value if how.raw else as_json(value.value, value.meta)
 
 
 def note_strays(ctl: Ctl, item: Item, how: Reading) -> None:

@@ -33,6 +33,7 @@ from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Cell, Line, clean, fit, text_of, tone_of, width_of, wrapped
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show, utc
+from kvctl.render.collections import as_json, readable
 from kvctl.render.dots import DotNames, dots_in, seen_by
 from kvctl.render.explain import dot_names, explain_view, record_of, replaced, state_of
 from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines
@@ -178,7 +179,8 @@ class KeyPage(QuestionPage[KeyDetails]):
         """Return the values that the read found, the oldest first."""
         if isinstance(self.answer, str) or self.answer.item is None:
             return []
-        return [v.value.decode("utf-8", "replace") for v in self.answer.item.siblings]
+        values = [as_json(v.value, v.meta) or v.value for v in self.answer.item.siblings]
+        return [value.decode("utf-8", "replace") for value in values]
 
     @work
     async def action_delete(self) -> None:
@@ -306,7 +308,8 @@ def version_lines(
     elif expired(version, wall_ms):
         lines.append((("  (expired)", "warn"),))
     else:
-        parts = chopped(show(version.value[: width * VALUE_LINES * 4]), width - 2)
+        text = readable(version.value, version.meta)
+        parts = chopped(show(text[: width * VALUE_LINES * 4]), width - 2)
         lines += [(f"  {part}",) for part in parts[:VALUE_LINES]]
         if len(parts) > VALUE_LINES:
             lines.append(((f"  … {len(version.value):,} bytes", "dim"),))

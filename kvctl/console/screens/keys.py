@@ -31,6 +31,7 @@ from kvctl.console.widgets.prompt import Prompt
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.output import show, utc
+from kvctl.render.collections import readable
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import time_to_wall
 
@@ -202,8 +203,9 @@ def value_lines(item: Item, width: int) -> list[Line]:
     for value in values:
         if not item.register:
             lines.append(((f"written {utc(time_to_wall(value.time)) or '-'}", "dim"),))
-        lines += [(part,) for part in chopped(show(value.value[:VALUE_BYTES]), width)]
-        if len(value.value) > VALUE_BYTES:
+        text = readable(value.value, value.meta)
+        lines += [(part,) for part in chopped(show(text[:VALUE_BYTES]), width)]
+        if len(text) > VALUE_BYTES:
             lines.append(((f"… {len(value.value):,} bytes in all", "dim"),))
         lines.append(())
     return lines
@@ -212,7 +214,8 @@ def value_lines(item: Item, width: int) -> list[Line]:
 def row_of(view: ClusterView, item: Item) -> table.Row:
     """Return the table row of a key."""
     values = item.siblings
-    shown = " | ".join(show(v.value[:VALUE_CHARS]) or "(empty)" for v in values) or "(deleted)"
+    texts = [readable(v.value, v.meta) for v in values]
+    shown = " | ".join(show(text[:VALUE_CHARS]) or "(empty)" for text in texts) or "(deleted)"
     part, owners = "-", "-"
     if view.ring is not None:
         at = partition_of(item.key, view.ring.q)

@@ -12,6 +12,10 @@ comes back decided by consensus. docs/redis.md and docs/memcached.md have the me
     expiry.py     EXPIRE, TTL, PERSIST, and the options that set a time to live
     keys.py       DEL, EXISTS, TYPE, OBJECT
     hashes.py     HSET, HGET and their relatives: a hash is one value
+    lists.py, sets.py, zsets.py   the same for lists, sets and sorted sets
+    collection.py what those four share: unpacking, ranges, scans, random picks
+    combining.py  LMOVE, SUNION, ZINTERSTORE and the like, on several collections
+    evaluation.py scripts: jobs for the Lua process, and the write of what one has made
     memcached.py  the commands of memcached, with client flags and cas
     several.py    RENAME, COPY and MSETNX, where one key depends on another
     together.py   several commands on one key as one: MULTI, EXEC and WATCH
@@ -26,7 +30,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions import bits, expiry, hashes, keys, memcached, several, strings, together
+from kvnode.core.functions import (
+    bits,
+    evaluation,
+    expiry,
+    hashes,
+    keys,
+    lists,
+    memcached,
+    sets,
+    several,
+    strings,
+    together,
+    zsets,
+)
 from kvnode.core.functions.content import (
     GONE,
     HASH,
@@ -75,7 +92,11 @@ _SINGLE: dict[bytes, Function] = {
     **expiry.FUNCTIONS,
     **keys.FUNCTIONS,
     **hashes.FUNCTIONS,
+    **lists.FUNCTIONS,
+    **sets.FUNCTIONS,
+    **zsets.FUNCTIONS,
     **several.SINGLE,
+    **evaluation.FUNCTIONS,
     **{name: memcached.FUNCTIONS[name] for name in memcached.VERSIONLESS},
 }
 FUNCTIONS: dict[bytes, Function] = {

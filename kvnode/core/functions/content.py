@@ -47,8 +47,25 @@ class Pairs(Struct, frozen=True, tag="pairs"):
     items: tuple[tuple[Reply, Reply], ...]
 
 
+class Rows(Struct, frozen=True, tag="rows"):
+    """Members with their scores: an array of pairs in RESP3, a flat array in RESP2."""
+
+    items: tuple[tuple[Reply, Reply], ...]
+
+
+class Unordered(Struct, frozen=True, tag="set"):
+    """Members of a set: a set in RESP3, an array in RESP2."""
+
+    items: tuple[Reply, ...]
+
+
+class NullArray(Struct, frozen=True, tag="null"):
+    """Null in place of an array, which RESP2 spells otherwise than null in place of a string."""
+
+
 Reply: TypeAlias = (
-    "bool | int | float | bytes | Simple | Problem | Pairs | tuple[Reply, ...] | None"
+    "bool | int | float | bytes | Simple | Problem | Pairs | Rows | Unordered | NullArray "
+    "| tuple[Reply, ...] | None"
 )
 """What a client is told: every protocol can print each of these, and there are no others."""
 
@@ -81,6 +98,7 @@ Function: TypeAlias = Callable[[Content, Sequence[bytes], int], Outcome]
 """Content, arguments without the key, and wall milliseconds -> outcome."""
 
 OK = Simple("OK")
+NO_ARRAY = NullArray()
 GONE = Content(None)
 """Written to delete a key."""
 

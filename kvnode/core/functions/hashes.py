@@ -9,51 +9,38 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import msgspec
-
 from kvnode import config
+from kvnode.core.functions.collection import (
+    TOO_MANY,
+    holding,
+    pick_options,
+    picked,
+    scanned,
+    unpacked,
+)
 from kvnode.core.functions.content import (
-    GONE,
     HASH,
     OK,
-    SYNTAX,
-    WRONG_TYPE,
     Content,
     Function,
     Outcome,
     Pairs,
     Problem,
     Refused,
+    Rows,
     commands,
     wrong_number,
 )
-from kvnode.core.functions.numbers import added, cursor_in, integer, real, real_sum
-from kvnode.core.functions.patterns import matches
+from kvnode.core.functions.numbers import added, integer, real, real_sum
 
-UNREADABLE = Problem("ERR the hash in this key is damaged")
 NOT_AN_INTEGER = Problem("ERR hash value is not an integer")
 NOT_A_FLOAT = Problem("ERR hash value is not a float")
 INFINITE = Problem("ERR value is NaN or Infinity")
 
-_encode = msgspec.msgpack.Encoder().encode
-_decoder = msgspec.msgpack.Decoder(dict[bytes, bytes])
-
 
 def fields(content: Content) -> dict[bytes, bytes]:
     """The fields of a hash; none if there is no value."""
-    if content.value is None:
-        return {}
-    if content.kind != HASH:
-        raise Refused(WRONG_TYPE)
-    try:
-        return _decoder.decode(content.value)
-    except msgspec.MsgspecError as error:
-        raise Refused(UNREADABLE) from error
-
-
-def _holding(content: Content, held: dict[bytes, bytes]) -> Content:
-    """The content with these fields. Its time to live stays."""
-    return content._replace(value=_encode(held), kind=HASH) if held else GONE
+    return unpacked(content, HASH) or {}
 
 
 # ---- reading -----------------------------------------------------------------------------------
@@ -105,25 +92,25 @@ def hstrlen(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def hscan(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HSCAN: a hash is small, so all fields come at once and the next cursor is always 0."""
-    cursor_in(args[0])
+    held: dict[bytes, bytes] = {}
+
+    def names() -> dict[bytes, bytes]:
+        held.update(fields(content))
+        return held
+
+    return Outcome(scanned(args, names, lambda name: (name, held[name])))
+
+
+def hrandfield(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """HRANDFIELD, behind a seed."""
+    count, with_values = pick_options(args[1:], b"WITHVALUES") if args[1:] else (1, False)
     held = fields(content)
-    if not held:
-        return Outcome((b"0", ()))
-    pattern = b"*"
-    rest = iter(args[1:])
-    for word in rest:
-        value = next(rest, None)
-        if value is None:
-            raise Refused(SYNTAX)
-        match word.upper():
-            case b"COUNT" if integer(value) >= 1:
-                continue
-            case b"MATCH":
-                pattern = value
-            case _:
-                raise Refused(SYNTAX)
-    found = (pair for pair in held.items() if matches(pattern, pair[0]))
-    return Outcome((b"0", tuple(text for pair in found for text in pair)))
+    found = picked(held, count, args[0], now)
+    if not args[1:]:
+        return Outcome(next(iter(found), None))
+    if with_values and sum(len(held[name]) for name in found) > config.PICKED_BYTES_MAX:
+        raise Refused(TOO_MANY)
+    return Outcome(Rows(tuple((n, held[n]) for n in found)) if with_values else tuple(found))
 
 
 # ---- writing -----------------------------------------------------------------------------------
@@ -134,7 +121,7 @@ def _set(content: Content, pairs: Sequence[bytes]) -> tuple[int, Content]:
     held = fields(content)
     before = len(held)
     held.update(zip(pairs[::2], pairs[1::2], strict=True))
-    return len(held) - before, _holding(content, held)
+    return len(held) - before, holding(content, HASH, held)
 
 
 def hset(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -160,7 +147,7 @@ def hdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HDEL: the reply counts the fields that were there."""
     held = fields(content)
     gone = [held.pop(name) for name in args if name in held]
-    return Outcome(len(gone), _holding(content, held) if gone else None)
+    return Outcome(len(gone), holding(content, HASH, held) if gone else None)
 
 
 def hincrby(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -190,6 +177,7 @@ FUNCTIONS: dict[bytes, Function] = commands(
         "hexists": hexists,
         "hstrlen": hstrlen,
         "hscan": hscan,
+        "hrandfield": hrandfield,
         "hset": hset,
         "hmset": hmset,
         "hsetnx": hsetnx,

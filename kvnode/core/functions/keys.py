@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvnode.core.functions.collection import unpacked
 from kvnode.core.functions.content import (
     GONE,
     HASH,
@@ -21,11 +22,14 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.hashes import fields
 from kvnode.core.functions.numbers import is_integer
+from kvnode.protocol.redis.kinds import KIND_NAMES, LIST, SET, ZSET
 
 EMBEDDED_BYTES = 44
 """Longest string that Redis calls `embstr`."""
 LISTPACK_FIELDS, LISTPACK_BYTES = 512, 64
 """Most fields of a hash that Redis calls `listpack`, and their longest name or value."""
+LISTPACK_MEMBERS, LISTPACK_LIST_BYTES = 128, 8_192
+"""The same for the members of a set or sorted set, and for the bytes of a list."""
 
 NO_FREQUENCY = Problem(
     "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
@@ -47,7 +51,7 @@ def type_of(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """TYPE."""
     if content.value is None:
         return Outcome(Simple("none"))
-    return Outcome(Simple("hash" if content.kind == HASH else "string"))
+    return Outcome(Simple(KIND_NAMES.get(content.kind, "unknown")))
 
 
 def describe(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -73,6 +77,18 @@ def _encoding(content: Content, value: bytes) -> bytes:
         held = fields(content)
         small = all(len(text) <= LISTPACK_BYTES for pair in held.items() for text in pair)
         return b"listpack" if small and len(held) <= LISTPACK_FIELDS else b"hashtable"
+    if content.kind == LIST:
+        return b"listpack" if len(value) <= LISTPACK_LIST_BYTES else b"quicklist"
+    if content.kind in (SET, ZSET):
+        members = unpacked(content, content.kind)
+        if (
+            content.kind == SET
+            and len(members) <= LISTPACK_FIELDS
+            and all(map(is_integer, members))
+        ):
+            return b"intset"
+        small = len(members) <= LISTPACK_MEMBERS and max(map(len, members)) <= LISTPACK_BYTES
+        return b"listpack" if small else b"hashtable" if content.kind == SET else b"skiplist"
     if is_integer(value):
         return b"int"
     return b"embstr" if len(value) <= EMBEDDED_BYTES else b"raw"

@@ -29,6 +29,7 @@ from kvnode.core.functions.content import (
     Simple,
     table,
 )
+from kvnode.protocol.redis.kinds import KIND_NAMES
 
 MONTH_S = 30 * 24 * 60 * 60
 """Up to this an expiry counts from now; a greater one is a date in seconds since 1970."""
@@ -47,7 +48,6 @@ BAD_LINE = Problem("CLIENT_ERROR bad command line format")
 BAD_EXPIRY = Problem("CLIENT_ERROR invalid exptime argument")
 BAD_DELTA = Problem("CLIENT_ERROR invalid numeric delta argument")
 NO_NUMBER = Problem("CLIENT_ERROR cannot increment or decrement non-numeric value")
-IS_A_HASH = Problem("SERVER_ERROR this key holds a hash of a Redis client")
 
 _SIGNED = re.compile(rb"[+-]?[0-9]{1,19}")
 _UNSIGNED = re.compile(rb"\s*\+?([0-9]{1,20})(?![^\s])")
@@ -79,9 +79,10 @@ def moment(text: bytes, now: int) -> int:
 
 
 def held(content: Content) -> bytes | None:
-    """The value, unless it is a hash."""
+    """The value, if it is a string."""
     if content.kind != STRING:
-        raise Refused(IS_A_HASH)
+        kind = KIND_NAMES.get(content.kind)
+        raise Refused(Problem(f"SERVER_ERROR this key holds a {kind} of a Redis client"))
     return content.value
 
 

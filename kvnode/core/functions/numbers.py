@@ -1,12 +1,13 @@
 """Numbers as Redis reads and prints them.
 
 Promises: a text is accepted exactly when Redis accepts it, and sums of floats are printed with the
-same digits. Never: uses a float of this machine: Redis computes with 64 bits of mantissa, Python's
-floats have 53.
+same digits. Never: uses a float of this machine for INCRBYFLOAT: Redis computes that with 64 bits of
+mantissa, Python's floats have 53. Scores have 53 in both.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from decimal import Decimal
 from fractions import Fraction
@@ -115,3 +116,36 @@ def real_sum(number: Fraction | None, amount: Fraction | None) -> bytes:
     digits = str(Decimal(round(abs(total) * 10**DIGITS))).rjust(DIGITS + 1, "0")
     text = f"{digits[:-DIGITS]}.{digits[-DIGITS:]}".rstrip("0").rstrip(".")
     return (f"-{text}" if total < 0 and text != "0" else text).encode()
+
+
+def double(text: bytes, problem: Problem = NOT_A_FLOAT, *, lax: bool = False) -> float:
+    """A score. lax: as the end of a range, which may be empty, follow spaces, or overflow."""
+    if lax:
+        text = text.lstrip() if text else b"0"
+    if _INFINITY.fullmatch(text):
+        return float(text)
+    if match := _DECIMAL.fullmatch(text):
+        number = float(text)
+    elif match := _HEX.fullmatch(text):
+        try:
+            number = float.fromhex(text.decode())
+        except OverflowError:
+            number = -math.inf if text.startswith(b"-") else math.inf
+    else:
+        raise Refused(problem)
+    if not lax and (math.isinf(number) or (not number and (match[1] + match[2]).strip(b"0"))):
+        raise Refused(problem)
+    return number
+
+
+def double_text(number: float) -> bytes:
+    """A score as Redis 7.2 prints it: the fewest digits that tell it from all others."""
+    if not math.isfinite(number):
+        return repr(number).encode()
+    if number.is_integer() and abs(number) <= 1 << 62:
+        return b"%.0f" % number
+    exact = Decimal(repr(number)).normalize()
+    _, digits, shift = exact.as_tuple()
+    power = abs(exact.adjusted())
+    plain = power < len(digits) + 7 if int(shift) >= 0 else int(shift) > -7 or power < 4
+    return format(exact, "f" if plain or 1 <= abs(number) < 1e16 else "e").encode()

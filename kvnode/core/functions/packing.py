@@ -10,7 +10,16 @@ from typing import Any
 
 import msgspec
 
-from kvnode.core.functions.content import OK, Pairs, Problem, Reply, Simple
+from kvnode.core.functions.content import (
+    NO_ARRAY,
+    OK,
+    Pairs,
+    Problem,
+    Reply,
+    Rows,
+    Simple,
+    Unordered,
+)
 
 UNREADABLE = Problem("ERR the answer of another node cannot be read")
 
@@ -40,5 +49,10 @@ def _typed(plain: Any) -> Reply:
             return Simple(plain["text"])
         case "problem":
             return Problem(plain["text"])
-        case _:
-            return Pairs(tuple((_typed(key), _typed(value)) for key, value in plain["items"]))
+        case "set":
+            return Unordered(tuple(map(_typed, plain["items"])))
+        case "null":
+            return NO_ARRAY
+        case other:
+            pairs = tuple((_typed(key), _typed(value)) for key, value in plain["items"])
+            return Rows(pairs) if other == "rows" else Pairs(pairs)

@@ -7,7 +7,10 @@ reads all its keys by `kv:read`, calls `run`, and writes what has changed (`core
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import Protocol
 
+from kvnode.core.functions import combining
+from kvnode.core.functions.combining import Changes, Command
 from kvnode.core.functions.content import (
     GONE,
     NOT_AN_INTEGER,
@@ -17,21 +20,15 @@ from kvnode.core.functions.content import (
     Function,
     Outcome,
     Problem,
+    Refused,
     Reply,
     table,
 )
 from kvnode.core.functions.numbers import integer
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS, pack_meta
 
 NO_KEY = Problem("ERR no such key")
-
-Changes = dict[bytes, Content]
-Command = Callable[
-    [Sequence[bytes], Sequence[bytes], Mapping[bytes, Content]], tuple[Reply, Changes]
-]
-"""Its keys, its other arguments, and what all keys hold -> the reply, and what is written."""
 
 
 def _rename(done: Reply, *, replaces: bool) -> Command:
@@ -74,20 +71,37 @@ FUNCTIONS: dict[bytes, Command] = {
     b"RENAMENX": _rename(1, replaces=False),
     b"COPY": copy,
     b"MSETNX": msetnx,
+    **combining.FUNCTIONS,
 }
 
 
+class KeyedStep(Protocol):
+    """A step of a transaction, or a run of a front door."""
+
+    @property
+    def key(self) -> bytes: ...
+    @property
+    def function(self) -> bytes: ...
+    @property
+    def args(self) -> tuple[bytes, ...]: ...
+    @property
+    def more(self) -> tuple[bytes, ...]: ...
+
+
 def run(
-    steps: Sequence[KeyStep],
+    steps: Sequence[KeyedStep],
     contents: Mapping[bytes, Content],
-    single: Callable[[KeyStep, Content], Outcome],
+    single: Callable[[KeyedStep, Content], Outcome],
 ) -> tuple[tuple[Reply, ...], Changes]:
     """The replies of all steps, and what they write. single: carries out a step on one key."""
     held, replies = dict(contents), []
     changed: Changes = {}
     for step in steps:
         if step.function in FUNCTIONS:
-            reply, changes = FUNCTIONS[step.function]((step.key, *step.more), step.args, held)
+            try:
+                reply, changes = FUNCTIONS[step.function]((step.key, *step.more), step.args, held)
+            except Refused as refused:
+                reply, changes = refused.problem, {}
         else:
             reply, after = single(step, held[step.key])
             changes = {} if after is None else {step.key: after}

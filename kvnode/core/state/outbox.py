@@ -146,6 +146,10 @@ class Outbox:
         """Call `act(what)` once everything written so far is durable."""
         self._dues.append((act, what))
 
+    def soon(self, act: Callable[[T], object], what: T) -> None:
+        """Call `act(what)` when the next turn begins."""
+        self._ripe.append((act, what))
+
     def reply(self, to: Address, message: Message, *, volatile: bool) -> None:
         """An ack if it shows a write that is not durable yet, else a send."""
         if volatile:

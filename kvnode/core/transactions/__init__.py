@@ -5,6 +5,7 @@ on disk: if it dies, whoever meets one of its intents finishes or aborts the tra
 
 locking.py       the protocol of writes: hold, commit, release. Read this first
 snapshots.py     transactions that only read, and the locked rows of a scan
+scripts.py       transactions with Lua scripts: a queue for each set of keys
 coordinator.py   lets transactions in, and answers their clients
 tasks.py         runs a protocol that is written as a generator of requests
 """

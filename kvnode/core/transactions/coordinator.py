@@ -7,6 +7,7 @@ of scans, this node's answers to its own requests, ticks.
     only reads      two equal readings (`snapshots.py`); if the keys keep changing, as the last row
     one key         one function, in one round
     several keys    locks (`locking.py`)
+    a script        `scripts.py`
 """
 
 from __future__ import annotations
@@ -19,11 +20,12 @@ from kvnode import config
 from kvnode.core.functions import READS, Reply, several
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
-from kvnode.core.transactions.locking import Attempt, IntentWrites, commands_by_key, reply_of
+from kvnode.core.transactions.locking import Finish, IntentWrites, commands_by_key, lock, reply_of
+from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.protocol.messages import Error, Failed, Get, Put, Scanned, Written
-from kvnode.protocol.transactions import RELEASE, Transact, transaction_problem
+from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
 
 
@@ -45,6 +47,7 @@ class Transactions:
         """Keys whose intents are being settled. Invariant: a task runs for each."""
         self._finishing: set[int] = set()
         """Ids of the committed transactions whose keys this node releases."""
+        self.scripts = Scripts(local, self.tasks, self._finishing, self._answer)
 
     def on_transact(self, client: Address, ask: Transact) -> None:
         """Begin a transaction, or refuse it before it leaves a trace."""
@@ -55,8 +58,12 @@ class Transactions:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif len(self.tasks) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
-        else:
+        elif all(step.function != SCRIPT for step in ask.steps):
             return self.tasks.start(self._transact(client, ask, keys))
+        elif self.scripts.waiting >= config.SCRIPTS_WAITING_MAX:
+            refusal = Error.OVERLOADED, f"{config.SCRIPTS_WAITING_MAX} scripts wait here"
+        else:
+            return self.scripts.begin(client, ask, keys)
         return self._answer(client, ask.rid, Failed(0, 0, *refusal))
 
     def _transact(self, client: Address, ask: Transact, keys: list[bytes]) -> Steps[None]:
@@ -78,29 +85,8 @@ class Transactions:
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
             (answer,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
             return self._answer(client, ask.rid, reply_of(answer))
-        return (yield from self._locked(client, ask, keys, deadline))
-
-    def _locked(
-        self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis
-    ) -> Steps[None]:
-        local = self._local
-        wait = int(config.INTENT_WAIT_MS + config.INTENT_WAIT_MS_PER_KEY * len(keys))
-        intent = Intent(0, local.cluster_wall << 16 | local.rng.getrandbits(16), min(keys), wait)
-        for left in reversed(range(1 if ask.pipelined else config.TRANSACTION_TRIES)):
-            intent = replace(intent, id=local.rng.getrandbits(63))
-            attempt = Attempt(local, IntentWrites(local, self._rids, intent), ask, deadline)
-            result = yield from attempt.run()
-            outcome = "committed" if isinstance(result, tuple) else "aborted"
-            local.counters["transactions_" + outcome] += 1
-            passing = isinstance(result, Failed) and result.error == Error.OVERLOADED
-            again = passing and left > 0 and local.now < deadline
-            if not again:
-                self._answer(client, ask.rid, result)
-            self._finishing.add(intent.id)
-            yield from attempt.end()
-            self._finishing.discard(intent.id)
-            if not again:
-                return
+        finish = Finish(lambda result: self._answer(client, ask.rid, result), self._finishing)
+        return (yield from lock(local, self._rids, ask, deadline, finish))
 
     def _answer(self, client: Address, rid: int, result: Reply | Failed) -> None:
         epoch = self._local.routes.epoch
@@ -160,4 +146,5 @@ class Transactions:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.tasks.check_invariants()
+        self.scripts.check_invariants()
         assert len(self._settling) <= len(self.tasks), f"nothing settles {self._settling}"

@@ -15,19 +15,22 @@ committed, they take steps 4 and 5. Otherwise the transaction can never commit, 
 Why this order. An intent whose first key has none is taken for aborted. That is true only because the
 first key is held before any other, is released after all others, and is never held twice under one id.
 
-Where a value goes from one key to another (RENAME), the holds only read. The coordinator computes the
-new values, and holds the changed keys again with them. That of the first key goes with the commit.
+Where a value goes from one key to another (RENAME, a script), the holds only read. The coordinator
+computes the new values, and holds the changed keys again with them. That of the first key goes
+with the commit.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import Problem, Reply, apply, pack_step, several
+from kvnode.core.functions import Content, Problem, Reply, apply, pack_step, several
+from kvnode.core.functions.combining import Changes
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
@@ -39,6 +42,9 @@ from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
 _pack = msgspec.msgpack.Encoder().encode
 _READ = pack_step(b"kv:read", ())
 ABORTED = Failed(0, 0, Error.OVERLOADED, "other clients kept using the keys of this transaction")
+
+Evaluate: TypeAlias = "Callable[[Mapping[bytes, Content]], Steps[tuple[Reply, Changes] | Failed]]"
+"""What the locked keys hold -> the replies of a transaction with scripts, and what it writes."""
 
 
 class IntentWrites:
@@ -111,10 +117,10 @@ class Attempt:
         self._committed: bool | None = False
         """None if nobody knows."""
 
-    def run(self) -> Steps[Reply | Failed]:
+    def run(self, evaluate: Evaluate | None) -> Steps[Reply | Failed]:
         """Steps 1 to 3. Ends with the replies, with null or a problem of a hold, or with a failure."""
         ask, first = self._ask, self._first
-        crosses = any(step.function in several.FUNCTIONS for step in ask.steps)
+        crosses = evaluate or any(step.function in several.FUNCTIONS for step in ask.steps)
         if crosses:
             commands = {key: [ask.watched.get(key, b""), _READ] for key in (first, *self._others)}
         else:
@@ -126,10 +132,19 @@ class Attempt:
             rest = {key: iter(replies) for key, replies in self._told.items()}
             return (yield from self._commit(tuple(next(rest[s.key]) for s in ask.steps), []))
         contents = {key: several.content_in(told[0]) for key, told in self._told.items()}
-        wall = self._local.cluster_wall
-        replies, changed = several.run(
-            ask.steps, contents, lambda step, held: apply(step.function, step.args, held, wall)
-        )
+        replies: Reply
+        if evaluate is None:
+            wall = self._local.cluster_wall
+            replies, changed = several.run(
+                ask.steps, contents, lambda step, held: apply(step.function, step.args, held, wall)
+            )
+        else:
+            began = self._local.now
+            evaluated = yield from evaluate(contents)
+            if isinstance(evaluated, Failed):
+                return evaluated
+            replies, changed = evaluated
+            self._deadline += self._local.now - began  # scripts have a limit of their own
         commands = {key: [b"", pack_step(*several.writing(new))] for key, new in changed.items()}
         last = commands.pop(first, [])
         if (stop := (yield from self._hold(commands))) != ():
@@ -178,3 +193,41 @@ class Attempt:
             yield from self._writes.release(self._others)
         elif self._committed is not None:
             yield from self._writes.drop(self._held)
+
+
+class Finish(NamedTuple):
+    """What `lock` does with its outcome."""
+
+    answer: Callable[[Reply | Failed], None]
+    """Tells the client, before the keys are released."""
+    finishing: set[int]
+    """Has the id of an attempt while its keys are released."""
+
+
+def lock(
+    local: Local,
+    rids: Asker,
+    ask: Transact,
+    deadline: Millis,
+    finish: Finish,
+    evaluate: Evaluate | None = None,
+) -> Steps[None]:
+    """Carry out a transaction by locks. One that others abort begins again, with its old age."""
+    keys = ask.keys
+    wait = int(config.INTENT_WAIT_MS + config.INTENT_WAIT_MS_PER_KEY * len(keys))
+    intent = Intent(0, local.cluster_wall << 16 | local.rng.getrandbits(16), min(keys), wait)
+    for left in reversed(range(1 if ask.pipelined else config.TRANSACTION_TRIES)):
+        intent = replace(intent, id=local.rng.getrandbits(63))
+        attempt = Attempt(local, IntentWrites(local, rids, intent), ask, deadline)
+        result = yield from attempt.run(evaluate)
+        outcome = "committed" if isinstance(result, tuple) else "aborted"
+        local.counters["transactions_" + outcome] += 1
+        passing = isinstance(result, Failed) and result.error == Error.OVERLOADED
+        again = passing and left > 0 and local.now < deadline
+        if not again:
+            finish.answer(result)
+        finish.finishing.add(intent.id)
+        yield from attempt.end()
+        finish.finishing.discard(intent.id)
+        if not again:
+            return

@@ -14,13 +14,14 @@ from typing import TypeAlias, TypeVar
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
 from kvnode.protocol.types import Millis
 
 T = TypeVar("T")
-Outcome: TypeAlias = Got | Written | Failed
-Steps: TypeAlias = Generator[list[Get] | list[Put], list[Outcome], T]
+Outcome: TypeAlias = Got | Written | Failed | ScriptResult
+Steps: TypeAlias = Generator[list[Get] | list[Put] | list[ScriptJob], list[Outcome], T]
 """A protocol that ends with a `T`."""
 
 
@@ -28,7 +29,7 @@ class Task(Struct, eq=False):
     """A protocol under way."""
 
     steps: Steps[None]
-    asks: list[Get] | list[Put] = []
+    asks: list[Get] | list[Put] | list[ScriptJob] = []
     answers: dict[int, Outcome] = {}
     """Request id -> its answer. Invariant: between turns one is missing of those that were sent."""
     sent: int = 0
@@ -47,6 +48,8 @@ class Tasks:
         self.rids = local.questions.asker()
         self._tasks: dict[Task, None] = {}
         self._asked: dict[int, Task] = {}
+        self.jobs: list[ScriptJob] = []
+        """Requests for the Lua process, until the shell takes them."""
 
     def __len__(self) -> int:
         return len(self._tasks)
@@ -73,7 +76,10 @@ class Tasks:
         task.given_up = self._local.now + 2 * config.BALLOT_LIFE_MS
         for ask in asks:
             self._asked[ask.rid] = task
-            self._request(ask)
+            if isinstance(ask, ScriptJob):
+                self.jobs.append(ask)
+            else:
+                self._request(ask)
 
     def on_answer(self, answer: Outcome) -> None:
         """This node answers one of its own requests."""

@@ -2,4 +2,5 @@
 
 commands.py   the table of commands: arguments, keys, and whether each writes
 databases.py  databases 0 to 15, as ranges of stored keys
+kinds.py      how hashes, lists, sets and sorted sets are packed into one value
 """

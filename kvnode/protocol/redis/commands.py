@@ -111,6 +111,82 @@ hdel         -3 write,fast     1  1 1 hash        Deletes fields
 hincrby       4 write,fast     1  1 1 hash        Adds a number to a field
 hincrbyfloat  4 write,fast     1  1 1 hash        Adds a number with a fraction to a field
 hscan        -3 readonly       1  1 1 hash        The fields that match a pattern
+hrandfield   -2 readonly,random 1 1 1 hash        Some fields at random
+lpush        -3 write,fast     1  1 1 list        Adds elements at the head
+rpush        -3 write,fast     1  1 1 list        Adds elements at the tail
+lpushx       -3 write,fast     1  1 1 list        Adds elements at the head of a list that exists
+rpushx       -3 write,fast     1  1 1 list        Adds elements at the tail of a list that exists
+lpop         -2 write,fast     1  1 1 list        Takes elements from the head
+rpop         -2 write,fast     1  1 1 list        Takes elements from the tail
+llen          2 readonly,fast  1  1 1 list        How many elements there are
+lindex        3 readonly       1  1 1 list        The element at an index
+lrange        4 readonly       1  1 1 list        The elements between two indexes
+lpos         -3 readonly       1  1 1 list        Where an element is
+lset          4 write          1  1 1 list        Replaces the element at an index
+linsert       5 write          1  1 1 list        Adds an element beside another
+ltrim         4 write          1  1 1 list        Keeps the elements between two indexes
+lrem          4 write          1  1 1 list        Removes elements that are equal to one
+lmove         5 write          1  2 1 list        Moves an element from one list to another
+rpoplpush     3 write          1  2 1 list        Moves the tail of one list to the head of another
+lmpop        -4 write,keys@1   0  0 0 list        Takes elements from the first list that has any
+sadd         -3 write,fast     1  1 1 set         Adds members
+srem         -3 write,fast     1  1 1 set         Removes members
+scard         2 readonly,fast  1  1 1 set         How many members there are
+smembers      2 readonly       1  1 1 set         All members
+sismember     3 readonly,fast  1  1 1 set         Whether something is a member
+smismember   -3 readonly,fast  1  1 1 set         Whether several things are members
+sscan        -3 readonly       1  1 1 set         The members that match a pattern
+spop         -2 write,fast,random 1 1 1 set       Takes members at random
+srandmember  -2 readonly,random 1 1 1 set         Some members at random
+smove         4 write,fast     1  2 1 set         Moves a member from one set to another
+sunion       -2 readonly       1 -1 1 set         The members of any of the sets
+sinter       -2 readonly       1 -1 1 set         The members of all of the sets
+sdiff        -2 readonly       1 -1 1 set         The members of the first set alone
+sintercard   -3 readonly,keys@1 0 0 0 set         How many members all of the sets have
+sunionstore  -3 write          1 -1 1 set         Stores the members of any of the sets
+sinterstore  -3 write          1 -1 1 set         Stores the members of all of the sets
+sdiffstore   -3 write          1 -1 1 set         Stores the members of the first set alone
+zadd         -4 write,fast     1  1 1 sorted-set  Adds members, or changes their scores
+zincrby       4 write,fast     1  1 1 sorted-set  Adds a number to a score
+zrem         -3 write,fast     1  1 1 sorted-set  Removes members
+zcard         2 readonly,fast  1  1 1 sorted-set  How many members there are
+zscore        3 readonly,fast  1  1 1 sorted-set  The score of a member
+zmscore      -3 readonly,fast  1  1 1 sorted-set  The scores of several members
+zrank        -3 readonly,fast  1  1 1 sorted-set  The rank of a member, from the lowest
+zrevrank     -3 readonly,fast  1  1 1 sorted-set  The rank of a member, from the highest
+zcount        4 readonly,fast  1  1 1 sorted-set  How many members are between two scores
+zlexcount     4 readonly,fast  1  1 1 sorted-set  How many members are between two texts
+zrange       -4 readonly       1  1 1 sorted-set  The members between two ranks, scores or texts
+zrevrange    -4 readonly       1  1 1 sorted-set  The members between two ranks, from the highest
+zrangebyscore -4 readonly      1  1 1 sorted-set  The members between two scores
+zrevrangebyscore -4 readonly   1  1 1 sorted-set  The members between two scores, from the highest
+zrangebylex  -4 readonly       1  1 1 sorted-set  The members between two texts
+zrevrangebylex -4 readonly     1  1 1 sorted-set  The members between two texts, from the highest
+zrangestore  -5 write          1  2 1 sorted-set  Stores a range of members
+zremrangebyrank 4 write        1  1 1 sorted-set  Removes the members between two ranks
+zremrangebyscore 4 write       1  1 1 sorted-set  Removes the members between two scores
+zremrangebylex 4 write         1  1 1 sorted-set  Removes the members between two texts
+zpopmin      -2 write,fast     1  1 1 sorted-set  Takes the lowest members
+zpopmax      -2 write,fast     1  1 1 sorted-set  Takes the highest members
+zmpop        -4 write,keys@1   0  0 0 sorted-set  Takes members from the first set that has any
+zscan        -3 readonly       1  1 1 sorted-set  The members that match a pattern
+zrandmember  -2 readonly,random 1 1 1 sorted-set  Some members at random
+zunion       -3 readonly,keys@1 0 0 0 sorted-set  The members of any of the sets
+zinter       -3 readonly,keys@1 0 0 0 sorted-set  The members of all of the sets
+zdiff        -3 readonly,keys@1 0 0 0 sorted-set  The members of the first set alone
+zintercard   -3 readonly,keys@1 0 0 0 sorted-set  How many members all of the sets have
+zunionstore  -4 write,keys@2   1  1 1 sorted-set  Stores the members of any of the sets
+zinterstore  -4 write,keys@2   1  1 1 sorted-set  Stores the members of all of the sets
+zdiffstore   -4 write,keys@2   1  1 1 sorted-set  Stores the members of the first set alone
+eval         -3 keys@2         0  0 0 scripting   Runs a Lua script
+evalsha      -3 keys@2         0  0 0 scripting   Runs a script that this node knows
+eval_ro      -3 readonly,keys@2 0 0 0 scripting   Runs a Lua script that may only read
+evalsha_ro   -3 readonly,keys@2 0 0 0 scripting   Runs a script that this node knows, and that may only read
+script       -2 -              0  0 0 scripting   The scripts that this node knows
+script|load   3 -              0  0 0 scripting   Compiles a script, and tells its SHA-1
+script|exists -3 -             0  0 0 scripting   Whether this node knows some scripts
+script|flush -2 -              0  0 0 scripting   Makes this node forget all scripts
+script|kill   2 -              0  0 0 scripting   An error, because a script ends by its limit of time
 multi         1 fast           0  0 0 transactions Begins a transaction
 exec          1 -              0  0 0 transactions Carries out a transaction
 discard       1 fast           0  0 0 transactions Drops a transaction

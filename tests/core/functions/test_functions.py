@@ -129,7 +129,7 @@ contents = st.builds(
     st.none() | words,
     st.just(0) | st.integers(NOW - 5, NOW + 5),
     st.integers(0, 5),
-    st.integers(0, 1),
+    st.integers(0, 4),
 )
 
 
@@ -160,7 +160,7 @@ def test_every_other_function_can_write() -> None:
     """So the list of those that only read is complete."""
     samples = {
         *(Content(None), Content(b"1"), Content(b"1", NOW + 9)),
-        run("HSET f 1", Content(None)).content or Content(None),
+        *(run(line, GONE).content for line in ("HSET f 1", "RPUSH f 1", "SADD f", "ZADD 1 f")),
     }
     arguments = [
         "",
@@ -175,6 +175,9 @@ def test_every_other_function_can_write() -> None:
         "1 0",
         "-1",
         "PERSIST",
+        "1 1",
+        "- +",
+        "AFTER f 1",
     ]
     wrote = {
         name
@@ -184,4 +187,4 @@ def test_every_other_function_can_write() -> None:
         if apply(name, args.encode().split(), before, NOW).content is not None
     }
     missing = FUNCTIONS.keys() - READS - wrote
-    assert missing <= {b"kv:exec"}, missing  # its arguments are made, not typed
+    assert missing <= {b"kv:exec", b"kv:swap"}, missing  # their arguments are made, not typed

@@ -6,10 +6,14 @@ from collections.abc import Callable
 from random import Random
 
 from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple, apply, matches, several
+from kvnode.core.functions.evaluation import ScriptJob
+from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol.redis.databases import STORED, client_key, split_key
+from kvnode.protocol.transactions import SCRIPT
+from tests.harness.fronts.lua import evaluate
 
 
 class OneDict:
@@ -19,6 +23,8 @@ class OneDict:
         self.contents: dict[bytes, Content] = {}
         self.asked: list[Question] = []
         self.wall = wall
+        self.pair_bytes_max = 10_000
+        """Of scripts; other commands have no limit here."""
         self._ballot = 1 << 40
 
     def ask(self, question: Question) -> Reply:
@@ -64,6 +70,12 @@ class OneDict:
             return None
         for key, content in held.items():
             held[key] = content if self._held(key) else Content(None, cas=content.cas)
+
+        if any(run.function == SCRIPT for run in runs):
+            steps = [(run.key, run.function, run.args, run.more) for run in runs]
+            result = evaluate(ScriptJob(1, [steps], held, wall, self.pair_bytes_max))
+            self._write(result.changes)
+            return unpack_reply(result.replies[0])
 
         def single(run, content):
             reply, after = apply(run.function, run.args, content, wall)

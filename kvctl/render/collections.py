@@ -1,0 +1,34 @@
+"""Hashes, lists, sets and sorted sets of Redis clients as JSON text, for people. Pure."""
+
+from __future__ import annotations
+
+import math
+
+import msgspec
+
+from kvnode.protocol.redis.kinds import KIND_NAMES, unpack_collection
+from kvnode.protocol.types import unpack_meta
+
+
+def _plain(item: bytes | float, errors: str) -> str | float:
+    if isinstance(item, bytes):
+        return item.decode("utf-8", errors)
+    if not math.isfinite(item):
+        return str(item)
+    return int(item) if item.is_integer() and abs(item) < 1e15 else item
+
+
+def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
+    """A collection as a JSON array or object; empty for a string. errors: as for `bytes.decode`."""
+    items = unpack_collection(unpack_meta(meta)[0], value)
+    if items is None:
+        return b""
+    if isinstance(items, list):
+        return msgspec.json.encode([_plain(item, errors) for item in items])
+    return msgspec.json.encode({_plain(k, errors): _plain(v, errors) for k, v in items.items()})
+
+
+def readable(value: bytes, meta: int) -> bytes:
+    """A string as it is, and a collection as its kind and its JSON."""
+    text = as_json(value, meta) if meta else b""
+    return b"%b %b" % (KIND_NAMES[unpack_meta(meta)[0]].encode(), text) if text else value

@@ -1,0 +1,40 @@
+"""Limits of Lua scripts, and of commands on lists, sets and sorted sets.
+
+Promises: no script can hold up a node's loop, or other scripts for long. Never: limits what a key may
+hold (`versions.py`).
+"""
+
+from __future__ import annotations
+
+SCRIPT_CPU_S = 1.0
+"""Processor time of one script. Beyond it the Lua process ends, and the script has written nothing."""
+
+SCRIPT_MEMORY_BYTES, SCRIPT_PROCESS_BYTES = 64 * 1024 * 1024, 768 * 1024 * 1024
+"""Memory of Lua, and address space of its process. A script that needs more fails."""
+
+SCRIPT_BYTES_MAX = 256 * 1024
+"""Longest source of a script. A longer one is refused."""
+
+SCRIPT_REPLY_BYTES_MAX, SCRIPT_REPLY_ITEMS_MAX = 8 * 1024 * 1024, 100_000
+"""The strings of a script's reply together, and its elements. A larger reply is an error."""
+
+SCRIPT_DEPTH_MAX = 100
+"""How deep the tables of a reply, or of `cjson`, may be nested. Deeper ones are an error."""
+
+SCRIPTS_KEPT, SCRIPTS_KEPT_BYTES = 2_000, 8 * 1024 * 1024
+"""Scripts that a node knows by their SHA-1. Those that were not used for longest become NOSCRIPT."""
+
+SCRIPTS_WAITING_MAX = 8_192
+"""Scripts that wait at one node for earlier ones on the same keys. Further ones are refused."""
+
+SCRIPT_BATCH_MAX = 256
+"""Scripts on the same keys that are run and written as one. The others wait for the next batch."""
+
+SCRIPT_WAIT_S = 10.0
+"""A script that has waited so long for the Lua process is refused with TRYAGAIN."""
+
+COMBINED_KEYS_MAX = 1_024
+"""Keys of one union, intersection or difference: one turn unpacks them all. More are refused."""
+
+PICKED_BYTES_MAX = 4 * 1024 * 1024
+"""Longest reply of SRANDMEMBER and the like with a negative count. A longer one is refused."""

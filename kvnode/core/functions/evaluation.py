@@ -1,0 +1,87 @@
+"""Scripts as the core sees them: a job for the Lua process, its result, and the write that follows.
+
+Promises: a job names everything that its result depends on, but for random numbers. Never: runs Lua
+(`shell/lua` does), or decides which result counts (`core/transactions/scripts.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import blake2b
+
+import msgspec
+from msgspec import Struct
+
+from kvnode.core.functions.content import (
+    GONE,
+    SYNTAX,
+    Content,
+    Function,
+    Outcome,
+    Problem,
+    table,
+)
+from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.types import FLAG_BITS, KIND_BITS
+
+Step = tuple[bytes, bytes, tuple[bytes, ...], tuple[bytes, ...]]
+"""A `KeyStep`: key, function, arguments, further keys."""
+
+
+class ScriptJob(Struct, array_like=True, gc=False):
+    """Transactions with scripts, to be carried out one after the other on copies of their keys."""
+
+    rid: int
+    transactions: list[list[Step]]
+    contents: dict[bytes, Content]
+    wall: int
+    pair_bytes_max: int
+    failed: dict[int, str] = {}
+    """Number of a step, counted through all transactions -> the error that stands in for it."""
+    until: float = 0.0
+    """No step begins after this time of the machine's monotonic clock. The shell sets it."""
+
+
+class ScriptResult(Struct, array_like=True, gc=False):
+    """What a job has answered, and what it would write."""
+
+    rid: int
+    replies: list[bytes]
+    """For each transaction the replies of its steps, packed."""
+    changes: dict[bytes, Content]
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decoder = msgspec.msgpack.Decoder(tuple[bytes | None, int, int, int])
+
+
+def digest_of(content: Content) -> bytes:
+    """Differs whenever anything does that a script can see. It is no version: a value that was never
+    chosen may have the time of one that was.
+    """
+    return b"" if content.value is None else blake2b(_encode(content[:4]), digest_size=16).digest()
+
+
+def swapping(old: Content, new: Content) -> tuple[bytes, bytes]:
+    """The arguments of `kv:swap`."""
+    return digest_of(old), _encode(new[:4])
+
+
+def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:swap`: writes a content if the key has the one with this digest, and tells whether it has."""
+    if args[0] != digest_of(content):
+        return Outcome(0)
+    try:
+        value, expires_at, flags, kind = _decoder.decode(args[1])
+    except msgspec.MsgspecError:
+        return Outcome(SYNTAX)
+    if value is None:
+        return Outcome(1, GONE)
+    if expires_at >> 63 or flags >> FLAG_BITS or kind >> KIND_BITS:
+        return Outcome(SYNTAX)
+    if problem := kind and meta_problem(value, kind):
+        return Outcome(Problem(f"ERR {problem}"))
+    return Outcome(1, Content(value, expires_at, flags, kind))
+
+
+FUNCTIONS: dict[bytes, Function] = table((b"kv:swap", swap, 2, 2))

@@ -1,0 +1,99 @@
+"""`redis.call`: the commands of one script, on copies of the keys that it has declared.
+
+Promises: a command answers as it does outside a script, and one that fails changes nothing. Time
+stands still during a script. Never: touches a key that was not declared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from kvnode.core.functions import FUNCTIONS, TOO_LARGE, Content, Problem, Reply, apply, several
+from kvnode.fronts import answers
+from kvnode.fronts.asking import Fan, Known, Request, Run
+from kvnode.fronts.commands import Spec, look_up
+from kvnode.fronts.databases import SAME_OBJECT
+from kvnode.fronts.keyed import PLAIN, request_of
+
+UNKNOWN = Problem("ERR Unknown Redis command called from script")
+MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script")
+NOT_ALLOWED = Problem("ERR This Redis command is not allowed from script")
+READ_ONLY = Problem("ERR Write commands are not allowed from read-only scripts.")
+GROUPS = frozenset(("string", "bitmap", "generic", "hash", "list", "set", "sorted-set"))
+"""Of these groups a script may call the commands that name their keys."""
+
+
+class ScriptKeys:
+    """The keys of one script while it runs, by the names that it has for them."""
+
+    def __init__(
+        self, held: dict[bytes, Content], wall: int, pair_bytes_max: int, seeds: Iterator[int]
+    ) -> None:
+        self._held = held
+        self._wall = wall
+        self._limit = pair_bytes_max
+        self._seeds = seeds
+        self.read_only = False
+        self.changes: dict[bytes, Content] = {}
+
+    def call(self, command: Sequence[bytes]) -> Reply:
+        """Carry out one command."""
+        plain = PLAIN.get(command[0])
+        if plain and plain.counts(command) and command[1] in self._held and not self.read_only:
+            # The short way for nearly all commands; what follows would come to the same.
+            key = command[1]
+            reply, after = FUNCTIONS[command[0].upper()](self._held[key], command[2:], self._wall)
+            return reply if after is None else self._write({key: after}) or reply
+        spec = look_up(command)
+        if isinstance(spec, Problem):
+            return MISCOUNTED if spec.text.startswith("ERR wrong number") else UNKNOWN
+        if self.read_only and "write" in spec.flags:
+            return READ_ONLY
+        match self._request(spec, command[1:]):
+            case Known(reply):
+                return reply
+            case Run() as run:
+                return self._run(Fan((run,), lambda replies: replies[0]))
+            case Fan() as fan:
+                return self._run(fan)
+            case _:
+                return NOT_ALLOWED
+
+    def _request(self, spec: Spec, args: Sequence[bytes]) -> Request:
+        match spec.name:
+            case "time":
+                return Known((b"%d" % (self._wall // 1000), b"%d" % (self._wall % 1000 * 1000)))
+            case "ping":
+                return answers.ping(args)
+            case "echo":
+                return Known(args[0])
+            case "copy" if [word.upper() for word in args[2:]] in ([], [b"REPLACE"]):
+                same = args[0] == args[1]
+                run = Run(args[0], b"COPY", tuple(args[2:]), more=(args[1],))
+                return Known(SAME_OBJECT) if same else run
+            case "copy" | "move":
+                return Known(NOT_ALLOWED)
+            case _ if spec.group in GROUPS and (spec.first or spec.numkeys):
+                return request_of(spec, args, next(self._seeds))
+            case _:
+                return Known(NOT_ALLOWED)
+
+    def _run(self, fan: Fan) -> Reply:
+        for key in (key for run in fan.runs for key in (run.key, *run.more)):
+            if key not in self._held:
+                name = key[:128].decode("latin-1")
+                return Problem(
+                    f"ERR Script attempted to access undeclared key '{name}': add it to KEYS"
+                )
+        replies, changes = several.run(
+            fan.runs, self._held, lambda run, held: apply(run.function, run.args, held, self._wall)
+        )
+        return self._write(changes) or fan.join(replies)
+
+    def _write(self, changes: dict[bytes, Content]) -> Problem | None:
+        for key, content in changes.items():
+            if len(key) + len(content.value or b"") > self._limit:
+                return TOO_LARGE
+        self._held.update(changes)
+        self.changes.update(changes)
+        return None

@@ -1,0 +1,220 @@
+"""The interpreter: carries out the steps of a job, and runs each script in the sandbox.
+
+Promises: a script reaches its declared keys and nothing else. As in Redis, what it has written before
+an error stays. Never: limits time, or survives a crash of Lua: `child.py` and `process.py` see to that.
+"""
+
+from __future__ import annotations
+
+import itertools
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from importlib.resources import files
+from typing import Any
+
+from lupa.lua51 import LuaRuntime
+
+from kvnode import config
+from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply, apply, several, size_problem
+from kvnode.core.functions.combining import Changes
+from kvnode.core.functions.content import SYNTAX
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
+from kvnode.core.functions.packing import pack_reply
+from kvnode.fronts.scripts.calls import ScriptKeys
+from kvnode.fronts.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of
+from kvnode.protocol.transactions import SCRIPT, KeyStep
+from kvnode.shell.lua.values import BIT, Cjson, LuaMisuse, ReplyReader, line_of, text_of, to_lua
+
+NO_COMMAND = b"ERR Please specify at least one argument for this redis lib call"
+BAD_ARGUMENT = b"ERR Lua redis lib command arguments must be strings or integers"
+NO_MEMORY = b"ERR not enough memory"
+OVER_MEMORY = Problem(
+    f"ERR the script needs more than {config.SCRIPT_MEMORY_BYTES >> 20} MB of memory. "
+    "It has written nothing"
+)
+SHEBANG_FLAGS = {
+    b"",
+    b"no-writes",
+    b"allow-oom",
+    b"allow-stale",
+    b"no-cluster",
+    b"allow-cross-slot-keys",
+}
+ERROR_BYTES_MAX = 4_096
+BUSY = Problem("TRYAGAIN other scripts kept the Lua process of this node busy. Nothing was done")
+
+Begins = Callable[[ScriptJob, int], bool]
+"""Is told the number of each step before the step, and tells whether there is still time for it."""
+
+
+def _no_attributes(*_: object) -> None:
+    raise AttributeError("objects of Python have no attributes in Lua")
+
+
+def _for_lua(function: Callable[..., Any]) -> Callable[..., tuple[Any, bytes | None]]:
+    """A function as the sandbox calls it: it returns its value, or nil and an error."""
+
+    def called(*args: Any) -> tuple[Any, bytes | None]:
+        try:
+            return function(*args), None
+        except LuaMisuse as misuse:
+            return None, str(misuse).encode()
+        except (TypeError, ValueError, OverflowError):
+            return None, b"wrong number or type of arguments"
+
+    return called
+
+
+def _shebang(source: bytes) -> tuple[bytes, bool]:
+    """The Lua of a script, and whether its first line forbids writes. Raises `LuaMisuse`."""
+    if not source.startswith(b"#!"):
+        return source, False
+    line, end, code = source.partition(b"\n")
+    engine, *options = line.split()
+    if not end:
+        raise LuaMisuse("ERR Invalid script shebang")
+    if engine != b"#!lua":
+        raise LuaMisuse(f"ERR Unexpected engine in script shebang: {line_of(engine)}")
+    flags = []
+    for option in options:
+        if not option.startswith(b"flags="):
+            raise LuaMisuse(f"ERR Unknown lua shebang option: {line_of(option)}")
+        flags += option.removeprefix(b"flags=").split(b",")
+    if unknown := [flag for flag in flags if flag not in SHEBANG_FLAGS]:
+        raise LuaMisuse(f"ERR Unexpected flag in script shebang: {line_of(unknown[0])}")
+    return end + code, b"no-writes" in flags
+
+
+class Interpreter:
+    """One state of Lua, for all scripts of a node."""
+
+    def __init__(self) -> None:
+        self._lua = lua = LuaRuntime(
+            encoding=None,
+            register_eval=False,
+            register_builtins=False,
+            unpack_returned_tuples=True,
+            attribute_filter=_no_attributes,
+            max_memory=config.SCRIPT_MEMORY_BYTES,
+        )
+        self._cjson = Cjson(lua)
+        redis: dict[str, Callable[..., Any]] = {
+            "sha1hex": lambda text: sha_of(text_of(text) or b""),
+            "setresp": self._choose_protocol,
+        }
+        libraries = {
+            name: lua.table_from({key.encode(): _for_lua(each) for key, each in functions.items()})
+            for name, functions in (
+                (b"redis", redis),
+                (b"cjson", self._cjson.functions()),
+                (b"bit", BIT),
+            )
+        }
+        sandbox = files("kvnode.shell.lua").joinpath("sandbox.lua").read_bytes()
+        self._compile, self._run, self._cjson.null = lua.execute(
+            sandbox, self._call, lua.table_from(libraries), secrets.randbits(31)
+        )
+        self._seeds = itertools.count(secrets.randbits(62))
+        self._compiled: dict[bytes, tuple[Any, bool]] = {}
+        """Source -> its function, and whether it may only read."""
+        self._compiled_bytes = 0
+        self._keys = ScriptKeys({}, 0, 0, self._seeds)
+        """Those of the script that runs."""
+        self._version = 2
+
+    def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
+        """Carry out a job."""
+        held, changed, packed, first = job.contents, Changes(), [], 0
+        for steps in job.transactions:
+            replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
+            packed.append(pack_reply(replies))
+            held, first = held | changes, first + len(steps)
+            changed |= changes
+        return ScriptResult(job.rid, packed, changed)
+
+    def _transaction(
+        self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
+    ) -> tuple[Reply, Changes]:
+        replies, changed = list[Reply](), Changes()
+        for number, step in steps:
+            reply: Reply
+            if not begins(job, number):
+                return BUSY, {}
+            if number in job.failed:
+                reply, changes = Problem(job.failed[number]), Changes()
+            elif step[1] == SCRIPT:
+                reply, changes = self._script(step, held, job)
+            else:
+                (reply,), changes = several.run(
+                    [KeyStep(*step)],
+                    held,
+                    lambda own, of: apply(own.function, own.args, of, job.wall),
+                )
+                if any(size_problem(key, new, job.pair_bytes_max) for key, new in changes.items()):
+                    return TOO_LARGE, {}
+            replies.append(reply)
+            held = held | changes
+            changed |= changes
+        return tuple(replies), changed
+
+    def _script(
+        self, step: Step, held: Mapping[bytes, Content], job: ScriptJob
+    ) -> tuple[Reply, Changes]:
+        key, _, args, more = step
+        keys = (key, *more) if key else ()
+        if len(args) < 3 + len(keys):
+            return SYNTAX, {}
+        source, mode, names = args[0], args[1], args[3 : 3 + len(keys)]
+        stored = dict(zip(names, keys, strict=True))
+        copies = {name: held[key] for name, key in stored.items()}
+        self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
+        self._version = 2
+        self._cjson.changed.clear()
+        try:
+            function, no_writes = self._compiled.get(source) or self._load(source)
+            if mode == COMPILES:
+                return sha_of(source), {}
+            own.read_only = no_writes or mode != WRITES
+            table = self._lua.table_from
+            returned, value, line = self._run(function, table(names), table(args[3 + len(keys) :]))
+            if not returned and value.startswith(NO_MEMORY):
+                return OVER_MEMORY, {}
+            reply = (
+                ReplyReader(self._version).read(value) if returned else _error(value, source, line)
+            )
+        except LuaMisuse as misuse:
+            reply = Problem(str(misuse))
+        return reply, {stored[name]: content for name, content in own.changes.items()}
+
+    def _load(self, source: bytes) -> tuple[Any, bool]:
+        code, no_writes = _shebang(source)
+        function, problem = self._compile(code, b"@user_script")
+        if function is None:
+            raise LuaMisuse(f"{NOT_COMPILED} (new function): {line_of(problem[:ERROR_BYTES_MAX])}")
+        self._compiled_bytes += len(source) + 512
+        if self._compiled_bytes > 4 * config.SCRIPT_BYTES_MAX:
+            self._compiled, self._compiled_bytes = {}, len(source)
+        self._compiled[source] = function, no_writes
+        return function, no_writes
+
+    def _call(self, *args: Any) -> tuple[Any, bytes | None]:
+        """`redis.call`."""
+        command: list[Any] = list(map(text_of, args))
+        if not command or None in command:
+            return None, BAD_ARGUMENT if command else NO_COMMAND
+        reply = self._keys.call(command)
+        if type(reply) is Problem:
+            return None, reply.text.encode("latin-1", "replace")
+        return to_lua(self._lua, reply, self._version), None
+
+    def _choose_protocol(self, version: Any) -> None:
+        if version not in (2, 3):
+            raise LuaMisuse("RESP version must be 2 or 3.")
+        self._version = version
+
+
+def _error(text: bytes, source: bytes, line: int) -> Problem:
+    """The error of a script, with its place. Lua forgets the line of a call behind `return`."""
+    line = line or int(b"\n" not in source)
+    place = f", on @user_script:{line}." if line else ""
+    return Problem(f"{line_of(text[:ERROR_BYTES_MAX])} script: {sha_of(source).decode()}{place}")

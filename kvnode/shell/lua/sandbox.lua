@@ -1,0 +1,155 @@
+-- The globals of scripts. Only what is listed here can be reached, and none of it can be changed, so
+-- that one script leaves nothing behind for the next. No object of Python is ever handed to a script.
+--
+-- Arguments: `redis.call` in Python, further functions of Python by library, and a random seed. Each
+-- function of Python returns its value, or nil and an error.
+local py_call, py_libraries, seed = ...
+
+local error, pcall, xpcall, type, pairs, tostring = error, pcall, xpcall, type, pairs, tostring
+local rawget, rawset, setmetatable, setfenv = rawget, rawset, setmetatable, setfenv
+local loadstring, collectgarbage, getinfo = loadstring, collectgarbage, debug.getinfo
+local byte, find, gsub, insert = string.byte, string.find, string.gsub, table.insert
+
+local READ_ONLY = "Attempt to modify a readonly table"
+local frozen = {}
+
+local function refuse() error(READ_ONLY, 2) end
+local NOTHING = setmetatable({}, {__newindex = refuse, __metatable = false})
+frozen[NOTHING] = true
+
+local function freeze(fields)
+  local view = setmetatable({}, {__index = fields, __newindex = refuse, __metatable = NOTHING})
+  frozen[view] = true
+  return view
+end
+
+-- For the functions that pass a metatable by.
+local function unless_frozen(write)
+  return function(target, ...)
+    if frozen[target] then error(READ_ONLY, 2) end
+    return write(target, ...)
+  end
+end
+
+local function library(functions, fields)
+  for name, py_function in pairs(functions) do
+    fields[name] = function(...)
+      local returned, value, problem = pcall(py_function, ...)
+      if not returned or problem then error(problem or "bad argument to '" .. name .. "'", 2) end
+      return value
+    end
+  end
+  return freeze(fields)
+end
+
+local function attempt(...)
+  local returned, value, problem = pcall(py_call, ...)
+  if not returned then return nil, "ERR not enough memory for this command" end
+  return value, problem
+end
+
+local function text_of(value)
+  if type(value) ~= "string" then error("wrong number or type of arguments", 3) end
+  return value
+end
+
+local function ignore() end
+
+local redis = {
+  call = function(...)
+    local value, problem = attempt(...)
+    if problem then error({err = problem}) end
+    return value
+  end,
+  pcall = function(...)
+    local value, problem = attempt(...)
+    if problem then return {err = problem} end
+    return value
+  end,
+  error_reply = function(text)
+    text = gsub(text_of(text), "^%-", "")
+    return {err = find(text, " ", 1, true) and text or "ERR " .. text}
+  end,
+  status_reply = function(text) return {ok = text_of(text)} end,
+  replicate_commands = function() return true end,
+  set_repl = function(targets)
+    if targets ~= 3 then error("every write is replicated here: only REPL_ALL can be set", 2) end
+  end,
+  log = ignore, debug = ignore, breakpoint = ignore,
+  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+  REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+  REDIS_VERSION = "7.2.4", REDIS_VERSION_NUM = 0x070204,
+}
+
+local globals = setmetatable({}, {__index = function(_, name)
+  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+end})
+local environment = freeze(globals)
+
+-- Bytecode is not verified by Lua 5.1, and could reach any memory.
+local function compile(source, name)
+  if type(source) ~= "string" or byte(source) == 27 then return nil, "only Lua source can be loaded" end
+  local chunk, problem = loadstring(source, name)
+  return chunk and setfenv(chunk, environment), problem
+end
+
+local function caught(returned, first, ...)
+  if not returned and type(first) == "table" and type(rawget(first, "err")) == "string" then
+    return returned, rawget(first, "err")
+  end
+  return returned, first, ...
+end
+
+for name in string.gmatch([[_VERSION assert error gcinfo getmetatable ipairs next pairs rawequal rawget
+    select tonumber tostring type unpack xpcall]], "%S+") do
+  globals[name] = _G[name]
+end
+table.insert = unless_frozen(insert)
+local null = newproxy()
+globals._G = environment
+globals.rawset = unless_frozen(rawset)
+globals.setmetatable = unless_frozen(setmetatable)
+globals.loadstring = compile
+globals.pcall = function(...) return caught(pcall(...)) end
+globals.collectgarbage = function(option)
+  return collectgarbage(option == "count" and "count" or "collect")
+end
+globals.string, globals.table = freeze(string), freeze(table)
+globals.math, globals.coroutine = freeze(math), freeze(coroutine)
+globals.redis = library(py_libraries.redis, redis)
+globals.cjson = library(py_libraries.cjson, {null = null})
+globals.bit = library(py_libraries.bit, {})
+getmetatable("").__metatable = NOTHING
+math.randomseed(seed)
+
+-- Should a script ever reach the real globals, they are empty.
+local real = _G
+for name in pairs(real) do
+  if name ~= "tostring" then real[name] = nil end
+end
+
+local function describe(problem)
+  local text = type(problem) == "table" and rawget(problem, "err")
+  if type(text) ~= "string" then
+    text = (type(problem) == "string" or type(problem) == "number") and problem or "unknown error"
+    text = "ERR " .. text
+  end
+  for level = 2, 12 do
+    local frame = getinfo(level, "Sl")
+    if frame and frame.source == "@user_script" then return {text, frame.currentline} end
+  end
+  return {text}
+end
+
+-- Returns true and the script's value, or false, its error and the line of that.
+local function run(chunk, keys, argv)
+  globals.KEYS, globals.ARGV = keys, argv
+  local returned, value = xpcall(chunk, describe)
+  globals.KEYS, globals.ARGV = nil, nil
+  if collectgarbage("count") > 16384 then collectgarbage("collect") end
+  if returned then return true, value, false end
+  if type(value) ~= "table" then return false, "ERR " .. tostring(value), false end
+  return false, value[1], value[2] or false
+end
+
+return compile, run, null

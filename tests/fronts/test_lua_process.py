@@ -1,0 +1,92 @@
+"""The Lua process: whatever a script does to it, that script fails alone."""
+
+from __future__ import annotations
+
+import resource
+import select
+import sys
+from pathlib import Path
+
+import pytest
+
+from kvnode import config
+from kvnode.core.functions import GONE, Content, Problem
+from kvnode.core.functions.evaluation import ScriptJob
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.shell.lua import process
+from kvnode.shell.lua.process import CRASHED, NO_LUPA, OVER_TIME, LuaProcess
+
+pytest.importorskip("lupa")
+INCR = b"return redis.call('incr', KEYS[1])"
+
+
+@pytest.fixture
+def lua(monkeypatch):
+    monkeypatch.setattr(config, "SCRIPT_WAIT_S", 100)
+    running = LuaProcess()
+    yield running
+    running.close()
+
+
+def job(rid: int, *scripts: bytes, argument: bytes = b"") -> ScriptJob:
+    steps = [[(b"k", b"EVAL", (script, b"rw", b"1", b"k", argument), ())] for script in scripts]
+    return ScriptJob(rid, steps, {b"k": GONE}, 1_000, 10_000)
+
+
+def results(lua: LuaProcess, *jobs: ScriptJob):
+    """The replies and the changes of each job."""
+    found = lua.exchange(list(jobs), readable=False)
+    while len(found) < len(jobs):
+        ((descriptor, events),) = lua.polled
+        select.select([descriptor], [descriptor] * bool(events & process.OUT), [])
+        found += lua.exchange([], readable=True)
+    found.sort(key=lambda result: result.rid)
+    return [(list(map(unpack_reply, result.replies)), result.changes) for result in found]
+
+
+@pytest.mark.parametrize(
+    ("harm", "error"),
+    [
+        (b"while true do pcall(string.find, ('a'):rep(3000), '.-.-.-.-b') end", OVER_TIME),
+        (b"string.find(('a'):rep(1e6), ('a?'):rep(1e6))", CRASHED),
+    ],
+    ids=["time", "crash"],
+)
+def test_a_script_that_ends_the_process_fails_alone(lua, harm, error) -> None:
+    """Those before it, behind it and in its own batch are answered, and its own write is dropped."""
+    harmful = b"redis.call('incrby', KEYS[1], 100) " + harm
+
+    before, batch, after = results(lua, job(1, INCR), job(2, INCR, harmful, INCR), job(3, INCR))
+
+    assert before == after == ([(1,)], {b"k": Content(b"1")})
+    assert batch == ([(1,), (Problem(error),), (2,)], {b"k": Content(b"2")})
+    assert len(lua.warnings) == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it looks into /proc")
+def test_the_process_can_open_nothing_and_comes_back_after_a_kill(lua, monkeypatch) -> None:
+    monkeypatch.setenv("A_SECRET", "of the node")
+    large = b"x" * 3_000_000  # more than a socket holds
+    assert results(lua, job(1, b"return ARGV[1]", argument=large)) == [([(large,)], {})]
+    child = lua._child.process
+    assert resource.prlimit(child.pid, resource.RLIMIT_NOFILE) == (0, 0)
+    assert b"A_SECRET" not in Path(f"/proc/{child.pid}/environ").read_bytes()
+
+    child.kill()
+    child.wait()
+
+    assert results(lua, job(2, INCR))[0][0] == [(1,)]
+    monkeypatch.setattr(config, "SCRIPT_WAIT_S", -1)
+    (((late,), changes),) = results(lua, job(3, INCR))
+    assert late.text.startswith("TRYAGAIN") and not changes
+
+
+def test_without_lupa_the_error_says_what_to_install(lua, monkeypatch) -> None:
+    monkeypatch.setattr(process, "find_spec", lambda _: None)
+    assert results(lua, job(1, INCR)) == [([Problem(NO_LUPA)], {})]
+
+
+def test_a_process_that_cannot_start_is_an_error_and_no_loop(lua, monkeypatch) -> None:
+    monkeypatch.setattr(sys, "executable", "false")
+    (((reply,), _),) = results(lua, job(1, INCR))
+    assert "cannot start its Lua process" in reply.text

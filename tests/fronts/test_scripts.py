@@ -1,0 +1,288 @@
+"""What scripts answer, beside a real redis-server, and what they cannot reach."""
+
+from __future__ import annotations
+
+import json
+import random
+
+import hiredis
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvnode import config
+from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.scripts.requests import ScriptCache, sha_of
+from tests.harness.fronts.one_dict import OneDict
+from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
+
+
+class Session:
+    def __init__(self) -> None:
+        self.node, self.connection = OneDict(), RedisConnection(1)
+
+    def pipeline(self, *commands):
+        words = [[w if isinstance(w, bytes) else str(w).encode() for w in c] for c in commands]
+        reader = hiredis.Reader(replyError=lambda text: f"-{text}")
+        reader.feed(self.node.serve(self.connection, b"".join(map(pack_command, words))))
+        return [reader.gets() for _ in commands]
+
+    def __call__(self, *words):
+        return self.pipeline(words)[0]
+
+
+@pytest.fixture
+def ask():
+    return Session()
+
+
+RELEASE = (
+    "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
+)
+
+
+def test_a_lock_is_released_only_by_its_owner(ask) -> None:
+    ask("SET", "lock", "ann")
+    assert ask("EVAL", RELEASE, 1, "lock", "bob") == 0
+    assert ask("EVALSHA", sha_of(RELEASE.encode()), 1, "lock", "ann") == 1
+    assert ask("EXISTS", "lock") == 0
+
+
+def test_a_pipeline_may_load_a_script_and_use_it(ask) -> None:
+    sha = sha_of(b"return 7")
+    replies = ask.pipeline(("EVALSHA", sha, 0), ("SCRIPT", "LOAD", "return 7"), ("EVALSHA", sha, 0))
+    assert replies == ["-NOSCRIPT No matching script. Please use EVAL.", sha, 7]
+    assert ask("SCRIPT", "LOAD", "return (").startswith("-ERR Error compiling script")
+    assert ask("SCRIPT", "EXISTS", sha, sha_of(b"return (")) == [1, 0]
+    assert (ask("SCRIPT", "FLUSH"), ask("SCRIPT", "EXISTS", sha)) == (b"OK", [0])
+
+
+def test_the_scripts_that_were_not_used_for_longest_are_forgotten(monkeypatch) -> None:
+    monkeypatch.setattr(config, "SCRIPTS_KEPT", 2)
+    cache, shas = ScriptCache(), [sha_of(b"return %d" % n) for n in range(3)]
+    for name, *args in (
+        ("script|load", b"return 0"),
+        ("script|load", b"return 1"),
+        ("evalsha", shas[0], b"0"),
+        ("script|load", b"return 2"),
+    ):
+        cache.request(name, args)
+    assert cache.request("script|exists", shas).reply == (1, 0, 1)
+
+
+def test_a_script_in_a_transaction_sees_the_commands_before_it(ask) -> None:
+    script = (
+        "EVAL",
+        "return redis.call('incrby', KEYS[2], redis.call('get', KEYS[1]))",
+        2,
+        "a",
+        "b",
+    )
+    replies = ask.pipeline(("MULTI",), ("SET", "a", 5), script, ("GET", "b"), ("EXEC",))
+    assert replies[-1] == [b"OK", 5, b"5"]
+
+
+def test_a_script_has_the_keys_of_its_database_under_their_own_names(ask) -> None:
+    ask("SELECT", 3)
+    assert ask("EVAL", "redis.call('set', 'k', KEYS[1]) return KEYS[1]", 1, "k") == b"k"
+    assert (ask("GET", "k"), ask("SELECT", 0), ask("GET", "k")) == (b"k", b"OK", None)
+
+
+@pytest.mark.parametrize(
+    "call",
+    ["'get', 'other'", "'mset', 'k', 1, 'other', 2", "'rename', 'k', 'other'", "'sunion', 'other'"],
+)
+def test_an_undeclared_key_is_refused(ask, call) -> None:
+    ask("SET", "k", "old")
+    assert "undeclared key 'other'" in ask("EVAL", f"return redis.call({call})", 1, "k")
+    assert ask("MGET", "k", "other") == [b"old", None]
+
+
+def test_a_write_over_the_limit_fails_where_it_is_called(ask) -> None:
+    script = "redis.call('set', KEYS[1], 'a') redis.call('append', KEYS[1], ('x'):rep(10000))"
+    assert "max_pair_bytes" in ask("EVAL", script, 1, "k")
+    assert ask("GET", "k") == b"a"
+
+
+def test_time_is_that_of_the_node(ask) -> None:
+    assert ask("EVAL", "return redis.call('time')", 0) == [b"1800000000", b"0"]
+
+
+# ---- the sandbox -------------------------------------------------------------------------------
+
+GLOBALS = """
+    _G _VERSION ARGV KEYS assert bit cjson collectgarbage coroutine error gcinfo getmetatable ipairs
+    loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string table
+    tonumber tostring type unpack xpcall
+"""
+
+
+@pytest.mark.parametrize(
+    "name",
+    "os io debug package require module python dofile loadfile load print getfenv setfenv newproxy".split(),  # noqa: SIM905
+)
+def test_what_reaches_files_python_or_the_interpreter_is_not_there(ask, name) -> None:
+    for script in (f"return {name}", f"return loadstring('return {name}')()", f"return _G.{name}"):
+        assert f"nonexistent global variable '{name}'" in ask("EVAL", script, 0)
+
+
+def test_the_documented_globals_are_there_and_none_is_an_object_of_python(ask) -> None:
+    assert set(ask("EVAL", "return {%s}" % ",".join(f"type({n})" for n in GLOBALS.split()), 0)) == {  # noqa: UP031
+        b"table",
+        b"function",
+        b"string",
+    }
+    caught = "return type(select(2, xpcall(function() return %s end, function(e) return e end)))"
+    for call in (
+        "cjson.encode()",
+        "bit.bor({})",
+        "redis.sha1hex(1, 2)",
+        "cjson.encode_max_depth({})",
+    ):
+        assert ask("EVAL", caught % call, 0) == b"string"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "x = 1",
+        "KEYS = {}",
+        "string.rep = nil",
+        "redis.call = nil",
+        "rawset(_G, 'x', 1)",
+        "rawset(math, 'floor', 1)",
+        "table.insert(cjson, 1)",
+        "setmetatable(_G, nil)",
+        "getmetatable('').__index = {}",
+        "rawset(getmetatable(_G), 'x', 1)",
+        "loadstring('x = 1')()",
+    ],
+)
+def test_a_script_leaves_nothing_for_the_next(ask, change) -> None:
+    assert "Attempt to modify a readonly table" in ask("EVAL", change, 0)
+
+
+def test_bytecode_is_refused(ask) -> None:
+    code = ask("EVAL", "return string.dump(function() return 1 end)", 0)
+    assert "only Lua source" in ask("EVAL", code, 0)
+    assert ask("EVAL", "return select(2, loadstring(ARGV[1]))", 0, code).startswith(b"only Lua")
+
+
+def test_a_script_that_needs_too_much_memory_writes_nothing_and_harms_no_other(ask) -> None:
+    hog = "redis.call('set', KEYS[1], 1) local s = 'x' while true do s = s .. s end"
+    assert "more than 64 MB of memory" in ask("EVAL", hog, 1, "k")
+    assert ask("EXISTS", "k") == 0
+    assert ask("EVAL", "local s = 'x' for i = 1, 23 do s = s .. s end return #s", 0) == 1 << 23
+
+
+def test_a_reply_is_bounded(ask, monkeypatch) -> None:
+    monkeypatch.setattr(config, "SCRIPT_REPLY_ITEMS_MAX", 1_000)
+    doubled = "local t = {} for i = 1, 60 do t = {t, t} end return t"
+    assert "the reply of a script has at most" in ask("EVAL", doubled, 0)
+    assert ask("EVAL", "return {ok = 'a\\r\\n+b'}", 0) == b"a  +b"
+
+
+# ---- cjson -------------------------------------------------------------------------------------
+
+documents = st.recursive(
+    st.none() | st.booleans() | st.integers(-(10**12), 10**12) | st.text(),
+    lambda inner: (
+        st.lists(inner, min_size=1, max_size=3) | st.dictionaries(st.text(), inner, max_size=3)
+    ),
+    max_leaves=8,
+)
+AGAIN = "return cjson.encode(cjson.decode(ARGV[1]))"
+
+
+@given(documents, st.booleans())
+def test_json_survives_a_script(document, escaped) -> None:
+    assert (
+        json.loads(Session()("EVAL", AGAIN, 0, json.dumps(document, ensure_ascii=escaped)))
+        == document
+    )
+
+
+def test_any_text_is_json_or_an_error(ask) -> None:
+    draw = random.Random(1)
+    parts = [
+        b"[",
+        b"]",
+        b"{",
+        b"}",
+        b'"',
+        b":",
+        b",",
+        b"1e999",
+        b"\\ud800",
+        b"\xff",
+        b"null",
+        b"[" * 2000,
+    ]
+    for _ in range(500):
+        reply = ask("EVAL", AGAIN, 0, b"".join(draw.choices(parts, k=draw.randint(0, 6))))
+        assert isinstance(reply, bytes) or (
+            reply.startswith("-ERR ") and "bad argument" not in reply
+        )
+
+
+# ---- beside Redis ------------------------------------------------------------------------------
+
+SCRIPTS = r"""
+return {1, 2.9, -2.9, 'x', true, false, {}, {nil}, {ok = 'A'}, {err = 'B c'}, nil, 5}
+return {double = 2.5}
+return {map = {a = 1}}
+return {set = {a = true}}
+return function() end
+return 1e300
+return _G
+return {#KEYS, #ARGV, KEYS[2], ARGV[1]}
+return redis.call('set', KEYS[1], 1.5)
+return {redis.call('get', KEYS[1]), redis.call('get', KEYS[2]), redis.call('type', KEYS[1])}
+return redis.call('set', KEYS[1], 9007199254740991) and redis.call('incr', KEYS[1])
+return redis.call('lpush', KEYS[1], 1)
+return redis.pcall('lpush', KEYS[1], 1)
+return {pcall(redis.call, 'lpush', KEYS[1], 1)}
+redis.call('del', KEYS[1]) error('after a write')
+return redis.call('exists', KEYS[1])
+error({err = 'MINE oh'})
+return redis.error_reply('MINE oh')
+return redis.error_reply('oh')
+return redis.status_reply('FINE')
+return redis.call('nothing')
+return redis.call('get')
+return redis.call('get', {})
+return redis.call('multi')
+return nothing
+return 1 +
+return redis.sha1hex('abc')
+return redis.call('zadd', KEYS[1], 1.5, 'a', 2, 'b')
+return redis.call('zrange', KEYS[1], 0, -1, 'withscores')
+return {redis.call('zscore', KEYS[1], 'a'), redis.call('zmpop', 1, KEYS[2], 'min')}
+redis.setresp(3) return redis.call('zrange', KEYS[1], 0, -1, 'withscores')
+redis.setresp(3) return {redis.call('zscore', KEYS[1], 'a'), true, false}
+return redis.call('zunionstore', KEYS[2], 1, KEYS[1]) + redis.call('del', KEYS[1], KEYS[2])
+redis.call('hset', KEYS[1], 'f', 'v') return redis.call('hgetall', KEYS[1])
+redis.setresp(3) return redis.call('hgetall', KEYS[1])
+return {redis.call('copy', KEYS[1], KEYS[2]), redis.call('ping'), redis.call('echo', 3)}
+return cjson.encode({1, 'a/b\n\1', 0.1, 1e15, true, cjson.null, {}, {[3] = 1}, {a = {b = false}}})
+return cjson.decode('{"a": [1.5, "\\u00e9", null]}').a[2]
+return {cjson.decode('[null]')[1] == cjson.null, (pcall(cjson.decode, '{')), (pcall(cjson.encode, type))}
+return {bit.band(-1, 255), bit.lshift(1, 31), bit.rshift(-1, 28), bit.arshift(-256, 4), bit.tohex(255, -4)}
+return {bit.rol(0x80000001, 1), bit.ror(3, 1), bit.bswap(1), bit.bnot(0), bit.bxor(5, 1), bit.tobit(2^32 + 1)}
+""".strip().splitlines()
+
+
+@needs_redis
+@pytest.mark.parametrize("version", [b"2", b"3"])
+def test_scripts_have_the_replies_of_redis(version, tmp_path) -> None:
+    commands = [(b"HELLO", version)]
+    commands += [(b"EVAL", script.encode(), b"2", b"a", b"b", b"c") for script in SCRIPTS]
+    commands += [(b"EVAL_RO", b"return redis.call('del', KEYS[1])", b"1", b"a")]
+    commands += [(b"EVAL", b"#!lua flags=no-writes\nredis.call('del', KEYS[1])", b"1", b"a")]
+    commands += [(b"EVAL", b"return 1", count) for count in (b"-1", b"1", b"x")]
+    with redis_server(tmp_path) as connect:
+        theirs = connect().ask(*commands)
+    node, connection = OneDict(), RedisConnection(1)
+    ours = [node.serve(connection, pack_command(command)) for command in commands]
+    pairs = list(zip(commands, ours, theirs, strict=True))[1:]
+    assert [pair for pair in pairs if pair[1] != pair[2]] == []
