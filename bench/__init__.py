@@ -3,6 +3,7 @@
     peers.py     `make bench-peers`: beside Redis, etcd and memcached, in turn. Read this first
     doors.py     `make bench-doors`: the Redis front door under `redis-benchmark`
     pipelines.py `make bench-pipelines`: long pipelines in order, and one hot counter
+    apps.py      `make bench-apps`: locks and rate limiters that are scripts, beside Redis with WAIT
     costs.py     `make bench-costs`: where the time of a request goes
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
     expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire

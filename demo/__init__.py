@@ -11,6 +11,7 @@ from . import (
     crash,
     grow,
     hints,
+    lock,
     merkle,
     partition,
     quorum,
@@ -28,6 +29,7 @@ STORIES: dict[str, ModuleType] = {
     "register": register,
     "transfer": transfer,
     "redis": redis,
+    "lock": lock,
     "hints": hints,
     "merkle": merkle,
     "crash": crash,
@@ -36,9 +38,9 @@ STORIES: dict[str, ModuleType] = {
 }
 
 
-TOUR = [name for name in STORIES if name not in ("grow", "replace")]
-"""Those of failure, told together on five nodes. The others change which nodes there are, and take
-their time."""
+TOUR = [name for name in STORIES if name not in ("lock", "grow", "replace")]
+"""Those of failure, told together on five nodes. The others need redis-py, or change which nodes
+there are and take their time."""
 
 
 def verdict(stage: Stage) -> None:

@@ -1,0 +1,81 @@
+"""Each program runs against n1 on a whole cluster, and again with n2 killed in the middle."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.apps import python_apps
+from tests.apps.programs import HEAD, HERE, PROGRAMS, Program, table
+from tests.suites.servers import HOST
+
+RUNNERS = {"js": "node", "php": "php", "rb": "ruby"}
+PAGE = Path(__file__).parents[2] / "docs/redis.md"
+
+
+def run(program: Program, site: python_apps.Site) -> None:
+    """Programs in other languages print `middle`, wait for a line, and print `done` in the end."""
+    if program.language == "py":
+        getattr(python_apps, program.name)(site)
+        return
+    runner = RUNNERS[program.language]
+    if shutil.which(runner) is None:
+        pytest.skip(f"{runner} is not installed")
+    words = [
+        runner,
+        HERE / f"apps.{program.language}",
+        program.name,
+        site.door,
+        str(site.port),
+        site.key,
+    ]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with (
+        tempfile.TemporaryFile() as errors,
+        subprocess.Popen(words, stderr=errors, **pipes) as process,
+    ):
+        try:
+            if (said := process.stdout.readline()) == b"middle\n":
+                site.middle()
+                said = process.communicate(b"\n")[0]
+        finally:
+            process.kill()
+        errors.seek(0)
+        assert said == b"done\n", (said + errors.read()).decode()
+
+
+@pytest.mark.parametrize("kills", [False, True], ids=["whole", "killed"])
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda p: f"{p.language}-{p.name}-{p.door}")
+def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
+    reached = []
+
+    def middle() -> None:
+        if kills:
+            nodes.do("fault kill n2 --yes")
+        reached.append(True)
+
+    site = python_apps.Site(
+        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle
+    )
+    try:
+        run(program, site)
+    finally:
+        if kills and reached:
+            nodes.do("fault restart n2")
+    assert reached == [True]
+
+
+def test_the_docs_have_the_table_of_these_programs(request) -> None:
+    """`make test-apps ARGS=--update` writes it."""
+    text = PAGE.read_text()
+    wanted = re.sub(re.escape(HEAD) + r"(\|.*\n)*", lambda _: table(), text)
+    if request.config.getoption("--update"):
+        PAGE.write_text(wanted)
+    assert table() in PAGE.read_text()
+    assert PAGE.read_text() == wanted
