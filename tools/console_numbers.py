@@ -201,6 +201,7 @@ async def large() -> None:
             for screen in ("overview", "nodes", "ring", "repair"):
                 app.action_go(screen)
                 await asyncio.sleep(2)
+                settle()  # a console that is not headless does this by itself
                 frames.clear()
                 cpu, wall = time.process_time(), time.monotonic()
                 await asyncio.sleep(SECONDS)

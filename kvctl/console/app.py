@@ -74,12 +74,14 @@ NIGHT = Theme(
     panel="#1d2530",
 )
 JOURNAL_EVENTS_MAX = 200
+SETTLE_S = 0.5
+"""By when a screen that was opened has its widgets."""
 HELP_CELLS_MAX = 104
 """The width of the help: that of a wide dialog without its frame and its scroll bar."""
 
 
 def settle() -> None:
-    """Exclude everything that exists when the first page stands from garbage collection. It lives
+    """Exclude everything that exists when a screen first stands from garbage collection. It lives
     until the console closes, and scanning it stopped the console for up to 110 ms, in the middle of
     a key press.
     """
@@ -148,6 +150,7 @@ class Console(App[None]):
         self._noted = 0
         self.journal: list[Event] = []
         """What was done in this console, as events."""
+        self._opened: set[str] = set()
         self._before = ""
         self._traffic_key = next(key.keys for key in keymap.APP_KEYS if key.id == "traffic")
         self._turns = KeyQueue(self, super().on_event)
@@ -325,6 +328,9 @@ class Console(App[None]):
         if self.current_mode != name:
             self._before = self.current_mode
             self.switch_mode(name)
+            if name not in self._opened and not self.is_headless:
+                self._opened.add(name)
+                self.set_timer(SETTLE_S, settle)
             return
         while len(self.screen_stack) > 1:
             self.pop_screen()

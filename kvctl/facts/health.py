@@ -131,10 +131,12 @@ def reached(ring: Ring, reports: Sequence[NodeReport | None]) -> dict[int, int]:
         for i, report in enumerate(reports)
         if report is not None
     }
-    return {
-        i: sum(1 << j for j in down if j == i or (j not in down[i] and i not in down[j]))
-        for i in down
-    }
+    reach = dict.fromkeys(down, sum(1 << i for i in down))
+    for i, others in down.items():
+        for j in (others & down.keys()) - {i}:
+            reach[i] &= ~(1 << j)
+            reach[j] &= ~(1 << i)
+    return reach
 
 
 def set_bits(mask: int) -> list[int]:
@@ -150,28 +152,35 @@ def sights(cluster: ClusterReport) -> dict[NodeId, Sight]:
     nobody judges is up if it answers.
     """
     reach = reached(cluster.ring, cluster.reports)
-    opinions: dict[NodeId, list[tuple[int, PeerView]]] = {m.id: [] for m in cluster.ring.members}
+    opinions: dict[NodeId, list[PeerView]] = {m.id: [] for m in cluster.ring.members}
+    observers: dict[NodeId, list[int]] = {node: [] for node in opinions}
     for i, report in enumerate(cluster.reports):
         for peer in report.peers if report is not None else ():
-            if peer.node in opinions:
-                opinions[peer.node].append((i, peer))
+            if (node := peer.node) in opinions:
+                opinions[node].append(peer)
+                observers[node].append(i)
     found = {
         one.member.id: Sight(DOWN if one.report is None else UP)
         for one in cluster.outside
         if cluster.ring.member(one.member.id) is None
     }
     for i, (node, told) in enumerate(opinions.items()):
-        near = [
-            peer.state
-            for by, peer in told
-            if peer.state in LEVELS and (i not in reach or reach[i] >> by & 1)
-        ]
+        said = [peer.state for peer in told]
+        mask, seen_by = reach.get(i, -1), said.count(UP)
+        if seen_by == len(said) and i in reach:
+            near = set()  # nobody knows worse than that it answers
+        else:
+            near = {
+                state for by, state in zip(observers[node], said, strict=True) if mask >> by & 1
+            }
         found[node] = Sight(
-            state=max(near, key=LEVELS.index, default=UP if i in reach else DOWN),
-            seen_by=sum(peer.state == UP for _, peer in told),
+            state=max(near & set(LEVELS), key=LEVELS.index, default=UP if i in reach else DOWN),
+            seen_by=seen_by,
             observers=len(told),
-            phi=max((peer.phi for _, peer in told), default=None),
-            suspected_by=tuple(sorted({by for _, peer in told for by in peer.suspected_by})),
+            phi=max([peer.phi for peer in told], default=None),
+            suspected_by=tuple(
+                sorted(set().union(*[p.suspected_by for p in told if p.suspected_by]))
+            ),
         )
     return found
 

@@ -45,12 +45,7 @@ class Text(Toned):
 
     def render_line(self, y: int) -> Strip:
         """Draw one line."""
-        return self.painted(self._line_at(y))
-
-    def _line_at(self, y: int) -> Strip:
-        """Return one line without the background."""
-        width = self.size.width
-        return self.strip(self._lines[y], width) if y < len(self._lines) else Strip.blank(width)
+        return self.painted_line(self._lines[y] if y < len(self._lines) else (), self.size.width)
 
 
 class LazyLines(Sequence[Line]):

@@ -8,6 +8,7 @@ sign of something.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from textwrap import wrap
 from typing import TypeAlias
 
@@ -126,6 +127,11 @@ class Toned(Widget):
         """Forget the styles after a change of theme."""
         super().notify_style_update()
         self._styles_of = None
+        self._painted_of.clear()
+
+    @cached_property
+    def _painted_of(self) -> dict[str, Style]:
+        return {}
 
     def tone(self, name: str) -> Style:
         """Return the style of a tone."""
@@ -176,6 +182,27 @@ class Toned(Widget):
         if self._styles_of is None or "" not in self._styles_of:
             self._styles_of = {**(self._styles_of or {}), "": self.rich_style}
         return strip.apply_style(self._styles_of[""])
+
+    def painted_line(self, line: Line, width: int) -> Strip:
+        """Convert a line to a painted strip of exactly this width. A drawing has hundreds of short
+        cells, so the usual line is checked and measured as a whole.
+        """
+        spans = [(cell, PLAIN) if isinstance(cell, str) else cell for cell in line]
+        whole = "".join([text for text, _ in spans])
+        usual = whole.isprintable() and not any(tone == BAD for _, tone in spans)
+        if not usual or len(whole) > width or (spare := width - width_of(whole)) < 0:
+            return self.painted(self.strip(line, width))
+        segments = [Segment(text, self._painted_tone(tone)) for text, tone in spans if text]
+        if spare:
+            segments.append(Segment(" " * spare, self._painted_tone("")))
+        return Strip(segments, width)
+
+    def _painted_tone(self, name: str) -> Style:
+        """The style of a tone over the widget's own colours; those alone for no name."""
+        found = self._painted_of.get(name)
+        if found is None:
+            found = self._painted_of[name] = self.rich_style + (self.tone(name) if name else None)
+        return found
 
     def segments(self, line: Iterable[Cell]) -> list[Segment]:
         """Convert a line to segments."""
