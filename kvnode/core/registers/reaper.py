@@ -117,6 +117,8 @@ class RegisterReaper:
         self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self.visit)
         self._expiring: dict[bytes, Millis] = {}
         """Key whose deletion was proposed -> when that round is over at the latest."""
+        self._promised: dict[bytes, tuple[bytes, WallMillis]] = {}
+        """Rows of the last tick that an Accept will mostly replace. The sweep hears only of the rest."""
         self._earned = 0.0
         """How many deletions may be proposed beyond `EXPIRIES_AT_ONCE`."""
         self._burials: OrderedDict[bytes, RegisterBurial] = OrderedDict()
@@ -224,15 +226,22 @@ class RegisterReaper:
         or pay for.
         """
         local = self._local
-        wall, lasting = local.cluster_wall, 0
-        for key, kept in self._outbox.new_registers.items():
+        wall, lasting, written = local.cluster_wall, 0, self._outbox.new_registers
+        for key in [key for key in self._promised if key not in written]:
+            self._sweep.note(*self._promised[key])
+        self._promised = {}
+        for key, kept in written.items():
             if kept and not is_hole(kept):
-                due, chore = due_at(decode_register(kept), local.settings.grace_ms)
-                self._sweep.note(kept, due)
+                register = decode_register(kept)
+                due, chore = due_at(register, local.settings.grace_ms)
+                if register.promised != register.accepted and (not register.value or due <= wall):
+                    self._promised[key] = kept, due
+                else:
+                    self._sweep.note(kept, due)
                 if chore is not Chore.EXPIRE or due > wall:
                     self._expiring.pop(key, None)
                     lasting += chore is Chore.EXPIRE
-        self._outbox.new_registers.clear()
+        written.clear()
         earned = self._earned + lasting * config.EXPIRIES_PER_WRITE / local.routes.ring.n
         self._earned = min(earned, max(config.EXPIRIES_SAVED, lasting))
 
