@@ -47,9 +47,7 @@ def start_control_plane(op: Host) -> None:
     ready = eventually(lambda: op.run("kubectl", "get", "--raw=/readyz").returncode == 0, WITHIN_S)
     assert ready, (op.home / "api.log").read_text()[-3000:]
     controllers = "statefulset,serviceaccount,disruption,pvc-protection"
-    manager = (
-        "kube-controller-manager --kubeconfig=.kube/config --leader-elect=false --secure-port=0"
-    )
+    manager = f"kube-controller-manager --kubeconfig={op.home}/.kube/config --leader-elect=false --secure-port=0"
     op.spawn([*manager.split(), f"--controllers={controllers}"], "controllers.log")
     assert eventually(lambda: op.run("kubectl", "get", "sa", "default").returncode == 0, WITHIN_S)
     op.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")

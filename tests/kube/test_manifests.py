@@ -17,6 +17,7 @@ from tests.kube.kubernetes import Kubelet, start_control_plane
 PAGE = ROOT / "docs/deployment.md"
 EXEC = """
 kubectl() {
+    cd "$HOME"  # Go does not find the directory that nsenter has set
     if [ "$1" = exec ]; then sh "exec-$2" "${@:4}"; else command kubectl "$@" --warnings-as-errors; fi
 }
 """
