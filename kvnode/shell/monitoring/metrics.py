@@ -77,8 +77,9 @@ def _repair_age(sample: Figures) -> Value:
 
 
 def _connections(sample: Figures) -> Value:
-    doors = {(door.protocol,): door.connections for door in sample.report.doors}
-    return {("native",): sum(line.connected for line in sample.lines), **doors}
+    counts = {door.protocol: door.connections for door in sample.report.doors}
+    counts["native"] = sum(line.connected for line in sample.lines)
+    return {(protocol,): count for protocol, count in counts.items()}
 
 
 def _on_disk(read: Callable[[Figures], Value]) -> Callable[[Figures], Value]:

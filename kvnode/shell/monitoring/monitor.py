@@ -33,7 +33,7 @@ class Figures(NamedTuple):
     report: NodeReport
     ring: Ring
     ready: bool
-    requests: Mapping[tuple[str, str, str], int]
+    requests: Mapping[tuple[str, ...], int]
     sibling_reads: int
     latency: Histogram
     commits: Histogram

@@ -15,9 +15,9 @@ from kvnode.core.state.outbox import Sends
 from kvnode.protocol.messages import Error, Failed, Get, Got, Message, Put, Scan, Transact
 from kvnode.protocol.types import MODES, Address
 
-KINDS = {Get: "get", Put: "put", Transact: "transaction", Scan: "scan"}
+KINDS: dict[type, str] = {Get: "get", Put: "put", Transact: "transaction", Scan: "scan"}
 OUTCOMES = {0: "ok"} | {int(error): error.name.lower() for error in Error}
-ONLY_MODE = {Transact: "strong", Scan: "none"}
+ONLY_MODE: dict[type, str] = {Transact: "strong", Scan: "none"}
 """The label `mode` of requests that name none."""
 TWO_VERSIONS = b"\x92"
 """How msgpack begins an array of two. A record that sorts lower has at most one version."""
@@ -76,7 +76,7 @@ class Outcomes:
             if not requests:
                 del self._open[client]
 
-    def totals(self) -> Counter[tuple[str, str, str]]:
+    def totals(self) -> Counter[tuple[str, ...]]:
         """Kind, mode and outcome -> requests. Every combination is there, also with 0."""
         modes = {number: name for name, number in MODES.items()}
         return Counter(
