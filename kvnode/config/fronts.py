@@ -86,6 +86,9 @@ PATTERNS_KEPT = 64
 WALK_KEYS = 1_000
 """Keys that KEYS and DBSIZE ask the node for at a time."""
 
+CENSUS_PAGES, CENSUS_REST = 10, 10
+"""Pages of `WALK_KEYS` that a plain INFO counts, and how many times as long the node then rests."""
+
 FLUSH_KEYS = 100
 """Keys that FLUSHALL deletes side by side."""
 

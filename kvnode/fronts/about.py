@@ -15,6 +15,8 @@ from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer, real
 from kvnode.fronts.answers import REDIS_VERSION
 from kvnode.fronts.asking import Ask
+from kvnode.fronts.census import Census
+from kvnode.fronts.connection import Connection
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.memcached.connection import MEMCACHED_VERSION
 from kvnode.protocol.reports import NodeReport
@@ -28,6 +30,8 @@ NO_FLUSH = Problem(
 NO_DEBUG = Problem(
     "ERR of DEBUG there is only SLEEP, on nodes that allow faults. kvctl fault breaks nodes on purpose."
 )
+NO_TIMEOUT = Problem("ERR timeout is not an integer or out of range")
+NO_ID = Problem("ERR client-id should be greater than 0")
 NO_CLIENT = Problem("ERR No such client")
 SLEEP_S_MAX = 60.0
 """The longest DEBUG SLEEP."""
@@ -37,11 +41,18 @@ ELSEWHERE = Problem("ERR this node cannot do that here. kvctl help shows what ca
 class Visitor(NamedTuple):
     """One connection, as CLIENT LIST shows it."""
 
-    number: int
-    name: bytes
+    connection: Connection
     address: str
-    library: Mapping[bytes, bytes]
-    db: int = 0
+    own_address: str
+    descriptor: int
+    age_ms: int
+    idle_ms: int
+    unsent_bytes: int
+
+    @property
+    def number(self) -> int:
+        """Its id."""
+        return self.connection.number
 
 
 class Guests(Protocol):
@@ -50,6 +61,10 @@ class Guests(Protocol):
     @property
     def visitors(self) -> Sequence[Visitor]:
         """Who is connected."""
+
+    @property
+    def totals(self) -> Mapping[str, int]:
+        """What Redis clients have done since the boot, by the names of INFO."""
 
     def dismiss(self, number: int) -> None:
         """End a connection. If it has just asked for that, it still gets its reply."""
@@ -74,8 +89,9 @@ class About:
         `sleep` stops the node for some seconds; None on nodes that allow no faults.
         """
         self._settings, self._processor, self._sleep = settings, processor, sleep
-        self._forgotten = 0
-        """The requests before the last CONFIG RESETSTAT."""
+        self._forgotten: Mapping[str, int] = {}
+        """The totals at the last CONFIG RESETSTAT."""
+        self.census = Census(lambda: clock() // 1000)
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
         self._guide = guide
@@ -92,7 +108,10 @@ class About:
             case b"TIME", _:
                 seconds, rest = divmod(self._clock(), 1_000_000)
                 return (b"%d" % seconds, b"%d" % rest)
-            case b"WAIT", _:
+            case b"WAIT", (replicas, timeout):
+                integer(replicas)
+                if integer(timeout, NO_TIMEOUT) < 0:
+                    return Problem("ERR timeout is negative")
                 # An acknowledged write is synced on a majority, and one of them is no replica to Redis.
                 return majority(self._ring().n) - 1
             case b"INFO", sections:
@@ -101,7 +120,7 @@ class About:
                 rows = self._limits() if words else self._stats()
                 return Pairs(tuple((k.encode(), str(v).encode()) for k, v in rows.items()))
             case b"CONFIG", (b"RESETSTAT",):
-                self._forgotten = sum(self._report().took)
+                self._forgotten = self._guests().totals
                 return OK
             case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
                 filters = words if which == b"LIST" else [b"ID", b"%d" % number]
@@ -172,9 +191,14 @@ class About:
         return "\r\n".join(shown).encode()
 
     def _sections(self) -> dict[str, Mapping[str, object]]:
-        report, ring = self._report(), self._ring()
-        asked = sum(report.took) - self._forgotten
+        report, guests = self._report(), self._guests()
         user, system = self._processor()
+        door = next((view for view in report.doors if view.protocol == "redis"), None)
+        counted = self.census.last
+        stats: dict[str, int] = {k: n - self._forgotten.get(k, 0) for k, n in guests.totals.items()}
+        stats |= {"instantaneous_ops_per_sec": round(door.per_s) if door else 0, "evicted_keys": 0}
+        if counted is not None:
+            stats["kvnode_keyspace_age_ms"] = max(0, self._clock() // 1000 - counted.began)
         return {
             "Server": {
                 "redis_version": REDIS_VERSION,
@@ -184,17 +208,38 @@ class About:
                 "kvnode_version": report.version,
                 "run_id": f"{report.disk_id:040x}",
                 "process_id": report.pid,
+                **({"tcp_port": door.address.rpartition(":")[2]} if door else {}),
+                "server_time_usec": self._clock(),
                 "uptime_in_seconds": report.uptime_ms // 1000,
                 "uptime_in_days": report.uptime_ms // 86_400_000,
             },
-            "Clients": {"connected_clients": len(self._guests().visitors)},
-            "Memory": {"used_memory": report.rss_bytes, "used_memory_rss": report.rss_bytes},
-            "Persistence": {"loading": 0, "aof_enabled": 1, "aof_last_write_status": "ok"},
-            "Stats": {"total_commands_processed": asked},
-            "Replication": {"role": "master", "connected_slaves": ring.n - 1},
+            "Clients": {
+                "connected_clients": len(guests.visitors),
+                "maxclients": GUESTS_MAX,
+                "blocked_clients": 0,
+            },
+            "Memory": {
+                "used_memory": report.rss_bytes,
+                "used_memory_human": f"{report.rss_bytes / 2**20:.2f}M",
+                "used_memory_rss": report.rss_bytes,
+                "maxmemory": 0,
+                "maxmemory_policy": "noeviction",
+            },
+            "Persistence": {
+                "loading": 0,
+                "rdb_bgsave_in_progress": 0,
+                "aof_enabled": int(report.engine != "memory"),
+                "aof_rewrite_in_progress": 0,
+                "aof_last_write_status": "ok" if report.writable else "err",
+            },
+            "Stats": stats,
+            "Replication": {
+                "role": "master",
+                "connected_slaves": min(self._ring().n - 1, self._guide.peers_up),
+            },
             "CPU": {"used_cpu_sys": f"{system:.6f}", "used_cpu_user": f"{user:.6f}"},
             "Cluster": {"cluster_enabled": 1},
-            "Keyspace": {"db0": f"keys={report.keys},expires=0,avg_ttl=0"} if report.keys else {},
+            "Keyspace": self.census.rows(),
         }
 
 
@@ -205,6 +250,8 @@ def listed(visitors: Sequence[Visitor], words: Sequence[bytes]) -> Sequence[Visi
             return visitors
         case [b"TYPE", b"MASTER" | b"REPLICA" | b"SLAVE" | b"PUBSUB"]:
             return ()
+        case [b"TYPE", other]:
+            raise Refused(Problem(f"ERR Unknown client type '{other.decode('latin-1').lower()}'"))
         case [b"ID", *given] if given:
             numbers = {integer(word, Problem("ERR Invalid client ID")) for word in given}
             return [v for v in visitors if v.number in numbers]
@@ -221,10 +268,13 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
         text = value.decode("latin-1").lower()
         match name, value:
             case b"ID", _:
-                number = integer(value)
+                if (number := integer(value, NO_ID)) < 1:
+                    raise Refused(NO_ID)
                 visitors = [v for v in visitors if v.number == number]
             case b"ADDR", _:
                 visitors = [v for v in visitors if v.address == text]
+            case b"LADDR", _:
+                visitors = [v for v in visitors if v.own_address == text]
             case b"TYPE", _:
                 visitors = listed(visitors, (name, value))
             case b"SKIPME", b"YES" | b"NO":
@@ -235,7 +285,21 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
 
 
 def _line(visitor: Visitor) -> str:
-    name = visitor.name.decode("latin-1")
-    told = [b"%b=%b" % (word, visitor.library.get(word, b"")) for word in (b"lib-name", b"lib-ver")]
-    library = b" ".join(told).decode("latin-1")
-    return f"id={visitor.number} addr={visitor.address} name={name} db={visitor.db} {library}\n"
+    connection = visitor.connection
+    fields = {
+        "id": visitor.number,
+        "addr": visitor.address,
+        "laddr": visitor.own_address,
+        "fd": visitor.descriptor,
+        "name": connection.name.decode("latin-1"),
+        "age": visitor.age_ms // 1000,
+        "idle": visitor.idle_ms // 1000,
+        "flags": "N" if connection.queued < 0 else "x",
+        "db": connection.db,
+        "sub": 0,
+        "psub": 0,
+        "multi": connection.queued,
+        "omem": visitor.unsent_bytes,
+        **{w.decode(): connection.library.get(w, b"").decode() for w in (b"lib-name", b"lib-ver")},
+    }
+    return " ".join(f"{name}={value}" for name, value in fields.items()) + "\n"

@@ -89,10 +89,31 @@ def on_or_off(args: Args) -> Request:
     return Known(OK if args[0].upper() in {b"ON", b"OFF"} else SYNTAX)
 
 
+def flush_functions(args: Args) -> Request:
+    """FUNCTION FLUSH [ASYNC|SYNC]: there are none."""
+    if len(args) > 1:
+        reason = "unknown subcommand or wrong number of arguments for 'FLUSH'. Try FUNCTION HELP."
+        return Known(Problem(f"ERR {reason}"))
+    wrong = args and args[0].upper() not in {b"ASYNC", b"SYNC"}
+    return Known(Problem("ERR FUNCTION FLUSH only supports SYNC|ASYNC option") if wrong else OK)
+
+
+def list_functions(args: Args) -> Request:
+    """FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]."""
+    known, rest = {b"LIBRARYNAME", b"WITHCODE"}, iter(args)
+    for word in rest:
+        if word.upper() not in known:
+            return Known(Problem(f"ERR Unknown argument {word.decode('latin-1')}"))
+        known.remove(word.upper())
+        if word.upper() == b"LIBRARYNAME" and next(rest, None) is None:
+            return Known(Problem("ERR library name argument was not given"))
+    return Known(())
+
+
 def tracking(args: Args) -> Request:
     """CLIENT TRACKING OFF."""
-    if args[0].upper() == b"OFF":
-        return Known(OK)
+    if args[0].upper() != b"ON":
+        return Known(OK if args[0].upper() == b"OFF" and not args[1:] else SYNTAX)
     return Known(Problem("ERR this server does not track what clients have read"))
 
 

@@ -66,6 +66,8 @@ class Walk(NamedTuple):
     """Give the keys in random order."""
     ends_alive: bool = False
     """End the page with a key that has a value, if there is one: a tombstone may soon be gone."""
+    expiries: bool = False
+    """Give each key as a pair, with the time at which it expires."""
 
 
 class Ask(NamedTuple):

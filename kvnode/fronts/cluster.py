@@ -100,6 +100,11 @@ class Guide:
 
     # ---- who serves what -----------------------------------------------------------------------
 
+    @property
+    def peers_up(self) -> int:
+        """How many other members can be reached."""
+        return sum(m.id != self._me and self._up(m.id) for m in self._ring().members)
+
     def _up(self, node: NodeId) -> bool:
         """Whether a node can be reached.
 

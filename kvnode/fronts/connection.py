@@ -49,6 +49,8 @@ class Connection(ABC):
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
+        self.deferred = 0
+        """Commands that are parsed, and wait outside the pipeline."""
         self.refused = False
         """Whether its pipeline was too long. No further command is carried out then."""
         self.refusals = 0
@@ -57,7 +59,12 @@ class Connection(ABC):
     @property
     def full(self) -> bool:
         """Whether the client has sent so much that nothing more should be read from it now."""
-        return self._pipeline.commands - self._pipeline.answered >= config.UNANSWERED_MAX
+        return len(self._pipeline.entries) + self.deferred >= config.UNANSWERED_MAX
+
+    @property
+    def queued(self) -> int:
+        """How many commands its open transaction has; -1 without one."""
+        return -1
 
     @property
     def idle(self) -> bool:

@@ -1,7 +1,7 @@
 """Databases at the Redis door: the keys of a command become stored keys.
 
 Promises: commands are written without a thought of databases, and `in_database` maps every key that
-they ask for. Never: maps a key twice; MOVE and COPY, which name two databases, map their own.
+they ask for. Never: maps a key twice; the commands in this file map their own.
 """
 
 from __future__ import annotations
@@ -74,6 +74,21 @@ def copy(args: Args, db: int) -> Request:
         return Known(SAME_OBJECT)
     run = Run(source, b"COPY", (b"REPLACE",) * replaces, more=(other,))
     return Fan((run,), lambda replies: replies[0], Order.AT_ONCE)
+
+
+def memory_usage(args: Args, db: int) -> Request:
+    """MEMORY USAGE key [SAMPLES n]: the bytes that count towards `max_pair_bytes`."""
+    if args[1:] and (len(args) != 3 or args[1].upper() != b"SAMPLES" or integer(args[2]) < 0):
+        return Known(SYNTAX)
+
+    def size(replies: Sequence[Reply]) -> Reply:
+        match replies[0]:
+            case (bytes(value), _, _, _):
+                return len(args[0]) + len(value)
+            case other:
+                return other
+
+    return Fan((Run(stored_key(db, args[0]), b"kv:read"),), size)
 
 
 def move(args: Args, db: int) -> Request:

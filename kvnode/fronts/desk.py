@@ -52,6 +52,20 @@ Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 ToNode: TypeAlias = m.Get | m.Put | m.Transact | m.Scan | m.Explain
 
 
+class Lookups(Struct):
+    """How many keys of GET and MGET had a value, and how many had none."""
+
+    hits: int = 0
+    misses: int = 0
+
+    def count(self, runs: Sequence[Run], replies: Reply) -> None:
+        """Count the replies to runs that were asked together."""
+        if type(replies) is tuple:
+            found = [type(r) for run, r in zip(runs, replies, strict=False) if run.function == b"GET"]
+            self.hits += found.count(bytes)
+            self.misses += found.count(type(None))
+
+
 class Errand(Struct, frozen=True, gc=False):
     """What is to be done for a client now."""
 
@@ -64,7 +78,8 @@ class Errand(Struct, frozen=True, gc=False):
 class Desk:
     """The questions of one connection to the node."""
 
-    def __init__(self, connection: Connection, rng: Random, tell: Tell) -> None:
+    def __init__(self, connection: Connection, rng: Random, tell: Tell, lookups: Lookups | None = None) -> None:
+        self._lookups = lookups or Lookups()
         self.connection = connection
         self._rng = rng
         self._tell = tell
@@ -98,6 +113,11 @@ class Desk:
                 reply = as_given(question, message.record, wall)
             else:
                 reply = as_newest(question, message.record, wall)
+            if type(question) is Together:
+                self._lookups.count(question.runs, reply)
+            elif type(question) is Run and question.function == b"GET":
+                self._lookups.hits += type(reply) is bytes
+                self._lookups.misses += reply is None
             self.connection.answer(rid - 1, reply)
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
@@ -269,15 +289,16 @@ class Desk:
                 return Problem("ERR the node gave an answer that nobody expected")
 
     def _page(self, told: m.Scanned, walk: Walk, wall: WallMillis) -> Reply:
-        found, last = [], told.after
+        found: list[Reply] = []
+        last = told.after
         for row in told.rows:
             content = newest(row.record, wall)
             if walk.ends_alive and content.value is not None:
                 last = row.key
-            kind = apply(b"TYPE", (), content, wall).reply
+            kind = apply(b"TYPE", (), content, wall).reply if walk.kind else None
             wanted = not walk.kind or getattr(kind, "text", "").encode() == walk.kind
             if wanted and content.value is not None and matches(walk.pattern, row.key):
-                found.append(row.key)
+                found.append((row.key, content.expires_at) if walk.expiries else row.key)
         if walk.shuffled:
             self._rng.shuffle(found)
         return (last if told.more else b"", tuple(found))

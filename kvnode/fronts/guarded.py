@@ -26,6 +26,7 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import Command
 
 NO_AUTH = Problem("NOAUTH Authentication required.")
+NOT_QUEUED = Problem("ERR Command not allowed inside a transaction")
 BEFORE_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
 ROUTINE_WORDS = {
     role: frozenset(
@@ -73,7 +74,7 @@ class GuardedRedis(RedisConnection, Guarded):
         if who is not None and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands]):
             return super()._accept_all(commands)
         for command in commands:
-            problem = self._refusal(command)
+            problem = self._refusal(command) if self._deferred is None else None
             if problem is None:
                 super()._accept_all([command])
             else:
@@ -92,6 +93,8 @@ class GuardedRedis(RedisConnection, Guarded):
         if who is not None and not isinstance(spec, Spec):
             return spec
         name = spec.name if isinstance(spec, Spec) else ""
+        if name in ("auth", "hello") and self._queue is not None:
+            return NOT_QUEUED
         if self.login.permits(name):
             return None
         return NO_AUTH if who is None else Problem(f"NOPERM {denial(who, (REDIS, name))}")

@@ -82,8 +82,6 @@ class Pipeline:
         self._number = 0
         self.commands = 0
         """How many there have been."""
-        self.answered = 0
-        """How many of their replies have left."""
 
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins when those before it are over."""
@@ -195,7 +193,6 @@ class Pipeline:
         while self.entries and (reply := self.entries[0].shown) is not None:
             self.entries.popleft()
             shown.append(reply)
-        self.answered += len(shown)
         return b"".join(shown)
 
 

@@ -16,13 +16,15 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer
 from kvnode.fronts import answers, databases, scans
-from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, first_problem
+from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, first_problem
 from kvnode.fronts.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.keyed import PLAIN, in_mode, request_of
@@ -46,7 +48,6 @@ ASKED = {
     "cluster",
     "config",
     "debug",
-    "info",
     "kv.story",
     "time",
     "wait",
@@ -69,6 +70,18 @@ EXEC_PACKERS: dict[int, Packer] = {
     2: lambda reply: NULL_ARRAY[2] if reply is None else pack(reply),
     3: lambda reply: NULL_ARRAY[3] if reply is None else pack(reply, 3),
 }
+
+
+CHANGEABLE = ("db", "mode", "version", "name", "_follows", "_reads_anywhere", "_silent", "_skips")
+"""Attributes of a connection that a queued command may set."""
+
+
+def _with_answers(asks: list[tuple[int, Ask]], replies: Reply) -> Request:
+    """The replies of a transaction, with those of TIME and the like, which follow its commit."""
+    if not asks or not isinstance(replies, tuple):
+        return Known(replies)
+    (place, ask), whole = asks[0], replies
+    return Then(ask, lambda r: _with_answers(asks[1:], (*whole[:place], r, *whole[place + 1 :])))
 
 
 def nowhere(_: int) -> Problem | None:
@@ -98,6 +111,10 @@ class RedisConnection(Connection):
         self._seeds = itertools.count(number << 32)
         self._first_mode = mode
         self._better = better
+        self.info: Callable[[Args], Request] = lambda args: Ask(b"INFO", tuple(args))
+        """What INFO asks. A node gives it its `Census`."""
+        self._deferred: list[Command] | None = None
+        """Commands behind an EXEC that may change the state of this connection, until it is known."""
         self._requests = Requests()
         self._commands: dict[str, Callable[[Args], Request]] = self._table()
         self._begin_anew()
@@ -136,8 +153,17 @@ class RedisConnection(Connection):
             # Each gets its error: a client that lost its connection would send all of it again.
             self.refusals += len(self._requests.feed(data))
             return
-        self._accept_all(self._requests.feed(data))
-        if self._requests.problem is not None and not self._closing:
+        self._take_on(self._requests.feed(data))
+
+    @property
+    def queued(self) -> int:
+        """How many commands its open transaction has; -1 without one."""
+        return -1 if self._queue is None else len(self._queue)
+
+    def _take_on(self, commands: list[Command]) -> None:
+        self._accept_all(commands)
+        self.deferred = len(self._deferred or ())
+        if self._requests.problem is not None and not self._closing and self._deferred is None:
             self._pipeline.add(Known(self._requests.problem), self._packer())
             self._closing = True
 
@@ -149,6 +175,9 @@ class RedisConnection(Connection):
     def _accept_all(self, commands: list[Command]) -> None:
         """The only way in for commands: `guarded.py` checks them here."""
         for command in commands:
+            if self._deferred is not None:
+                self._deferred.append(command)
+                continue
             self._accept(command)
             if self._closing:
                 return
@@ -280,8 +309,10 @@ class RedisConnection(Connection):
             "move": lambda args: in_mode(databases.move(args, self.db), self.mode, reads=False),
             "kv.explain": lambda args: Ask(b"KV.EXPLAIN", (stored_key(self.db, args[0]),)),
             "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
-            "function|flush": lambda args: Known(OK),
-            "function|list": lambda args: Known(()),
+            "function|flush": answers.flush_functions,
+            "function|list": answers.list_functions,
+            "info": lambda args: self.info(args),  # noqa: PLW0108 -- it is set later
+            "memory|usage": lambda args: databases.memory_usage(args, self.db),
             "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
             "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
             "cluster|slots": lambda args: self._follow(b"SLOTS"),
@@ -417,7 +448,38 @@ class RedisConnection(Connection):
         self._queue, self._watched = None, {}
         if spoilt:
             return Known(EXECABORT)
-        return transaction([self._request(spec, command) for spec, command in queue], watched)
+        before = self._state
+        parts = [
+            Ask(b"INFO", tuple(command[1:])) if spec.name == "info" else self._request(spec, command)
+            for spec, command in queue
+        ]
+        request = transaction([Known(None) if type(p) is Ask else p for p in parts], watched)
+        if asks := [(place, part) for place, part in enumerate(parts) if type(part) is Ask]:
+            request = Then(request, partial(_with_answers, asks))
+        if (after := self._state) == before:
+            return request
+        self._state, self._deferred = before, []
+        return Then(request, partial(self._executed, after))
+
+    @property
+    def _state(self) -> list[Any]:
+        """What a queued command may change of this connection."""
+        return [self._pipeline.ordered, dict(self.library), *[getattr(self, n) for n in CHANGEABLE]]
+
+    @_state.setter
+    def _state(self, state: list[Any]) -> None:
+        self._pipeline.ordered, self.library, *rest = state
+        vars(self).update(zip(CHANGEABLE, rest, strict=True))
+
+    def _executed(self, state: list[Any], reply: Reply) -> Request:
+        """A transaction that changes this connection is over: the commands behind it can begin."""
+        if isinstance(reply, tuple):
+            self._state = state
+        commands, self._deferred = self._deferred or [], None
+        ended, self._closing = self._closing, False
+        self._take_on(commands)
+        self._closing |= ended
+        return Known(reply)
 
     def _discard(self, args: Args) -> Request:
         if self._queue is None:

@@ -26,7 +26,7 @@ from random import Random
 from kvnode import config
 from kvnode.fronts.about import Visitor
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.desk import Desk, Tell
+from kvnode.fronts.desk import Desk, Lookups, Tell
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
@@ -88,6 +88,10 @@ class Door:
         """Where its clients reach it."""
         self.speaks = speaks
         self.connections = 0
+        self.accepted = self.rejected = 0
+        """Connections since the boot."""
+        self.received_bytes = self.sent_bytes = 0
+        self.lookups = Lookups()
         self.commands = 0
         """Commands since the boot."""
         self.per_s = 0.0
@@ -117,10 +121,11 @@ class Guest:
 
     __slots__ = (
         "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "socket",
+        "since", "socket",
     )  # fmt: skip
 
-    def __init__(self, connection: socket.socket, name: ClientId, desk: Desk, door: Door) -> None:
+    def __init__(self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis) -> None:
+        self.since = now
         self.socket = connection
         self.name = name
         self.desk = desk
@@ -131,8 +136,8 @@ class Guest:
         """What it has sent while it had too many of them, and is not parsed yet."""
         self.paused = False
         """Whether its commands were held back when it was served last."""
-        self.moved_at: Millis = 0
-        """When it last took or sent anything, while it has replies to take."""
+        self.moved_at = now
+        """When it last took or sent anything."""
         self.events = IN
         """What its socket is watched for; 0 while it is not, and once it is closed."""
         self.ended = False
@@ -152,17 +157,20 @@ class Guest:
         """Whether it has more replies to take than a client that reads has."""
         return len(self.out) > config.UNSENT_BYTES_MAX
 
-    @property
-    def visitor(self) -> Visitor:
+    def visitor(self, now: Millis) -> Visitor:
         """This connection, for CLIENT LIST."""
-        connection = self.desk.connection
         try:
-            host, port = self.socket.getpeername()[:2]
+            ends = self.socket.getpeername()[:2], self.socket.getsockname()[:2]
         except OSError:
-            host, port = "gone", 0
-        address = address_text(host, port)
+            ends = ("gone", 0), ("gone", 0)
         return Visitor(
-            connection.number, connection.name, address, connection.library, connection.db
+            connection=self.desk.connection,
+            address=address_text(*ends[0]),
+            own_address=address_text(*ends[1]),
+            descriptor=self.socket.fileno(),
+            age_ms=int(now - self.since),
+            idle_ms=int(max(0, now - self.moved_at)),
+            unsent_bytes=len(self.out),
         )
 
 
@@ -234,7 +242,21 @@ class Doors:
     @property
     def visitors(self) -> list[Visitor]:
         """Who is connected."""
-        return [guest.visitor for guest in self._guests.values()]
+        return [guest.visitor(self._now) for guest in self._guests.values()]
+
+    @property
+    def totals(self) -> dict[str, int]:
+        """What Redis clients have done since the boot, by the names of INFO."""
+        door = next(door for door in self._doors.values() if door.protocol == "redis")
+        return {
+            "total_connections_received": door.accepted,
+            "total_commands_processed": door.commands,
+            "total_net_input_bytes": door.received_bytes,
+            "total_net_output_bytes": door.sent_bytes,
+            "rejected_connections": door.rejected,
+            "keyspace_hits": door.lookups.hits,
+            "keyspace_misses": door.lookups.misses,
+        }
 
     def views(self) -> tuple[DoorView, ...]:
         """Each door, and how much it is used."""
@@ -274,7 +296,7 @@ class Doors:
                 guest.desk.connection.refuse()
             self._watch(guest)
         deaf = [g for g in guests if g.out and now - g.moved_at > config.UNSENT_MS_MAX]
-        who = [f"the {guest.door.protocol} client at {guest.visitor.address}" for guest in deaf]
+        who = [f"the {guest.door.protocol} client at {guest.visitor(now).address}" for guest in deaf]
         for guest in deaf:
             self._close(guest)
         return who
@@ -318,21 +340,23 @@ class Doors:
                     self._turn_away(door.listener)
                 return  # nobody else is there
             if len(self._guests) >= config.GUESTS_MAX:
+                door.rejected += 1
                 connection.close()
                 continue
             with suppress(OSError):  # macOS refuses options once the client has reset it
                 tune(connection)
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
-            desk = Desk(door.speaks(self._number), self._rng, self._tell)
+            desk = Desk(door.speaks(self._number), self._rng, self._tell, door.lookups)
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)
                 except OSError:  # it has gone already
                     connection.close()
                     continue
-            guest = Guest(connection, name, desk, door)
+            guest = Guest(connection, name, desk, door, self._now)
             door.connections += 1
+            door.accepted += 1
             self._guests[connection.fileno()] = self.guests[name] = guest
             self._selector.register(connection.fileno(), IN, guest)
 
@@ -353,6 +377,7 @@ class Doors:
         except OSError:
             data = b""
         guest.moved_at = now
+        guest.door.received_bytes += len(data)
         if guest.backlog or (data and guest.behind):
             guest.backlog += data
             guest.ended = not data
@@ -441,6 +466,7 @@ class Doors:
             sent = len(guest.out)  # the client has gone: its replies are dropped, its commands not
         if sent:
             del guest.out[:sent]
+            guest.door.sent_bytes += sent
             guest.moved_at = now
         if guest.closes and not guest.out:
             return self._close(guest)

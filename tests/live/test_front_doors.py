@@ -106,8 +106,26 @@ def test_tools_are_told_of_clients_and_of_the_node(doors: dict[str, int]) -> Non
         assert client.client_list("pubsub") == []
         client.get("a")
         assert client.config_resetstat()
-        assert client.info()["total_commands_processed"] == 0 < client.info()["used_cpu_user"]
+        assert client.info()["total_commands_processed"] == 1
+        assert client.info()["used_cpu_user"] > 0
     assert b"STAT item_size_max 1000000\r\n" in told(doors["memcached"], b"stats settings\r\n")
+
+
+def test_info_counts_what_there_is(doors: dict[str, int]) -> None:
+    """Keys that have expired are left out, and reads are hits or misses."""
+    with redis.Redis(HOST, doors["redis"], db=9) as client:
+        client.mset({"a": 1, "b": 2, "c": 3})
+        client.expire("a", 100_000)
+        client.pexpire("b", 1)
+        assert eventually(lambda: client.info("keyspace")["db9"]["keys"] == 2)
+        size = client.info("keyspace")["db9"]
+        assert size["expires"] == 1
+        assert 90_000_000 < size["avg_ttl"] <= 100_001_000
+        client.config_resetstat()
+        assert (client.get("a"), client.mget("a", "x", "y")) == (b"1", [b"1", None, None])
+        stats = client.info("stats")
+        assert (stats["keyspace_hits"], stats["keyspace_misses"]) == (2, 2)
+        assert (client.memory_usage("c"), client.client_info()["db"]) == (2, 9)
 
 
 def test_the_tests_of_pymemcache_pass(doors: dict[str, int]) -> None:
