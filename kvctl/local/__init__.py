@@ -1,6 +1,7 @@
 """Clusters on this machine, which `kvctl up` started. Their records are in `KVCTL_HOME`.
 
 cluster.py      a local cluster: how its nodes are started and stopped. Read this first
+spec.py         what it consists of, as cluster.json keeps it
 processes.py    processes, recognised by pid and start time, so that no other process is touched
 warden.py       ends the nodes of a temporary cluster if their parent dies
 addnode.py      nodes that are added later

@@ -26,7 +26,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
-from msgspec import Struct
 
 from kvctl.client.endpoints import NoHome, home
 from kvctl.client.errors import Invalid, KvError, LaunchFailed, NoSuchObject
@@ -34,6 +33,11 @@ from kvctl.credentials import ADMIN_IDENTITY, KEYS_FOLDER
 from kvctl.local import processes
 from kvctl.local.faultlog import FaultLog, read_faults, write_whole
 from kvctl.local.processes import Process
+from kvctl.local.spec import MEMCACHED_PORTS as MEMCACHED_PORTS
+from kvctl.local.spec import REDIS_PORTS as REDIS_PORTS
+from kvctl.local.spec import ClusterSpec as ClusterSpec
+from kvctl.local.spec import NodeSpec as NodeSpec
+from kvctl.local.spec import door_address as door_address
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -53,93 +57,6 @@ LOOK_S = 0.02
 FREE_BYTES_MIN = 1_000_000
 """The files of a node with an empty store take less than this."""
 LOG_LINES = 8
-REDIS_PORTS, MEMCACHED_PORTS = 1_000, 2_000
-"""How far the ports for clients of Redis and memcached are above the port of their node."""
-
-
-class NodeSpec(Struct, frozen=True):
-    """A node to start."""
-
-    name: str
-    address: str
-    joined: bool = False
-    """Whether the node was added later, by `kvctl node add`. It then joins the cluster instead of
-    founding it."""
-    host: str = ""
-    """The host label. Copies of a key are kept on different hosts. Empty if each node counts as a
-    host."""
-    rack: str = ""
-    weight: int = 1
-
-
-def door_address(address: str, above: int) -> str:
-    """Where a node of `kvctl up` lets other clients in: so many ports above its own."""
-    host, _, port = address.rpartition(":")
-    return f"{host}:{int(port) + above}"
-
-
-class ClusterSpec(Struct, frozen=True, kw_only=True):
-    """The content of cluster.json: everything that `up` needs to start the cluster again."""
-
-    name: str
-    nodes: list[NodeSpec]
-    n: int
-    q: int
-    engine: str = "sqlite"
-    durability: str = "fsync"
-    allow_faults: bool = True
-    """Whether the nodes accept faults that are set on purpose. They listen on loopback only."""
-    fronts: bool = False
-    """Whether each node lets clients of Redis or memcached in."""
-    redis_above: int = REDIS_PORTS
-    """How far the port for Redis clients is above that of each node; 0 if there is none."""
-    memcached_above: int = MEMCACHED_PORTS
-    """The same for memcached clients."""
-    metrics_above: int = 0
-    """The same for metrics and probes."""
-    config: str = ""
-    """The path of a settings file for every node. Empty for none."""
-    founding: str = ""
-    """The founding text, if one of the founders has left. Empty while all of them are here."""
-    secure: bool = False
-    """Whether the nodes have keys."""
-    tls_cert: str = ""
-    """With keys: the path of the certificate of the front doors. Empty for none."""
-    tls_key: str = ""
-
-    @property
-    def base_port(self) -> int:
-        """The port of the first founder."""
-        return int(self.bootstrap.partition(",")[0].rpartition(":")[2])
-
-    @property
-    def door_offsets(self) -> dict[str, int]:
-        """Protocol -> how far its port is above that of each node, for the doors that are wanted."""
-        both = {"redis": self.redis_above, "memcached": self.memcached_above}
-        return {name: above for name, above in both.items() if above and self.fronts}
-
-    @property
-    def above(self) -> dict[str, int]:
-        """The same for the ports that are open, metrics too. With keys, memcached needs TLS."""
-        shut = "memcached" if self.secure and not self.tls_cert else ""
-        wanted = self.door_offsets | {"metrics": self.metrics_above}
-        return {name: above for name, above in wanted.items() if above and name != shut}
-
-    def doors(self, node: NodeSpec) -> dict[str, str]:
-        """Protocol -> the address at which a node lets its clients in."""
-        return {name: door_address(node.address, above) for name, above in self.above.items()}
-
-    def listens(self, *nodes: NodeSpec) -> list[str]:
-        """Every address on which these nodes listen: for us, and for other clients."""
-        doors = [address for node in nodes for address in self.doors(node).values()]
-        return [node.address for node in nodes] + doors
-
-    @property
-    def bootstrap(self) -> str:
-        """The founding text. It is the same on every founder, and never changes."""
-        return self.founding or ",".join(
-            f"{n.name}={n.address}" for n in self.nodes if not n.joined
-        )
 
 
 class Cluster:
@@ -307,7 +224,12 @@ class Cluster:
         command += ["--allow-faults"] * spec.allow_faults
         for protocol, address in spec.doors(node).items():
             command += [f"--{protocol}", address]
-        process = processes.spawn(command, directory, directory / "stderr")
+        settings = {
+            "KVNODE_MAX_PAIR_BYTES": spec.max_pair or None,
+            "KVNODE_ALLOW_FLUSH": spec.allow_flush,
+        }
+        variables = {name: str(value) for name, value in settings.items() if value is not None}
+        process = processes.spawn(command, directory, directory / "stderr", variables)
         write_whole(directory / "pid.json", process)
         return process
 

@@ -16,6 +16,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -34,14 +35,17 @@ class Process(Struct, frozen=True):
     """The boot of the machine and the tick of the start. The wall time, where there is no /proc."""
 
 
-def spawn(command: list[str], cwd: Path, stderr: Path) -> Process:
+def spawn(
+    command: list[str], cwd: Path, stderr: Path, variables: Mapping[str, str] | None = None
+) -> Process:
     """Start a process in a session of its own, so that neither Ctrl-C nor a hang-up here reaches
-    it.
+    it. `variables` are added to its environment.
     """
     with stderr.open("wb") as sink:
         child = subprocess.Popen(  # noqa: S603 -- our own command line
             command,
             cwd=cwd,
+            env={**os.environ, **(variables or {})},
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,

@@ -16,8 +16,8 @@ from kvnode.core.functions.numbers import integer, real
 from kvnode.fronts.answers import REDIS_VERSION
 from kvnode.fronts.asking import Ask
 from kvnode.fronts.census import Census
-from kvnode.fronts.connection import Connection
 from kvnode.fronts.cluster import Guide
+from kvnode.fronts.connection import Connection
 from kvnode.fronts.memcached.connection import MEMCACHED_VERSION
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority

@@ -61,7 +61,9 @@ class Lookups(Struct):
     def count(self, runs: Sequence[Run], replies: Reply) -> None:
         """Count the replies to runs that were asked together."""
         if type(replies) is tuple:
-            found = [type(r) for run, r in zip(runs, replies, strict=False) if run.function == b"GET"]
+            found = [
+                type(r) for run, r in zip(runs, replies, strict=False) if run.function == b"GET"
+            ]
             self.hits += found.count(bytes)
             self.misses += found.count(type(None))
 
@@ -78,7 +80,9 @@ class Errand(Struct, frozen=True, gc=False):
 class Desk:
     """The questions of one connection to the node."""
 
-    def __init__(self, connection: Connection, rng: Random, tell: Tell, lookups: Lookups | None = None) -> None:
+    def __init__(
+        self, connection: Connection, rng: Random, tell: Tell, lookups: Lookups | None = None
+    ) -> None:
         self._lookups = lookups or Lookups()
         self.connection = connection
         self._rng = rng

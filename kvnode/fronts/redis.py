@@ -311,7 +311,7 @@ class RedisConnection(Connection):
             "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
             "function|flush": answers.flush_functions,
             "function|list": answers.list_functions,
-            "info": lambda args: self.info(args),  # noqa: PLW0108 -- it is set later
+            "info": lambda args: self.info(args),
             "memory|usage": lambda args: databases.memory_usage(args, self.db),
             "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
             "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
@@ -450,7 +450,9 @@ class RedisConnection(Connection):
             return Known(EXECABORT)
         before = self._state
         parts = [
-            Ask(b"INFO", tuple(command[1:])) if spec.name == "info" else self._request(spec, command)
+            Ask(b"INFO", tuple(command[1:]))
+            if spec.name == "info"
+            else self._request(spec, command)
             for spec, command in queue
         ]
         request = transaction([Known(None) if type(p) is Ask else p for p in parts], watched)

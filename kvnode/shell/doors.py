@@ -124,7 +124,9 @@ class Guest:
         "since", "socket",
     )  # fmt: skip
 
-    def __init__(self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis) -> None:
+    def __init__(
+        self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis
+    ) -> None:
         self.since = now
         self.socket = connection
         self.name = name
@@ -296,7 +298,9 @@ class Doors:
                 guest.desk.connection.refuse()
             self._watch(guest)
         deaf = [g for g in guests if g.out and now - g.moved_at > config.UNSENT_MS_MAX]
-        who = [f"the {guest.door.protocol} client at {guest.visitor(now).address}" for guest in deaf]
+        who = [
+            f"the {guest.door.protocol} client at {guest.visitor(now).address}" for guest in deaf
+        ]
         for guest in deaf:
             self._close(guest)
         return who

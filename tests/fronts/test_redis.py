@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 import tracemalloc
 from itertools import chain
@@ -17,9 +18,10 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
+from kvnode.fronts.census import Census
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import pack
-from kvnode.protocol.redis.databases import STORED
+from kvnode.protocol.redis.databases import STORED, stored_key
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict
 
@@ -401,3 +403,36 @@ def test_a_long_pattern_costs_little_memory() -> None:
     tracemalloc.stop()
     assert told[-1] == "*0"
     assert peak < 20_000_000
+
+
+# ---- INFO --------------------------------------------------------------------------------------
+
+
+def test_a_plain_info_counts_many_keys_in_parts_and_rests_between_them() -> None:
+    """It tells no figure until one is whole. `INFO keyspace` counts to the end."""
+    now, connection = [0], RedisConnection(1)
+    census = Census(lambda: now[0])
+    connection.info = census.info
+    pages = config.CENSUS_PAGES + 2
+
+    def pages_read(command: bytes) -> int:
+        connection.receive(command + b"\r\n")
+        for read in itertools.count():
+            ((number, question),) = connection.take().questions
+            if not isinstance(question, Walk):
+                connection.answer(number, b"")
+                return read
+            now[0] += 10
+            last = int(question.after or 0) + 1
+            rows = (b"k", 0), (stored_key(2, b"k"), 5_000)
+            connection.answer(number, (b"%d" % last if last < pages else b"", rows))
+        raise AssertionError
+
+    assert (pages_read(b"INFO"), pages_read(b"INFO all"), census.rows()) == (pages - 2, 0, {})
+    now[0] = 2_000
+    assert (pages_read(b"INFO server"), pages_read(b"INFO")) == (0, 2)
+    assert census.rows() == {
+        "db0": f"keys={pages},expires=0,avg_ttl=0",
+        "db2": f"keys={pages},expires={pages},avg_ttl=2980",
+    }
+    assert pages_read(b"INFO keyspace") == pages

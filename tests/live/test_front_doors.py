@@ -135,6 +135,21 @@ def test_the_tests_of_pymemcache_pass(doors: dict[str, int]) -> None:
     assert not {name: why for name, why in outcomes.items() if why and "test_misc" not in name}
 
 
+def test_up_sets_the_pair_limit_and_allows_flushes(kvctl: Kvctl) -> None:
+    """Later starts keep both. The errors name the flags."""
+    base, port = free_ports(2)
+    large = pack_command([b"SET", b"k", bytes(20_000)]) + b"FLUSHDB\r\n"
+    assert kvctl("up", "--max-pair", "2MB").code == 2
+    Nodes(kvctl).do(f"up --nodes 1 --base-port {base} --redis {port} --no-memcached")
+    too_large, no_flush = told(port, large).splitlines()
+    assert b"10000 bytes (max_pair_bytes; kvctl up --max-pair)" in too_large
+    assert b"--allow-flush" in no_flush
+    assert "kvctl down, then" in kvctl("up", "--max-pair", "1MB").errors
+    for line in ("down", "up --max-pair 1MB --allow-flush", "down", "up"):
+        Nodes(kvctl).do(line)
+    assert told(port, large) == b"+OK\r\n+OK\r\n"
+
+
 def test_up_opens_the_doors_that_its_flags_name(kvctl: Kvctl) -> None:
     """Each start may choose anew, and what it does not name stays."""
     base, first, second = free_ports(3)

@@ -26,7 +26,6 @@ from tests.conftest import Kvctl, eventually
 from tools.live.procs import free_ports
 
 HOST = "127.0.0.1"
-SETTINGS = "allow_flush = true\nmax_pair_bytes = 1000000\n"
 
 
 class Nodes(NamedTuple):
@@ -50,11 +49,9 @@ class Nodes(NamedTuple):
 def three_nodes(*flags: str) -> Iterator[Nodes]:
     """Three new nodes, on which clients may delete all keys."""
     with tempfile.TemporaryDirectory() as folder:
-        settings = Path(folder) / "settings.toml"
-        settings.write_text(SETTINGS)
         kvctl = Kvctl(Path(folder) / "home")
         try:
-            kvctl.up(3, "--fronts", "--config", str(settings), *flags)
+            kvctl.up(3, "--fronts", "--max-pair", "1MB", "--allow-flush", *flags)
             yield Nodes(kvctl)
         finally:
             kvctl.end()

@@ -149,12 +149,16 @@ class Warm:
                 stream.seek(0)
             return code, out.read(), err.read()
 
-    def spawn(self, command: list[str], cwd: Path, stderr: Path) -> processes.Process:
+    def spawn(
+        self, command: list[str], cwd: Path, stderr: Path, variables: dict[str, str] | None = None
+    ) -> processes.Process:
         """Start a node in the place of `processes.spawn`."""
         if command[:3] != KVNODE:  # the timer of a fault
             return spawn(command, cwd, stderr)
         with open(os.devnull, "r+b") as nothing, stderr.open("wb") as sink:
-            pid = self.start(command[2:], cwd, os.environ, [nothing, sink, sink]).pid
+            pid = self.start(
+                command[2:], cwd, os.environ | (variables or {}), [nothing, sink, sink]
+            ).pid
         return processes.Process(pid, processes._start_of(pid))
 
 

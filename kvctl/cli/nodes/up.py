@@ -16,11 +16,12 @@ import typer
 
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.line.consent import agreed
-from kvctl.cli.line.words import Usage
+from kvctl.cli.line.words import Usage, byte_count
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed
 from kvctl.credentials import ADMIN_IDENTITY
 from kvctl.output import suggest
+from kvnode.config import PAIR_BYTES_CEILING, Settings
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster, ClusterSpec
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 NODES, N, Q, BASE_PORT = 5, 3, 256, 7001
 DURABILITIES = ("fsync", "os", "none")
 ENGINES = ("sqlite", "rocksdb")
+EACH_START = ("allow_faults", "max_pair", "allow_flush")
+"""Flags that each start may choose anew, and that hold until one does."""
 
 Name = Annotated[str, typer.Option("--name", metavar="NAME", help="The cluster's name.")]
 
@@ -63,6 +66,17 @@ def up(
     ] = None,
     settings: Annotated[
         str | None, typer.Option("--config", metavar="FILE.toml", help="Settings for every node.")
+    ] = None,
+    max_pair: Annotated[
+        str | None,
+        typer.Option(metavar="SIZE", help="Most bytes of a key and its value: 10KB, up to 1MB."),
+    ] = None,
+    allow_flush: Annotated[
+        bool | None,
+        typer.Option(
+            "--allow-flush/--no-allow-flush",
+            help="Let FLUSHDB and flush_all delete all keys (default: no).",
+        ),
     ] = None,
     allow_faults: Annotated[
         bool | None,
@@ -131,6 +145,8 @@ def up(
         "config": settings,
         "allow_faults": allow_faults,
         "fronts": fronts,
+        "max_pair": None if max_pair is None else pair_limit(max_pair),
+        "allow_flush": allow_flush,
         **doors,
         **key_flags(tls_cert, tls_key, secure=secure),
     }
@@ -138,21 +154,23 @@ def up(
         cluster = local.load(name)
         if not cluster.running():
             # These are no properties of the data, so each start may choose other values.
-            cluster.spec = with_doors(with_keys(cluster.spec, asked), doors, fronts=fronts)
-            if allow_faults is not None:
-                cluster.spec = msgspec.structs.replace(cluster.spec, allow_faults=allow_faults)
+            cluster.spec = with_doors(with_flags(cluster.spec, asked), doors, fronts=fronts)
             if settings:
                 cluster.spec = msgspec.structs.replace(cluster.spec, config=config_path(settings))
         differs = contradictions(cluster, asked)
         if differs:
             # What these say is in the data of the nodes, too, and cannot change.
             again = "kvctl up" if name == "local" else suggest("kvctl up --name {}", name)
+            if not contradictions(cluster, {k: v for k, v in asked.items() if k not in EACH_START}):
+                stop = "kvctl down" if name == "local" else suggest("kvctl down --name {}", name)
+                text = f"cluster {name} runs with {differs}"
+                raise LaunchFailed(text, f"{stop}, then this command again: the data stays")
             raise LaunchFailed(
                 f"cluster {name} exists with {differs}, and keeps that",
                 f"{again} starts it as it is; kvctl up --name OTHER makes another one",
             )
     else:
-        spec = with_keys(new_spec(name, asked), asked)
+        spec = with_flags(new_spec(name, asked), asked)
         cluster = local.Cluster(with_doors(spec, doors, fronts=fronts))
     running = cluster.running()
     if running:
@@ -184,11 +202,20 @@ def key_flags(cert: str | None, key: str | None, *, secure: bool) -> dict[str, i
     return {"secure": secure or None, **paths}
 
 
-def with_keys(spec: ClusterSpec, asked: dict[str, int | str | None]) -> ClusterSpec:
-    """The cluster with the keys that the flags ask for. One that has keys keeps them."""
+def pair_limit(text: str) -> int:
+    """The bytes that `--max-pair` names. Raises `Usage`."""
+    limit = byte_count(text)
+    if not 1 <= limit <= PAIR_BYTES_CEILING:
+        raise Usage(f"--max-pair is from 1 to {PAIR_BYTES_CEILING:,} bytes (1MB), not {limit:,}")
+    return limit
+
+
+def with_flags(spec: ClusterSpec, asked: dict[str, int | str | None]) -> ClusterSpec:
+    """The cluster with the keys and settings that the flags ask for. What they leave out stays."""
     import msgspec
 
-    given = {name: asked[name] for name in ("secure", "tls_cert", "tls_key") if asked[name]}
+    names = ("secure", "tls_cert", "tls_key", *EACH_START)
+    given = {name: asked[name] for name in names if asked[name] is not None}
     return msgspec.structs.replace(spec, **given)
 
 
@@ -290,6 +317,9 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "base_port": spec.base_port,
         "config": spec.config,
         "allow_faults": spec.allow_faults,
+        "max_pair": spec.max_pair
+        or ("as in its file" if spec.config else Settings().max_pair_bytes),
+        "allow_flush": bool(spec.allow_flush),
         "fronts": spec.fronts,
         "secure": spec.secure,
         "tls_cert": spec.tls_cert,

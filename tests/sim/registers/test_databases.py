@@ -123,3 +123,15 @@ def test_the_limits_count_the_key_that_the_client_sent() -> None:
             m.Transact(1, (KeyStep(b"k", b"RENAME", more=(long,)),), 1_000, db=db),
         ):
             assert "this one has 1025" in answer(hand, request).message
+
+
+@pytest.mark.parametrize("spoiler", ["KEYS *", "GET", "WATCH"])
+def test_an_aborted_transaction_leaves_its_connection_as_it_was(spoiler: str) -> None:
+    """Also for the commands that stand behind it in the same packet."""
+    begin = ("WATCH k", "SET k 0", "MULTI") if spoiler == "WATCH" else ("SET k 0", "MULTI", spoiler)
+    queued = ("SET k 1", "SELECT 3", "CLIENT SETNAME me", "KV.MODE eventual", "EXEC")
+
+    replies = ask(world_of(3), "n1", *begin, *queued, "GET k", "CLIENT GETNAME", "KV.MODE")
+
+    assert not isinstance(replies[-4], list)
+    assert replies[-3:] == [b"0", None, b"strong"]
