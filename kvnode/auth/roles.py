@@ -64,7 +64,7 @@ _COMMANDS: dict[tuple[str, Role], str] = {
         command command|count command|docs command|info command|list command|getkeys command|help
         cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
         cluster|myid cluster|countkeysinslot cluster|help
-        kv.mode kv.order kv.story
+        memory memory|help kv.mode kv.order kv.story
     """,
     (REDIS, Role.ADMIN): """
         flushall flushdb debug client|list client|kill config|set config|resetstat function|flush

@@ -25,6 +25,7 @@ from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.numbers import integer
 from kvnode.fronts import answers, databases, scans
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, first_problem
+from kvnode.fronts.census import Census
 from kvnode.fronts.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.keyed import PLAIN, in_mode, request_of
@@ -102,17 +103,17 @@ class RedisConnection(Connection):
         better: Better = nowhere,
         mode: int = STRONG,
         scripts: ScriptCache | None = None,
+        census: Census | None = None,
     ) -> None:
         """`better` knows which node serves a slot better than this one. `mode` is the one to begin in.
-        `scripts` are those of the node.
+        `scripts` and `census` are those of the node.
         """
         super().__init__(number)
         self._scripts = ScriptCache() if scripts is None else scripts
         self._seeds = itertools.count(number << 32)
         self._first_mode = mode
         self._better = better
-        self.info: Callable[[Args], Request] = lambda args: Ask(b"INFO", tuple(args))
-        """What INFO asks. A node gives it its `Census`."""
+        self._census = census
         self._deferred: list[Command] | None = None
         """Commands behind an EXEC that may change the state of this connection, until it is known."""
         self._requests = Requests()
@@ -311,7 +312,7 @@ class RedisConnection(Connection):
             "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
             "function|flush": answers.flush_functions,
             "function|list": answers.list_functions,
-            "info": lambda args: self.info(args),
+            "info": self._census.info if self._census else lambda args: Ask(b"INFO", tuple(args)),
             "memory|usage": lambda args: databases.memory_usage(args, self.db),
             "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
             "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),

@@ -236,7 +236,7 @@ def open_doors(
     redis = GuardedRedis if security else RedisConnection
     memcached = GuardedMemcached if security else MemcachedConnection
     spoken: dict[str, Callable[[int], Connection]] = {
-        "redis": lambda number: redis(number, guide.better, mode, scripts),
+        "redis": lambda number: redis(number, guide.better, mode, scripts, about.census),
         "memcached": lambda number: memcached(number, tally, node.local.settings.max_pair_bytes),
     }
     about = About(

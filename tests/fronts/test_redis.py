@@ -410,9 +410,9 @@ def test_a_long_pattern_costs_little_memory() -> None:
 
 def test_a_plain_info_counts_many_keys_in_parts_and_rests_between_them() -> None:
     """It tells no figure until one is whole. `INFO keyspace` counts to the end."""
-    now, connection = [0], RedisConnection(1)
+    now = [0]
     census = Census(lambda: now[0])
-    connection.info = census.info
+    connection = RedisConnection(1, census=census)
     pages = config.CENSUS_PAGES + 2
 
     def pages_read(command: bytes) -> int:

@@ -68,15 +68,15 @@ def _matches(first: bytes, second: bytes) -> list[Match]:
 
 def lcs(first: bytes, second: bytes, args: Sequence[bytes]) -> Reply:
     """The reply to LCS with these options. `Refused` if they cannot be used together."""
-    words = [word.upper() for word in args]
-    least = 0
-    if b"MINMATCHLEN" in words[:-1]:
-        at = words.index(b"MINMATCHLEN")
-        least = max(integer(args[at + 1]), 0)
-        del words[at : at + 2]
-    if not set(words) <= {b"LEN", b"IDX", b"WITHMATCHLEN"}:
-        raise Refused(SYNTAX)
-    if {b"LEN", b"IDX"} <= set(words):
+    words, least, rest = set(), 0, iter(args)
+    for word in map(bytes.upper, rest):
+        if word == b"MINMATCHLEN" and (number := next(rest, None)) is not None:
+            least = max(integer(number), 0)
+        elif word in (b"LEN", b"IDX", b"WITHMATCHLEN"):
+            words.add(word)
+        else:
+            raise Refused(SYNTAX)
+    if {b"LEN", b"IDX"} <= words:
         raise Refused(LENGTH_OR_INDEXES)
     if (len(first) + 1) * (len(second) + 1) * 4 > config.BULK_BYTES_MAX:
         raise Refused(TOO_LONG)

@@ -99,7 +99,9 @@ def popped(content: Content, count: int, *, left: bool) -> tuple[tuple[bytes, ..
 
 def _push(*, left: bool, creates: bool) -> Function:
     def push(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-        return pushed(content, args, left=left) if creates or content.value else Outcome(0)
+        return (
+            pushed(content, args, left=left) if creates or content.value is not None else Outcome(0)
+        )
 
     return push
 

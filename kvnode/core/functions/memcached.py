@@ -112,21 +112,26 @@ def is_due(lease: int, left: int, early: bytes) -> bool:
 
 
 def take_lease(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`mc:lease`: answers as `mc:get`, and takes the lease if it is due. The arguments may be empty: the
-    expiry of an empty value that is made where there is none, `early`, and a new expiry.
+    """`mc:lease`: answers as `mc:get`, and takes the lease if it is due. The arguments are flags of
+    `mg`, which count from left to right: `N` makes an empty value where there is none, `T` gives a new
+    expiry, `R` is `early`, and `t` is the place at which the reply tells the seconds left.
     """
-    born, early, expiry = args
-    if held(content) is not None:
-        wins = is_due(content.lease, _left(content, now), early)
-    elif born:
-        content, wins = Content(b"", moment(born, now)), True
-    else:
+    letters = [flag[:1] for flag in args]
+    born = held(content) is None
+    if born and b"N" not in letters:
         return Outcome(None)
-    shown = get(content._replace(lease=content.lease | WON * wins), (), now).reply
-    if expiry:
-        content = content._replace(expires_at=moment(expiry, now))
+    content = Content(b"") if born else content
+    wins, left = born or is_due(content.lease, -1, b""), -1
+    for letter, flag in zip(letters, args, strict=True):
+        if letter == b"T" or (letter == b"N" and born):
+            content = content._replace(expires_at=moment(flag[1:], now))
+        elif letter == b"R":
+            wins |= is_due(content.lease, _left(content, now), flag[1:])
+        elif letter == b"t":
+            left = max(-1, _left(content, now))
+    shown = content.value, content.flags, content.cas, left, content.lease | WON * wins
     written = content._replace(lease=content.lease | LEASED * wins)
-    return Outcome(shown, written if wins or expiry else None)
+    return Outcome(shown, written if wins or b"T" in letters else None)
 
 
 def invalidate(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -245,7 +250,7 @@ def _count(add: Callable[[int, int], int]) -> Function:
 FUNCTIONS: dict[bytes, Function] = table(
     (b"mc:get", get, 0, 0),
     (b"mc:gat", get, 1, 1),
-    (b"mc:lease", take_lease, 3, 3),
+    (b"mc:lease", take_lease, 0, 4),
     (b"mc:invalidate", invalidate, 2, 2),
     (b"mc:refill", refill, 4, 4),
     (b"mc:set", _set, 3, 4),

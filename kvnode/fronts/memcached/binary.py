@@ -93,7 +93,7 @@ def done(opcode: Opcode, packet: Packet, reply: Reply) -> bytes:
     assert isinstance(cas, int)
     if isinstance(reply, Problem):
         return failure(packet, reply)
-    if reply == NOT_STORED:
+    if reply == NOT_STORED or (reply == NOT_FOUND and opcode.name in ("append", "prepend")):
         why = {"add": ResponseStatus.EXISTS, "replace": ResponseStatus.NOT_FOUND}
         return packet.error(why.get(opcode.name, ResponseStatus.NOT_STORED))
     if reply in (EXISTS, NOT_FOUND):

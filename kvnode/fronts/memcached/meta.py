@@ -57,28 +57,25 @@ COUNT_MODES = {b"I": b"mc:incr", b"+": b"mc:incr", b"D": b"mc:decr", b"-": b"mc:
 class Flags:
     """The flags of a command, in their order, and the key that they may encode."""
 
-    def __init__(self, words: Words, known: bytes, bad_token: Problem = BAD_TOKEN) -> None:
+    def __init__(self, words: Words, known: bytes, error: Problem | None = None) -> None:
+        """`error` stands for whatever is wrong with the flags: `md` and `ma` have only one."""
         key, *words = words
-        self._bad_token = bad_token
+        self._bad_token = error or BAD_TOKEN
         self.shown_key = key
         self.tokens: dict[bytes, bytes] = {}
         for word in words:
             letter = word[:1]
             if letter in self.tokens:
-                raise Refused(TWICE)
+                raise Refused(error or TWICE)
             if letter not in known + FOR_PROXIES:
-                raise Refused(BAD_FLAG)
+                raise Refused(error or BAD_FLAG)
             self.tokens[letter] = word[1:]
         if len(key) > config.MEMCACHED_KEY_MAX:
             raise Refused(BAD_LINE)
-        self.key = _decoded(key) if b"b" in self.tokens else key
+        self.key = _decoded(key, error or BAD_KEY) if b"b" in self.tokens else key
 
     def __contains__(self, letter: bytes) -> bool:
         return letter in self.tokens
-
-    def follows(self, letter: bytes, earlier: bytes) -> bool:
-        """Whether both letters are there, in this order: flags take effect from left to right."""
-        return letter in b"".join(self.tokens).partition(earlier)[2]
 
     def number(self, letter: bytes, default: bytes = b"") -> bytes:
         """The number behind a letter, still as text."""
@@ -104,11 +101,11 @@ class Flags:
         return b" ".join(parts) + b"\r\n"
 
 
-def _decoded(key: bytes) -> bytes:
+def _decoded(key: bytes, problem: Problem) -> bytes:
     try:
         return a2b_base64(key, strict_mode=True) or b"\0"
     except Error as error:
-        raise Refused(BAD_KEY) from error
+        raise Refused(problem) from error
 
 
 # ---- mg ----------------------------------------------------------------------------------------
@@ -133,9 +130,9 @@ def get(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     flags = Flags(words, b"bcfkNOqRstTuv")
     born, early, expiry = (flags.number(letter) for letter in (b"N", b"R", b"T"))
     read = Run(flags.key, b"mc:get")
-    write: Request = Run(flags.key, b"mc:lease", (born, early, expiry))
-    if b"c" in flags or flags.follows(b"t", b"T"):
-        write = _stored(Run(flags.key, b"mc:lease", (born, early, expiry)), partial(_leased, flags))
+    timed = [letter + token for letter, token in flags.tokens.items() if letter in b"NRTt"]
+    run = Run(flags.key, b"mc:lease", tuple(timed))
+    write = _stored(run, _leased) if b"c" in flags else run
 
     def decide(reply: Reply) -> Request:
         match reply:
@@ -155,38 +152,44 @@ def _stored(run: Run, told: Callable[[Reply, Reply], Reply]) -> Request:
     return Then(write, lambda reply: Known(told(*reply) if isinstance(reply, tuple) else reply))
 
 
-def _leased(flags: Flags, found: Reply, after: Reply) -> Reply:
-    """What `mg` has found, with cas and expiry after its write."""
+def _leased(found: Reply, after: Reply) -> Reply:
+    """What `mg` has found, with the cas after its write."""
     if not isinstance(found, tuple):
         return found
     value, client_flags, _, left, lease = found
-    cas, left_now = after[2:4] if isinstance(after, tuple) else (0, left)
-    return value, client_flags, cas, left_now if flags.follows(b"t", b"T") else left, lease
+    return value, client_flags, after[2] if isinstance(after, tuple) else 0, left, lease
 
 
 # ---- ms, md, ma --------------------------------------------------------------------------------
 
 
-def _status(flags: Flags, reply: Reply, *, size: int = 0) -> bytes:
-    """The reply to a command that writes: HD, or why nothing was written."""
+def _status(flags: Flags, reply: Reply, *, size: int | None = None) -> bytes:
+    """The reply to a command that writes: HD, or why nothing was written. `size` is given for `ms`."""
     match reply:
         case Problem():
             return error_line(reply)
         case Simple() if reply in REFUSALS:
-            return flags.line(REFUSALS[reply], {b"c": 0})
+            extends = reply == NOT_FOUND and flags.tokens.get(b"M") in (b"A", b"P")
+            return flags.line(
+                b"NS" if extends else REFUSALS[reply], {} if size is None else {b"c": 0}
+            )
         case _ if b"q" in flags:
             return b""
-        case (_, int(cas), int(left)):
-            return flags.line(b"HD", {b"c": cas, b"t": left, b"s": size})
+        case (_, int(cas), int(left), int(stored)):
+            return flags.line(b"HD", {b"c": cas, b"t": left, b"s": stored})
         case _:
-            return flags.line(b"HD", {b"s": size})
+            return flags.line(b"HD", {b"s": size or 0})
 
 
 def _with_cas(reply: Reply, after: Reply) -> Reply:
-    """The reply to a write that was made, with the cas and the seconds left of its value."""
+    """The reply to a write that was made, with the cas, the seconds left and the size of its value."""
     if isinstance(reply, Problem) or reply in REFUSALS:
         return reply
-    return (reply, *after[2:4]) if isinstance(after, tuple) else (reply, 0, 0)
+    match after:
+        case (bytes(value), _, cas, left, _):
+            return reply, cas, left, len(value)
+        case _:
+            return reply, 0, 0, 0
 
 
 def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
@@ -201,7 +204,7 @@ def store(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     numbers = (flags.number(b"F", b"0"), flags.number(b"T", b"0"), flags.number(b"C"))
     run = Run(flags.key, function, (sent, *numbers))
     packer = partial(_status, flags, size=len(sent))
-    if b"c" not in flags:
+    if b"c" not in flags and b"s" not in flags:
         return run, packer
     return _stored(run, _with_cas), packer
 
@@ -218,11 +221,12 @@ def delete(words: Words, data: bytes | None) -> tuple[Request, Packer]:
 def count(words: Words, data: bytes | None) -> tuple[Request, Packer]:
     """`ma`: adds, or subtracts with MD. N makes a counter that is not there, with J in it."""
     flags = Flags(words, b"bcCDJkMNOqtTv", BAD_OR_TWICE)
+    numbers = [flags.number(letter) for letter in (b"C", b"T", b"J", b"N")]
+    delta = flags.number(b"D", b"1")
     function = COUNT_MODES.get(flags.tokens.get(b"M", b"I"))
     if function is None:
         raise Refused(Problem("CLIENT_ERROR invalid mode for ma M token"))
-    numbers = [flags.number(letter) for letter in (b"C", b"T", b"J", b"N")]
-    run = Run(flags.key, function, (flags.number(b"D", b"1"), *numbers))
+    run = Run(flags.key, function, (delta, *numbers))
     if b"c" not in flags and b"t" not in flags:
         return run, partial(_counted, flags)
     return _stored(run, _with_cas), partial(_counted, flags)
@@ -230,7 +234,7 @@ def count(words: Words, data: bytes | None) -> tuple[Request, Packer]:
 
 def _counted(flags: Flags, reply: Reply) -> bytes:
     """The reply to `ma`, with the number if V asks for it."""
-    number, cas, left = reply if isinstance(reply, tuple) else (reply, 0, 0)
+    number, cas, left = reply[:3] if isinstance(reply, tuple) else (reply, 0, 0)
     if b"v" not in flags or b"q" in flags or not isinstance(number, int):
         return _status(flags, reply)
     text = b"%d" % number

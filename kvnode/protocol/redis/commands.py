@@ -218,6 +218,8 @@ info         -1 -              0  0 0 server      Facts about the node
 flushdb      -1 write          0  0 0 server      Deletes the keys of this database, if that is allowed
 flushall     -1 write          0  0 0 server      Deletes all keys, where the operator allows it
 debug        -2 admin          0  0 0 server      For tests, on nodes that allow faults
+memory       -2 -              0  0 0 server      What values take
+memory|usage -3 readonly       2  2 1 server      The bytes of a key and its value
 config       -2 -              0  0 0 server      The settings that tools ask for
 config|get   -3 admin          0  0 0 server      Settings that match a pattern
 config|set   -4 admin          0  0 0 server      Accepts only what is set already

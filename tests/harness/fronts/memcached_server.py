@@ -27,6 +27,7 @@ class RealMemcached:
     """A connection that gives replies as the bytes that the server sent."""
 
     def __init__(self, path: str) -> None:
+        self.path = path
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.settimeout(30)
         self._socket.connect(path)

@@ -87,7 +87,7 @@ def random_packet(draw: Random, cas: int = 0) -> bytes:
         case 5:
             return packet("delete" + quiet, key, **more)
         case 6:
-            return packet(draw.choice(("unassigned", "verbosity")), key, value, **more)
+            return packet(draw.choice(("unassigned", "sasl_list")), **more)
         case _:
             return packet(draw.choice(("get", "getk")) + quiet, key, **more)
 

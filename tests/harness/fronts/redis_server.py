@@ -26,40 +26,40 @@ class RealRedis:
     """A connection that gives each reply as the bytes that the server sent."""
 
     def __init__(self, path: str) -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.settimeout(30)
-        self._socket.connect(path)
+        self.socket = socket.socket(socket.AF_UNIX)
+        self.socket.settimeout(30)
+        self.socket.connect(path)
 
     def ask(self, *commands: Command) -> list[bytes]:
         """The replies to these commands, which are sent at once."""
         mark = pack_command((b"ECHO", MARK))
-        self._socket.sendall(b"".join(pack_command(command) + mark for command in commands))
+        self.socket.sendall(b"".join(pack_command(command) + mark for command in commands))
         received = b""
         end = b"$%d\r\n%b\r\n" % (len(MARK), MARK)
         while received.count(end) < len(commands):
-            received += self._socket.recv(1 << 20)
+            received += self.socket.recv(1 << 20)
         return received.split(end)[:-1]
 
     def exchange(self, data: bytes, end: bytes) -> bytes:
         """What the server answers to these bytes, up to the end that is expected."""
-        self._socket.sendall(data)
+        self.socket.sendall(data)
         received = b""
-        while not received.endswith(end) and (more := self._socket.recv(1 << 20)):
+        while not received.endswith(end) and (more := self.socket.recv(1 << 20)):
             received += more
         return received
 
     def line(self, line: bytes) -> bytes:
         """The reply to a command as people type it."""
-        self._socket.sendall(line + b"\r\n")
+        self.socket.sendall(line + b"\r\n")
         reader, received = hiredis.Reader(), b""
-        while reader.gets() is False and (more := self._socket.recv(1 << 20)):
+        while reader.gets() is False and (more := self.socket.recv(1 << 20)):
             reader.feed(more)
             received += more
         return received
 
     def close(self) -> None:
         """The server notices that the client is gone."""
-        self._socket.close()
+        self.socket.close()
 
 
 def pack_command(command: Sequence[bytes]) -> bytes:
