@@ -77,6 +77,10 @@ ASKED_MAX = 256
 """Requests of one connection that the node works on at a time. Further ones wait at the desk, so that
 one long pipeline or MGET is not refused as overload."""
 
+SHARED_REST_MS = 2_000
+"""For how long each connection asks under its own name, once the node has refused a lone command as
+overload. The node shares its room by names."""
+
 TOGETHER_MAX = 256
 """Most pipelined commands that are carried out as one function, transaction or reading."""
 

@@ -15,8 +15,8 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply
-from kvnode.fronts.asking import Question
-from kvnode.fronts.pipeline import Pipeline
+from kvnode.fronts.asking import Question, Run
+from kvnode.fronts.pipeline import Packer, Pipeline
 
 TOO_LONG = Problem(
     "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
@@ -49,6 +49,9 @@ class Connection(ABC):
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
+        self.lone: tuple[Run, Packer] | None = None
+        """The only command of an idle connection. It has no place in the pipeline, so nothing more may
+        be received until it is answered or `enqueue` is called."""
         self.deferred = 0
         """Commands that are parsed, and wait outside the pipeline."""
         self.refused = False
@@ -69,7 +72,7 @@ class Connection(ABC):
     @property
     def idle(self) -> bool:
         """Whether none of its commands is under way, or waits."""
-        return not self._pipeline.entries
+        return not (self._pipeline.entries or self.lone)
 
     @property
     def commands(self) -> int:
@@ -79,6 +82,16 @@ class Connection(ABC):
     @abstractmethod
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
+
+    def receive_alone(self, data: bytes) -> None:
+        """The same, but a single command on one key may become `lone`."""
+        self.receive(data)
+
+    def enqueue(self) -> None:
+        """Let the lone command go the way of all others."""
+        assert self.lone is not None
+        self._pipeline.add(*self.lone)
+        self.lone = None
 
     def end(self) -> None:
         """The client sends no more. What it has sent is still carried out and answered."""
@@ -107,4 +120,4 @@ class Connection(ABC):
             count = min(self.refusals, config.UNANSWERED_MAX)
             self.refusals -= count
             output += self._refusal_text() * count
-        return Due(questions, output, self._closing and not (entries or self.refusals))
+        return Due(questions, output, self._closing and not (entries or self.refusals or self.lone))

@@ -103,26 +103,50 @@ class Desk:
             asked = self._asked.pop(rid, None)
             if asked is None:
                 continue
-            question, reply = asked
-            if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
-                self._story = message.story
-            if type(message) is m.Written:
-                if message.reply:
-                    reply = unpack_reply(message.reply)
-                elif type(question) is Run and question.mode == STRONG:  # its key is eventual
-                    reply = blind_outcome(question.function, question.args, wall).reply
-            elif type(question) is not Run or type(message) is not m.Got:
-                reply = self._reply(message, question, wall)
-            elif question.mode == STRONG and message.register:
-                reply = as_given(question, message.record, wall)
-            else:
-                reply = as_newest(question, message.record, wall)
-            if type(question) is Together:
-                self._lookups.count(question.runs, reply)
-            elif type(question) is Run and question.function == b"GET":
-                self._lookups.hits += type(reply) is bytes
-                self._lookups.misses += reply is None
-            self.connection.answer(rid - 1, reply)
+            self.connection.answer(rid - 1, self._heard(message, *asked, wall))
+
+    def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
+        """The message for the connection's lone command. None if it must go through the pipeline."""
+        assert self.connection.lone is not None
+        message = self._run(rid, self.connection.lone[0], wall)
+        return message if isinstance(message, ToNode) else None
+
+    def hear_alone(self, rid: int, message: m.Message, wall: WallMillis) -> bytes | None:
+        """The packed reply to the lone command. None if the node was too busy to begin it."""
+        connection, (question, known) = self.connection, self._asked.pop(rid)
+        if (
+            type(message) is m.Failed
+            and message.error == m.Error.OVERLOADED
+            and not message.maybe_applied
+        ):
+            return None
+        assert connection.lone is not None
+        packer, connection.lone = connection.lone[1], None
+        return packer(self._heard(message, question, known, wall))
+
+    def _heard(
+        self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
+    ) -> Reply:
+        """The reply that an answer gives. `reply` is the one that was known when it was asked."""
+        if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
+            self._story = message.story
+        if type(message) is m.Written:
+            if message.reply:
+                reply = unpack_reply(message.reply)
+            elif type(question) is Run and question.mode == STRONG:  # its key is eventual
+                reply = blind_outcome(question.function, question.args, wall).reply
+        elif type(question) is not Run or type(message) is not m.Got:
+            reply = self._reply(message, question, wall)
+        elif question.mode == STRONG and message.register:
+            reply = as_given(question, message.record, wall)
+        else:
+            reply = as_newest(question, message.record, wall)
+        if type(question) is Together:
+            self._lookups.count(question.runs, reply)
+        elif type(question) is Run and question.function == b"GET":
+            self._lookups.hits += type(reply) is bytes
+            self._lookups.misses += reply is None
+        return reply
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
         """What is to be done now. To be called after the connection has received, and after `hear`."""

@@ -69,6 +69,9 @@ class GuardedRedis(RedisConnection, Guarded):
             self._pipeline.add(Known(NO_AUTH), self._packer())
             self._closing = True
 
+    def _is_known(self) -> bool:
+        return self.login.identity is not None
+
     def _accept_all(self, commands: list[Command]) -> None:
         who = self.login.identity
         if who is not None and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands]):

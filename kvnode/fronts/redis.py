@@ -114,6 +114,8 @@ class RedisConnection(Connection):
         self._first_mode = mode
         self._better = better
         self._census = census
+        self._alone = False
+        """Whether the command that is being accepted is the only one of this connection."""
         self._deferred: list[Command] | None = None
         """Commands behind an EXEC that may change the state of this connection, until it is known."""
         self._requests = Requests()
@@ -156,6 +158,22 @@ class RedisConnection(Connection):
             return
         self._take_on(self._requests.feed(data))
 
+    def receive_alone(self, data: bytes) -> None:
+        """The same, but a single command on one key may become `lone`."""
+        if self._pipeline.entries or self._closing or self.refused or not self._is_known():
+            return self.receive(data)
+        commands = self._requests.feed(data)
+        if len(commands) != 1 or self._requests.problem is not None:
+            return self._take_on(commands)
+        self._alone = True
+        self._accept_all(commands)
+        self._alone = False
+        return None
+
+    def _is_known(self) -> bool:
+        """Whether the client may send more than a login."""
+        return True
+
     @property
     def queued(self) -> int:
         """How many commands its open transaction has; -1 without one."""
@@ -196,7 +214,10 @@ class RedisConnection(Connection):
             run: Request = Run(key, command[0].upper(), tuple(command[2:]), self.mode)
             if self.mode != STRONG and "readonly" not in plain.flags:
                 run = in_mode(run, self.mode, reads=False)
-            self._pipeline.add(run, self._packer())
+            if self._alone and type(run) is Run:
+                self.lone = run, self._packer()
+            else:
+                self._pipeline.add(run, self._packer())
             return
         spec = look_up(command)
         if isinstance(spec, Spec):

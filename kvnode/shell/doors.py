@@ -34,6 +34,8 @@ IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
 """The same numbers as ZeroMQ's POLLIN and POLLOUT."""
 MARK = b"front:"
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
+SHARED = ClientId(MARK + b"0")
+"""The name under which the lone commands of all connections are asked, one list in each turn."""
 Admit = Callable[[str, socket.socket, Connection], socket.socket]
 """Gives a new connection of a protocol its login, and returns the socket to use: TLS, perhaps."""
 
@@ -208,6 +210,13 @@ class Doors:
         """Connections that somebody has ended. They may be in use until the turn is over."""
         self._unread: set[int] = set()
         """Descriptors of clients that have replies to take, or a backlog."""
+        self._lone: dict[int, Guest] = {}
+        """Request id -> the connection whose lone command it is."""
+        self._lone_messages: list[Message] = []
+        """Those of this turn."""
+        self._rid = 0
+        self._shares_from: Millis = 0
+        """Before this time no command is lone."""
         self._crowded = False
         """Whether those had `PIPELINE_BYTES_MAX` at the end of the last turn."""
         self._resumed: dict[Guest, None] = {}
@@ -334,6 +343,9 @@ class Doors:
                     messages = self._drop(guest, bug)
                 if messages:
                     yield guest.name, messages
+        if self._lone_messages:
+            messages, self._lone_messages = self._lone_messages, []
+            yield SHARED, messages
 
     def _accept(self, door: Door) -> None:
         while True:
@@ -382,7 +394,10 @@ class Doors:
             data = b""
         guest.moved_at = now
         guest.door.received_bytes += len(data)
-        if guest.backlog or (data and guest.behind):
+        speaker = guest.desk.connection
+        if data and not (guest.out or guest.backlog or speaker.lone or now < self._shares_from):
+            return self._parse_alone(guest, data, now, wall)
+        if guest.backlog or speaker.lone or (data and guest.behind):
             guest.backlog += data
             guest.ended = not data
             self._watch(guest)
@@ -391,6 +406,26 @@ class Doors:
             guest.ended = True
             self._watch(guest)
         return self._parse(guest, data, now, wall)
+
+    def _parse_alone(
+        self, guest: Guest, data: bytes, now: Millis, wall: WallMillis
+    ) -> list[Message]:
+        """The short way for a client that waits for each reply: past its pipeline, into the list of
+        this turn. What it sends before the reply waits in its backlog.
+        """
+        speaker = guest.desk.connection
+        before = speaker.commands
+        speaker.receive_alone(data)
+        if speaker.lone is not None:
+            self._rid += 1
+            if (message := guest.desk.ask_alone(self._rid, wall)) is not None:
+                guest.door.commands += 1
+                self._lone[self._rid] = guest
+                self._lone_messages.append(message)
+                return []
+            speaker.enqueue()
+        guest.door.commands += speaker.commands - before
+        return self._serve(guest, now, wall)
 
     def _parse(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
         speaker = guest.desk.connection
@@ -409,9 +444,9 @@ class Doors:
     def _parses(self, guest: Guest) -> bool:
         """Whether more of a client's backlog can be parsed. Refused commands are only counted."""
         speaker = guest.desk.connection
-        return bool(guest.backlog) and (
-            speaker.refused or not (speaker.full or self._pauses(guest))
-        )
+        if not guest.backlog or speaker.lone:
+            return False
+        return speaker.refused or not (speaker.full or self._pauses(guest))
 
     def _resume(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
         """Go on with what was held back. A refused connection ends when all is said."""
@@ -450,6 +485,9 @@ class Doors:
     def hear(self, name: ClientId, messages: list[Message]) -> None:
         """The node's answers to a client."""
         now, wall = self._now, self._wall
+        if name == SHARED:
+            self._hear_lone(messages, now, wall)
+            return
         guest = self.guests.get(name)
         if guest is None:
             return  # it has left
@@ -460,6 +498,26 @@ class Doors:
             following = self._drop(guest, bug)
         if following:
             self._asked.append((name, following))
+
+    def _hear_lone(self, messages: list[Message], now: Millis, wall: WallMillis) -> None:
+        for message in messages:
+            rid = getattr(message, "rid", 0)
+            guest = self._lone.pop(rid, None)
+            if guest is None or guest.name not in self.guests:
+                continue
+            try:
+                reply = guest.desk.hear_alone(rid, message, wall)
+                if reply is None:
+                    self._shares_from = now + config.SHARED_REST_MS
+                    guest.desk.connection.enqueue()
+                else:
+                    guest.out += reply
+                    self._flush(guest, now)
+            except Exception as bug:  # noqa: BLE001 -- as in `receive`
+                self._drop(guest, bug)
+                continue
+            if reply is None or guest.ended:
+                self._resumed[guest] = None
 
     def _flush(self, guest: Guest, now: Millis) -> None:
         try:

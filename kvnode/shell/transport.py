@@ -46,7 +46,7 @@ from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
-from kvnode.shell.doors import MARK, Doors
+from kvnode.shell.doors import MARK, SHARED, Doors
 from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
 from kvnode.shell.strangers import Strangers
@@ -524,7 +524,7 @@ class Transport:
             self.counters["lost"] += len(messages)
 
     def _send_client(self, client: bytes, messages: list[Message]) -> None:
-        if self.doors is not None and client in self.doors.guests:
+        if self.doors is not None and (client == SHARED or client in self.doors.guests):
             return self.doors.hear(client, messages)
         line = self.unread.lines.get(client)
         greeting = self._speakers.to_clients

@@ -23,8 +23,8 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.redis import RedisConnection
-from kvnode.protocol.messages import Get, Got, Transact, Written
-from kvnode.shell.doors import IN, Doors
+from kvnode.protocol.messages import Error, Failed, Get, Got, Transact, Written
+from kvnode.shell.doors import IN, SHARED, Doors
 from kvnode.shell.serve import told_door
 from tests.conftest import eventually
 from tests.harness.core.hand import blob, version
@@ -126,6 +126,38 @@ def test_each_command_beyond_the_limit_gets_an_error_that_says_why(visited, monk
     assert 1_000 < served < 5_000 < len(replies) == 20_000
     assert all("pipeline is too long" in str(reply) for reply in replies[served:])
     assert most < 6_000_000
+
+
+def asked_next(doors: Doors) -> tuple[bytes, list]:
+    """The next messages for the node, and the name of their sender."""
+    found: list = []
+    assert eventually(lambda: bool(found.extend(doors.receive(0, 0)) or found))
+    (only,) = found
+    return only
+
+
+@pytest.mark.parametrize("overloaded", [False, True])
+def test_what_follows_a_lone_command_waits_for_it(visited, overloaded: bool) -> None:
+    """Also the end of the connection. If the node has no room, it is asked again under its own name."""
+    doors, client = visited
+    client.sendall(pack_command([b"INCR", b"a"]))
+    name, (first,) = asked_next(doors)
+    client.sendall(b"PING\r\nGET b\r\n")
+    client.shutdown(socket.SHUT_WR)
+    (guest,) = doors.guests.values()
+    early: list = []
+    assert eventually(lambda: bool(early.extend(doors.receive(0, 0)) or guest.backlog))
+    assert early == []
+    assert (name, first.key) == (SHARED, b"a")
+
+    if overloaded:
+        doors.hear(name, [Failed(first.rid, 1, Error.OVERLOADED, "too much")])
+        name, (first,) = asked_next(doors)
+        assert (name, first.key) == (guest.name, b"a")
+    doors.hear(name, [Written(first.rid, 1, 2, 2, 1, 1, {}, reply=pack_reply(7))])
+
+    assert read_all(doors, client) == [7, b"PONG", b"v" * 1000]
+    assert doors.totals["total_commands_processed"] == 3
 
 
 def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:
