@@ -8,6 +8,7 @@ Never: decides itself (`kvnode/auth/guard.py` does).
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from kvnode import config
 from kvnode.auth.guard import ROUTINE, Login, denial
@@ -26,7 +27,6 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import Command
 
 NO_AUTH = Problem("NOAUTH Authentication required.")
-NOT_QUEUED = Problem("ERR Command not allowed inside a transaction")
 BEFORE_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
 ROUTINE_WORDS = {
     role: frozenset(
@@ -96,8 +96,6 @@ class GuardedRedis(RedisConnection, Guarded):
         if who is not None and not isinstance(spec, Spec):
             return spec
         name = spec.name if isinstance(spec, Spec) else ""
-        if name in ("auth", "hello") and self._queue is not None:
-            return NOT_QUEUED
         if self.login.permits(name):
             return None
         return NO_AUTH if who is None else Problem(f"NOPERM {denial(who, (REDIS, name))}")
@@ -106,6 +104,14 @@ class GuardedRedis(RedisConnection, Guarded):
         if not self.login.by_password(b"default" if user is None else user, password):
             self._closing = self.login.failures >= config.LOGIN_TRIES_MAX
             raise Refused(answers.WRONG_PASSWORD)
+
+    def _state(self) -> list[Any]:
+        return [self.login.identity, *super()._state()]
+
+    def _restore(self, state: list[Any]) -> None:
+        self.login.identity = state[0]
+        self.login.review()  # it may have been revoked while the transaction ran
+        super()._restore(state[1:])
 
     def _hello(self, args: Sequence[bytes]) -> Request:
         before = self.version, self.name

@@ -470,7 +470,7 @@ class RedisConnection(Connection):
         self._queue, self._watched = None, {}
         if spoilt:
             return Known(EXECABORT)
-        before = self._state
+        before = self._state()
         parts = [
             Ask(b"INFO", tuple(command[1:]))
             if spec.name == "info"
@@ -480,25 +480,24 @@ class RedisConnection(Connection):
         request = transaction([Known(None) if type(p) is Ask else p for p in parts], watched)
         if asks := [(place, part) for place, part in enumerate(parts) if type(part) is Ask]:
             request = Then(request, partial(_with_answers, asks))
-        if (after := self._state) == before:
+        if (after := self._state()) == before:
             return request
-        self._state, self._deferred = before, []
+        self._restore(before)
+        self._deferred = []
         return Then(request, partial(self._executed, after))
 
-    @property
     def _state(self) -> list[Any]:
         """What a queued command may change of this connection."""
         return [self._pipeline.ordered, dict(self.library), *[getattr(self, n) for n in CHANGEABLE]]
 
-    @_state.setter
-    def _state(self, state: list[Any]) -> None:
+    def _restore(self, state: list[Any]) -> None:
         self._pipeline.ordered, self.library, *rest = state
         vars(self).update(zip(CHANGEABLE, rest, strict=True))
 
     def _executed(self, state: list[Any], reply: Reply) -> Request:
         """A transaction that changes this connection is over: the commands behind it can begin."""
         if isinstance(reply, tuple):
-            self._state = state
+            self._restore(state)
         commands, self._deferred = self._deferred or [], None
         ended, self._closing = self._closing, False
         self._take_on(commands)
