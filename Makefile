@@ -47,6 +47,10 @@ test-labs: setup
 test-hosts: setup
 	$(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) --timeout 400 -rfsP tests/hosts
 
+# The same random commands to the doors, to redis-server and to memcached. PEERS_SEEDS=2..9 for more.
+test-peers: setup  ## compare the doors with Redis and memcached
+	$(PYTEST) -n 2 --timeout 300 -rfs tests/peers
+
 # Every example of the manual on real nodes: about three minutes.
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
@@ -142,6 +146,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
 	$(BIN)/python -m tests.backup.fuzz
 	$(BIN)/python -m tests.harness.fronts.logins
+	$(BIN)/python -m tests.harness.fronts.packets
 	$(BIN)/python -m tests.harness.kvctl.labfuzz
 	$(BIN)/python -m tests.harness.live.fuzz
 

@@ -24,6 +24,7 @@ from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import OK, NullArray, Rows, Unordered
 from kvnode.core.functions.numbers import double_text
+from kvnode.protocol.limits import PAIR_SETTING
 
 Command = list[bytes]
 """The name of a command, and its arguments."""
@@ -36,6 +37,11 @@ _LONG = re.compile(
 """A number of arguments, or the length of one, that only the strict parser may judge. hiredis
 reserves memory for every kind of collection, a thousand deep, so their sizes may have three digits."""
 _LENGTH = re.compile(rb"-?[1-9][0-9]{0,17}|0")
+REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024
+NO_VALUE = (
+    f": key and value may never have more than {config.PAIR_BYTES_CEILING} bytes ({PAIR_SETTING})"
+)
+"""Why an argument is refused that Redis would take."""
 
 
 class Requests:
@@ -152,7 +158,7 @@ class Strict:
         if length is None:
             return False
         if not 0 <= length <= config.BULK_BYTES_MAX:
-            self._fail("invalid bulk length")
+            self._fail("invalid bulk length" + NO_VALUE * (0 < length <= REDIS_BULK_BYTES_MAX))
             return False
         end = self._at + length
         if len(self._buffer) < end + 2:

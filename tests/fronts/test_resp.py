@@ -41,7 +41,7 @@ MALFORMED = [
     (b"*2\r\n$3\r\nGET\r\n*1\r\n$1\r\na\r\n", "expected '$', got '*'"),
     (b"*1\r\n$04\r\nPING\r\n", "invalid bulk length"),
     (b"*1\r\n$-1\r\n", "invalid bulk length"),
-    (b"*1\r\n$67108864\r\n", "invalid bulk length"),
+    (b"*1\r\n$536870913\r\n", "invalid bulk length"),
     (b"*01\r\n", "invalid multibulk length"),
     (b"*x\r\n", "invalid multibulk length"),
     (b"*3000000000\r\n", "invalid multibulk length"),

@@ -48,7 +48,8 @@ def test_what_a_client_sent_before_it_left_is_carried_out(doors: dict[str, int])
         (
             "redis",
             b"*2\r\n$3\r\nGET\r\n$67108864\r\n",
-            b"-ERR Protocol error: invalid bulk length\r\n",
+            b"-ERR Protocol error: invalid bulk length: key and value may never have more than "
+            b"1000000 bytes (max_pair_bytes; kvctl up --max-pair)\r\n",
         ),
         ("redis", b"*1\r\n*1\r\n$4\r\nPING\r\n", NESTED),
         ("redis", b"*1\r\n*1\r\n_\r\n", NESTED),

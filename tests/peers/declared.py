@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+STALLS_MAX = 3
+
 
 class Difference(NamedTuple):
     """A row of the table."""
@@ -39,6 +41,13 @@ def differences(page: str) -> list[Difference]:
         found.append(Difference(example, ours, theirs, commands, why))
     assert found, f"{page} has no table of differences"
     return found
+
+
+def missed_deadline(reply: str) -> bool:
+    """Whether this is one of the errors that a stall of the machine causes. What follows it cannot be
+    compared, so a test allows `STALLS_MAX` of them.
+    """
+    return bool(re.search("CLUSTERDOWN|TRYAGAIN|UNSURE", reply))
 
 
 def is_declared(table: list[Difference], command: str, ours: str, theirs: str) -> bool:

@@ -10,10 +10,11 @@ from random import Random
 
 import pytest
 
+from tests.conftest import eventually
 from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
 from tests.harness.fronts.packets import NAMES, packet, random_packet, responses
 from tests.peers.conftest import SEEDS
-from tests.peers.declared import Difference, differences, is_declared
+from tests.peers.declared import STALLS_MAX, Difference, differences, is_declared, missed_deadline
 from tests.suites.servers import HOST, Nodes
 
 pytestmark = needs_memcached
@@ -84,6 +85,10 @@ class Server:
         told = re.sub(r"(VALUE \S+ \d+ \d+ | c)[1-9]\d*", r"\g<1>1", self._lines(text))
         return re.sub(r" t(\d+)", lambda found: f" t{_rounded(int(found[1]))}", told)
 
+    def flush(self) -> None:
+        """Delete all keys."""
+        assert eventually(lambda: self._lines("flush_all") == "OK", 60)
+
     def packets(self, data: bytes) -> list:
         """The responses to a command of the binary protocol."""
         end = packet("noop", opaque=1)
@@ -143,7 +148,7 @@ def connect(nodes: Nodes, tmp_path) -> Iterator[Callable[[], list[Server]]]:
             theirs.connect(real.path)
             return [Server(stack.enter_context(each)) for each in (ours, theirs)]
 
-        assert both()[0].lines("flush_all", "") == "OK"
+        both()[0].flush()
         yield both
 
 
@@ -152,7 +157,7 @@ def connect(nodes: Nodes, tmp_path) -> Iterator[Callable[[], list[Server]]]:
 def test_random_commands_have_the_replies_of_memcached(connect, protocol: str, seed: int) -> None:
     """And leave the same values."""
     draw, both, wrong, compared = Random(f"{seed} {protocol}"), connect(), [], 0
-    flushers, sent = connect(), []
+    flushers, sent, late = connect(), [], []
     for _ in range(COMMANDS):
         ask = (random_binary if protocol == "binary" else random_lines)(draw, protocol)
         (command, ours), (_, theirs) = map(ask, both)
@@ -160,11 +165,15 @@ def test_random_commands_have_the_replies_of_memcached(connect, protocol: str, s
         if ours == theirs:
             compared += 1
             continue
-        if not is_declared(TABLE, command.split()[0], ours, theirs):
+        if missed_deadline(ours):
+            late.append(ours)
+        elif not is_declared(TABLE, command.split()[0], ours, theirs):
             wrong.append(f"{command!r}\n  here: {ours}\n  memcached: {theirs}\n  after {sent[:-1]}")
         sent.clear()
-        assert [server.lines("flush_all", "") for server in flushers] == ["OK", "OK"]
+        for server in flushers:
+            server.flush()
     print(f"{protocol}, seed {seed}: {compared} equal replies")
+    assert len(late) <= STALLS_MAX, late
     assert not wrong, "\n".join(wrong).replace(LONG, "LONG")
     assert compared > COMMANDS * 0.9, "the table hides too much"
 

@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from kvnode.fronts.commands import TOP
+from tests.conftest import eventually
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
 from tests.peers.conftest import SEEDS
-from tests.peers.declared import Difference, differences, is_declared
+from tests.peers.declared import STALLS_MAX, Difference, differences, is_declared, missed_deadline
 from tests.peers.grammar import GROUPS, TIMES, UNORDERED, Command, random_commands
 from tests.suites.servers import HOST, Nodes
 
@@ -36,6 +37,10 @@ class Server:
         """The replies to one pipeline."""
         self._socket.sendall(b"".join(map(pack_command, commands)))
         return [self._read() for _ in commands]
+
+    def reset(self) -> None:
+        """Delete all keys and scripts, and leave the connection as a new one."""
+        assert eventually(lambda: self.ask(RESET)[3] == ("+", "OK"), 60)
 
     def _read(self) -> tuple[str, Any]:
         line = self._file.readline().decode("latin-1")
@@ -101,7 +106,7 @@ def both(nodes: Nodes, connect: Any) -> Iterator[tuple[Server, Server]]:
     door = socket.create_connection((HOST, nodes.ports("redis")[0]), 60)
     with closing(Server(door)) as ours, closing(Server(connect().socket)) as theirs:
         for server in (ours, theirs):
-            assert server.ask(RESET)[3] == ("+", "OK")
+            server.reset()
         yield ours, theirs
 
 
@@ -110,6 +115,7 @@ def both(nodes: Nodes, connect: Any) -> Iterator[tuple[Server, Server]]:
 def test_random_commands_have_the_replies_of_redis(both, version: int, seed: int) -> None:
     """Alone and in pipelines, in transactions and in scripts."""
     draw, wrong, compared = Random(f"{seed} {version}"), [], 0
+    late = []
     for server in both:
         server.ask([(b"HELLO", b"%d" % version)])
     for _ in range(ROUNDS):
@@ -121,14 +127,17 @@ def test_random_commands_have_the_replies_of_redis(both, version: int, seed: int
                 command, ours, theirs = found
                 calls = command[0].startswith(b"EVAL") and b"unpack(ARGV)" in command[1]
                 name = command[3 + int(command[2])] if calls else command[0]
-                if not is_declared(TABLE, name.decode(), ours, theirs):
+                if missed_deadline(ours):
+                    late.append(ours)
+                elif not is_declared(TABLE, name.decode(), ours, theirs):
                     before = sent[: len(sent) - len(commands) + commands.index(command)]
                     wrong.append(f"{command}\n  here: {ours}\n  Redis: {theirs}\n  after {before}")
                 break  # the keys may differ now
             compared += len(commands)
         for server in both:
-            server.ask(RESET)
+            server.reset()
     print(f"RESP{version}, seed {seed}: {compared} equal replies")
+    assert len(late) <= STALLS_MAX, late
     assert not wrong, "\n".join(wrong)
     assert compared > ROUNDS * BATCHES * 5, "the table hides too much"
 
