@@ -51,6 +51,18 @@ test-hosts: setup
 test-peers: setup  ## compare the doors with Redis and memcached
 	$(PYTEST) -n 2 --timeout 300 -rfs tests/peers
 
+# Rolling upgrades, Prometheus and the systemd unit. Needs prometheus, promtool, systemd-analyze, and
+# what test-hosts needs. The long files mostly wait, so each gets a worker.
+test-ops: setup
+	$(PYTEST) -n 4 --timeout 600 -rfs tests/ops
+
+# The image's steps, the compose file and the manifests, with a real Kubernetes control plane: four minutes.
+KUBE_TOOLS ?= $(CURDIR)/.venv/kube
+test-kube: setup
+	test -d '$(KUBE_TOOLS)' || micromamba create -q -y -p '$(KUBE_TOOLS)' --override-channels -c conda-forge \
+		kubernetes-server kubernetes-client etcd docker-compose python=3.13
+	KUBE_TOOLS='$(KUBE_TOOLS)' $(PYTEST) --timeout 900 -rfsP tests/kube
+
 # Every example of the manual on real nodes: about three minutes.
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
@@ -72,6 +84,10 @@ bench-doors bench-costs bench-steady bench-pipelines: bench-%: setup
 # A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
 bench-keys: setup
 	$(BIN)/python -m bench.keys $(FOR)
+
+# Nodes that are scraped beside nodes without --metrics: three minutes (or FOR=ROUNDS, of 7).
+bench-metrics: setup
+	$(BIN)/python -m bench.metrics $(FOR)
 
 # Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
 bench-expiry: setup

@@ -406,10 +406,11 @@ def _addresses(cluster: ClusterReport) -> Finding:
 def _versions(cluster: ClusterReport) -> Finding:
     if mixed := protocols(cluster.reports):
         return Finding("versions", FAIL, mixed)
-    reports = reports_of(cluster)
+    # A node outside counts, because it keeps the members at its protocol.
+    reports = [*reports_of(cluster), *(one.report for one in cluster.outside if one.report)]
     if differing := _differing({report.id: report.version for report in reports}):
         spoken = min(report.protocol for report in reports)
-        text = f"members run different versions: {differing}; they speak protocol {spoken}"
+        text = f"nodes run different versions: {differing}; they speak protocol {spoken}"
         return Finding("versions", WARN, text)
     return Finding("versions", OK, f"all nodes that answer run version {reports[0].version}")
 

@@ -173,7 +173,9 @@ class Directory:
         found = int(read_meta(connection, "format") or FORMAT) if known else FORMAT
         if not 1 <= found <= FORMAT:
             raise StoreFailed(
-                f"{file} has format {found}, this kvnode reads format {FORMAT}: use a newer one"
+                f"{file} has format {found}, this kvnode reads format {FORMAT}: use a newer one. "
+                "Nothing was changed. To go back to this version, start it on an empty directory, "
+                "one node at a time"
             )
         if known:
             kept = connection.execute("SELECT key, value FROM meta").fetchall()

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from kvctl.facts.rules import FAIL, WARN, findings
 from kvctl.facts.stopping import stop_problem
 from kvctl.render.cluster import status_view
-from kvnode.protocol.messages import ClusterReport
+from kvnode.protocol.messages import ClusterReport, Outsider
 from kvnode.protocol.ring import Member, Move
 from kvnode.protocol.types import NodeId
 from tests.harness.kvctl.reports import N1, N2, N3, THREE, cluster, report, ring3, sees
@@ -77,3 +77,11 @@ def test_status_and_check_name_each_version_during_an_upgrade(known: tuple, stat
     shown = [row[table.columns.index("Version")] for row in table.rows]
     assert "Version" in table.always and shown == ["1.1", "1.0", "1.0"]
     assert status_view(cluster(), {}).table.above[0].endswith("  version 0")
+
+
+def test_check_names_a_node_outside_that_keeps_the_members_at_its_protocol() -> None:
+    waits = Outsider(Member(N4, "127.0.0.1:4", "n4"), report(N4, version="old"))
+    (versions,) = (
+        f for f in findings(replace(cluster(), outside=(waits,))) if f.rule == "versions"
+    )
+    assert versions.state == WARN and "old on n4" in versions.detail
