@@ -75,7 +75,7 @@ class Scripts:
         """Run a transaction, or let it wait for the batch that is under way on its keys."""
         shared = frozenset(keys)
         if ask.watched or not keys:
-            self._tasks.start(self._run([(client, ask)], keys))
+            self._tasks.start(self._run([(client, ask)], keys, guesses=False))
         elif shared in self._queues:
             self._queues[shared].append((client, ask))
             self.waiting += 1
@@ -84,9 +84,11 @@ class Scripts:
             self._tasks.start(self._drain([(client, ask)], keys, shared))
 
     def _drain(self, batch: Batch, keys: list[bytes], shared: frozenset[bytes]) -> Steps[None]:
-        queue = self._queues[shared]
+        queue, local, locks_until = self._queues[shared], self._local, 0.0
         while batch:
-            yield from self._run(batch, keys)
+            guesses = len(keys) == 1 and local.now >= locks_until
+            if (yield from self._run(batch, keys, guesses=guesses)) and guesses:
+                locks_until = local.now + config.SCRIPT_LOCKING_MS
             batch, room = [], config.SCRIPT_BATCH_MAX
             while queue and room > 0:
                 batch.append(queue.popleft())
@@ -94,7 +96,8 @@ class Scripts:
             self.waiting -= len(batch)
         del self._queues[shared]
 
-    def _run(self, batch: Batch, keys: list[bytes]) -> Steps[None]:
+    def _run(self, batch: Batch, keys: list[bytes], *, guesses: bool) -> Steps[bool]:
+        """Carry out a batch, and answer its clients. Ends with whether it took a lock."""
         local, first = self._local, batch[0][1]
         timeout = min(first.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
         local.counters["scripts"] += len(batch)
@@ -102,16 +105,16 @@ class Scripts:
         if not keys:
             evaluated = yield from self._evaluate(batch, {})
             result = evaluated if isinstance(evaluated, Failed) else evaluated[0]
-        elif len(keys) == 1 and not first.watched:
+        elif guesses:
             result = yield from self._without_lock(batch, keys[0], timeout)
         if result is not RACED:
-            return self._tell(batch, result)
+            self._tell(batch, result)
+            return False
         local.counters["scripts_locked"] += len(batch)
         finish = Finish(partial(self._tell, batch), self._finishing)
         evaluate = partial(self._evaluate, batch)
-        return (
-            yield from lock(local, self._tasks.rids, first, local.now + timeout, finish, evaluate)
-        )
+        yield from lock(local, self._tasks.rids, first, local.now + timeout, finish, evaluate)
+        return True
 
     def _without_lock(self, batch: Batch, key: bytes, timeout: int) -> Steps[Reply | Failed]:
         """Ends with the packed replies, with a failure, or with `RACED` if nothing was written."""

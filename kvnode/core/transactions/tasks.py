@@ -28,7 +28,7 @@ Steps: TypeAlias = Generator[list[Get] | list[Put] | list[ScriptJob], list[Outco
 class Task(Struct, eq=False):
     """A protocol under way."""
 
-    steps: Steps[None]
+    steps: Steps[object]
     asks: list[Get] | list[Put] | list[ScriptJob] = []
     answers: dict[int, Outcome] = {}
     """Request id -> its answer. Invariant: between turns one is missing of those that were sent."""
@@ -54,7 +54,7 @@ class Tasks:
     def __len__(self) -> int:
         return len(self._tasks)
 
-    def start(self, steps: Steps[None]) -> None:
+    def start(self, steps: Steps[object]) -> None:
         """Run a protocol up to its first requests."""
         self._advance(Task(steps), None)
 

@@ -101,6 +101,33 @@ def test_edit_shows_a_hash_as_json_and_keeps_flags(node: Node) -> None:
     assert node.memcached("get d:m") == b"VALUE d:m 42 5\r\nnewer\r\nEND\r\n"
 
 
+@pytest.mark.parametrize(
+    ("kind", "write", "shown", "edited"),
+    [
+        ("list", "RPUSH {} b 1 b", ["b", "1", "b"], ["b", "3", "b"]),
+        ("set", "SADD {} b 1 b", ["b", "1"], ["b", "3"]),
+        (
+            "zset",
+            "ZADD {} 1 a 2.5 b inf c",
+            {"a": 1, "b": 2.5, "c": "inf"},
+            {"b": 2.5, "a": 3, "c": "inf"},
+        ),
+    ],
+)
+def test_a_collection_is_shown_exported_and_edited(node: Node, kind, write, shown, edited) -> None:
+    node.redis(write.format(kind))
+    line = node("export", kind)
+    node.redis(f"DEL {kind}")
+    node("import", "-", stdin=line)
+    assert (json.loads(line)["kind"], json.loads(node("get", kind))) == (kind, shown)
+    assert f"{kind} {node('get', kind).decode()}".encode() in node("scan", kind)
+
+    node("edit", kind, VISUAL="sed -i s/1/3/")
+
+    assert json.dumps(json.loads(node("get", kind))) == json.dumps(edited)
+    assert node.redis(f"TYPE {kind}") == f"+{kind}\r\n".encode()
+
+
 def test_update_keeps_flags_and_never_turns_a_hash_into_a_string(node: Node) -> None:
     node.redis("HSET u:h f v")
     node.memcached("set u:m 2 0 1\r\n7")
