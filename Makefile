@@ -63,6 +63,22 @@ test-kube: setup
 		kubernetes-server kubernetes-client etcd docker-compose python=3.13
 	KUBE_TOOLS='$(KUBE_TOOLS)' $(PYTEST) --timeout 900 -rfsP tests/kube
 
+# Locks, limiters, caches and sessions of others, also with a node killed. Needs npm; PHP and Ruby if they are there.
+APPS := $(CURDIR)/.venv/apps
+test-apps: setup  ## run libraries of Redis and memcached users on real nodes
+	$(MAKE) -j 2 .venv/apps/python.done .venv/apps/node.done
+	PYTHONPATH='$(APPS)/python' NODE_PATH='$(APPS)/node_modules' $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) -rfs tests/apps $(ARGS)
+
+.venv/apps/python.done: tests/apps/requirements.txt
+	rm -rf .venv/apps/python
+	$(BIN)/pip install -q --disable-pip-version-check --no-compile --no-warn-conflicts --target .venv/apps/python -r $<
+	@touch $@
+
+.venv/apps/node.done: tests/apps/package.json
+	mkdir -p .venv/apps && cp $< .venv/apps
+	cd .venv/apps && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
+	@touch $@
+
 # Every example of the manual on real nodes: about three minutes.
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work
@@ -80,6 +96,10 @@ bench-peers: setup  ## measure beside Redis, etcd and memcached
 # The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
 bench-doors bench-costs bench-steady bench-pipelines: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
+
+# Locks and rate limiters beside Redis with WAIT: two minutes (or FOR="SECONDS ROUNDS").
+bench-apps: setup
+	$(BIN)/python -m bench.apps $(FOR)
 
 # A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
 bench-keys: setup
@@ -154,9 +174,6 @@ pymemcache-suite: setup
 
 cluster-clients: setup
 	$(BIN)/python -m tests.suites.cluster_clients $(IOREDIS)
-
-web-apps: setup
-	$(BIN)/python -m tests.suites.web_apps $(WEB)
 
 fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.kvctl.filefuzz

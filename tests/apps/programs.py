@@ -1,4 +1,4 @@
-"""The programs that are run, and the table that the docs have of them."""
+"""The programs that are run, and the table that docs/applications.md has of them."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ limiter  py  limits           memcached limits                fixed and sliding 
 limiter  py  flask_limiter    redis     flask-limiter         all three strategies
 limiter  py  flask_limiter    memcached flask-limiter         fixed and sliding window, on memcached
 limiter  py  pyrate           redis     pyrate-limiter        `RedisBucket`
-limiter  py  throttled        redis     throttled-py          fixed window, token bucket, leaking bucket, GCRA
+limiter  py  throttled        redis     throttled-py          all five algorithms
 limiter  js  flexible         redis     rate-limiter-flexible with ioredis and node-redis
 limiter  js  expressLimit     redis     express-rate-limit+rate-limit-redis as middleware of Express
 limiter  js  asyncLimiter     redis     async-ratelimiter     a window in a sorted set

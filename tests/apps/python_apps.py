@@ -101,7 +101,7 @@ def list_lock(site: Site) -> None:
 def limits(site: Site) -> None:
     import limits as library
 
-    storage, rate = library.storage.storage_from_string(site.url), library.parse("3 per 20 days")
+    storage, rate = library.storage.storage_from_string(site.url), library.parse("3 per 10 days")
     made = {name: library.strategies.STRATEGIES[name](storage) for name in STRATEGIES[site.door]}
     allows_three(site, {name: lambda n=name: made[n].hit(rate, site.key, n) for name in made})
     for name, limiter in made.items():
@@ -119,7 +119,7 @@ def flask_limiter(site: Site) -> None:
         limiter = Limiter(
             lambda: site.key + strategy, app=app, storage_uri=site.url, strategy=strategy
         )
-        app.route("/")(limiter.limit("3 per 20 days")(lambda: "page"))
+        app.route("/")(limiter.limit("3 per 10 days")(lambda: "page"))
         return lambda: {200: True, 429: False}[app.test_client().get("/").status_code]
 
     allows_three(site, {name: visits(name) for name in STRATEGIES[site.door]})
@@ -136,10 +136,10 @@ def throttled(site: Site) -> None:
     from throttled import Throttled, rate_limiter, store
 
     quota, shared = (
-        rate_limiter.per_duration(timedelta(days=36_500), 3, 3),
+        rate_limiter.per_duration(timedelta(days=10_000), 3, 3),
         store.RedisStore(site.url),
     )
-    names = ("fixed_window", "token_bucket", "leaking_bucket", "gcra")
+    names = ("fixed_window", "sliding_window", "token_bucket", "leaking_bucket", "gcra")
     made = {name: Throttled(using=name, quota=quota, store=shared) for name in names}
     allows_three(site, {name: lambda n=name: not made[n].limit(site.key).limited for name in made})
 
@@ -158,8 +158,8 @@ def django_caches(site: Site, backends: dict[str, str]) -> list:
         name: {"BACKEND": name, "LOCATION": at, "KEY_PREFIX": name} for name, at in backends.items()
     }
     caches = CacheHandler(entries).all()
+    caches[0].clear()
     for cache in caches:
-        cache.clear()
         cache.set("page", PAGE)
         assert not cache.set_many({"a": 1, "b": {"cart": [2]}, "c": 3})
         assert (cache.add("a", 0), cache.add("n", 1), cache.incr("n", 5)) == (False, True, 6)

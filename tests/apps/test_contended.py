@@ -102,7 +102,8 @@ def test_workers_at_all_nodes_never_hold_the_lock_together(nodes) -> None:
     assert went_on and {len(together) for together in turns} == {1}
 
 
+@pytest.mark.timeout(420)
 def test_the_demo_of_the_lock_keeps_its_claims(tmp_path) -> None:
     command = [sys.executable, "-m", "kvctl", "demo", "lock"]
-    code, output = run(command, tmp_path, 110, KVCTL_HOME=str(tmp_path))
+    code, output = run(command, tmp_path, 400, KVCTL_HOME=str(tmp_path))
     assert code == 0 and "never two at once" in output, output

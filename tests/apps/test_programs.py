@@ -16,7 +16,7 @@ from tests.apps.programs import HEAD, HERE, PROGRAMS, Program, table
 from tests.suites.servers import HOST
 
 RUNNERS = {"js": "node", "php": "php", "rb": "ruby"}
-PAGE = Path(__file__).parents[2] / "docs/redis.md"
+PAGE = Path(__file__).parents[2] / "docs/applications.md"
 
 
 def run(program: Program, site: python_apps.Site) -> None:

@@ -6,7 +6,6 @@
     memcached_perl.py  memcached's own tests
     pymemcache_py.py   the integration tests of pymemcache
     cluster_clients.py ioredis (`ioredis.js`), redis-py and redis-benchmark while nodes die, join and leave
-    web_apps.py        a Flask session and a Django cache while a node dies
 
 docs/redis.md and docs/memcached.md have the figures, and what fails and why.
 """
