@@ -104,6 +104,14 @@ def test_a_write_over_the_limit_fails_where_it_is_called(ask) -> None:
     assert ask("GET", "k") == b"a"
 
 
+def test_a_call_may_have_as_many_arguments_as_unpack_gives(ask) -> None:
+    ask.node.pair_bytes_max = 100_000
+    script = (
+        "local t = {} for i = 1, 7999 do t[i] = 1 end return redis.call('lpush', 'l', unpack(t))"
+    )
+    assert ask("EVAL", script, 1, "l") == 7999
+
+
 def test_time_is_that_of_the_node(ask) -> None:
     assert ask("EVAL", "return redis.call('time')", 0) == [b"1800000000", b"0"]
 

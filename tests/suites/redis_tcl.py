@@ -43,7 +43,7 @@ DECLARED = {
     "a command that does not exist here": (
         r"n (sub)?command '|n Redis command called|\"dump\": no such|does not track"
     ),
-    "a setting that cannot be set": r"SET failed",
+    "a setting that cannot be set": r"SET failed|for CONFIG SET",
     "a figure that INFO does not have": r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat",
     "what a script cannot use": r"cmsgpack|not allowed from script|undeclared key",
     "the size of a pair": r"max_pair_bytes",

@@ -112,7 +112,7 @@ class Interpreter:
         }
         sandbox = files("kvnode.shell.lua").joinpath("sandbox.lua").read_bytes()
         self._compile, self._run, self._cjson.null = lua.execute(
-            sandbox, self._call, lua.table_from(libraries), secrets.randbits(31)
+            sandbox, self._call, self._call_packed, lua.table_from(libraries), secrets.randbits(31)
         )
         self._seeds = itertools.count(secrets.randbits(62))
         self._compiled: dict[bytes, tuple[Any, bool]] = {}
@@ -206,6 +206,9 @@ class Interpreter:
         if type(reply) is Problem:
             return None, reply.text.encode("latin-1", "replace")
         return to_lua(self._lua, reply, self._version), None
+
+    def _call_packed(self, words: Any, count: int) -> tuple[Any, bytes | None]:
+        return self._call(*[words[place] for place in range(1, count + 1)])
 
     def _choose_protocol(self, version: Any) -> None:
         if version not in (2, 3):

@@ -1,9 +1,9 @@
 -- The globals of scripts. Only what is listed here can be reached, and none of it can be changed, so
 -- that one script leaves nothing behind for the next. No object of Python is ever handed to a script.
 --
--- Arguments: `redis.call` in Python, further functions of Python by library, and a random seed. Each
--- function of Python returns its value, or nil and an error.
-local py_call, py_libraries, seed = ...
+-- Arguments: `redis.call` in Python, the same for arguments in a table, further functions of Python by
+-- library, and a random seed. Each function of Python returns its value, or nil and an error.
+local py_call, py_call_packed, py_libraries, seed = ...
 
 local error, pcall, xpcall, type, pairs, tostring = error, pcall, xpcall, type, pairs, tostring
 local rawget, rawset, setmetatable, setfenv = rawget, rawset, setmetatable, setfenv
@@ -43,7 +43,14 @@ local function library(functions, fields)
 end
 
 local function attempt(...)
-  local returned, value, problem = pcall(py_call, ...)
+  local words = {...}
+  local count = #words
+  local returned, value, problem
+  if count < 1000 then
+    returned, value, problem = pcall(py_call, ...)
+  else  -- a function of C has room for 8,000 values
+    returned, value, problem = pcall(py_call_packed, words, count)
+  end
   if not returned then return nil, "ERR not enough memory for this command" end
   return value, problem
 end
