@@ -109,6 +109,10 @@ bench-keys: setup
 bench-metrics: setup
 	$(BIN)/python -m bench.metrics $(FOR)
 
+# A restore and a backup of a million keys, and clients beside a backup: three minutes (or FOR=KEYS).
+bench-backup: setup
+	$(BIN)/python -m bench.backup $(FOR)
+
 # Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
 bench-expiry: setup
 	$(BIN)/python -m bench.expiry $(FOR)

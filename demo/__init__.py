@@ -7,6 +7,7 @@ from types import ModuleType
 from kvnode.sim.judge.check import DIVERGED, LOST, RESURRECTED
 
 from . import (
+    backup,
     conflict,
     crash,
     grow,
@@ -35,10 +36,11 @@ STORIES: dict[str, ModuleType] = {
     "crash": crash,
     "grow": grow,
     "replace": replace,
+    "backup": backup,
 }
 
 
-TOUR = [name for name in STORIES if name not in ("lock", "grow", "replace")]
+TOUR = [name for name in STORIES if name not in ("lock", "grow", "replace", "backup")]
 """Those of failure, told together on five nodes. The others need redis-py, or change which nodes
 there are and take their time."""
 

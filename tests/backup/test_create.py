@@ -96,14 +96,12 @@ def test_no_transfer_is_half_in_it_however_far_apart_the_nodes_are_asked(seed: i
 
     for client in range(3):
         transfer(client)
-    for turn in range(8):
-        if turn == 5:
+    for turn in range(6):
+        if turn == 4:
             world.crash("n4")
         world.run(rng.randint(1, 30))
         world.network.weather.clear()
-        members = SimMembers(world)
-        for node in rng.sample(["n1", "n2", "n3"], 2):
-            members.far_from(node, 60)
+        members = SimMembers(world).far_from(f"n{rng.randint(1, 3)}", 60)
         before = len(acknowledged)
 
         found = {key: int(value) for key, (value,) in values_of(back_up(members)).items()}

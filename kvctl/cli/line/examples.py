@@ -181,6 +181,18 @@ EXAMPLES = {
         kvctl ring owners
         kvctl ring owners -o json
     """,
+    "backup create": """
+        kvctl backup create shop.kvbackup
+        kvctl backup create shop.kvbackup --rate 2MB/s --yes
+    """,
+    "backup verify": """
+        kvctl backup verify shop.kvbackup
+        kvctl backup verify shop.kvbackup -o json
+    """,
+    "backup restore": """
+        kvctl backup restore shop.kvbackup --dry-run
+        kvctl backup restore shop.kvbackup --yes
+    """,
     "hints ls": """
         kvctl hints ls
         kvctl hints ls -o json

@@ -136,6 +136,8 @@ class Forwarder:
         forwarded = self._pending.get(reply.rid)
         if forwarded is None or forwarded.owner != sender:
             return self._local.ignore("forwarded_reply")
+        if isinstance(reply, Written if isinstance(forwarded.ask, Get) else Got):
+            return self._local.ignore("forwarded_reply")  # it answers another kind of request
         del self._pending[reply.rid]
         self._local.peers.served[sender] = forwarded.sent
         assert forwarded.tried[-1] == sender, f"{sender} answers, and was not the last one asked"

@@ -69,6 +69,9 @@ class Scanner:
     def on_scan(self, client: Address, ask: Scan) -> None:
         """Ask every member for its next page."""
         local = self._local
+        if local.standing.restoring and not ask.strays:
+            failed = Failed(ask.rid, local.routes.epoch, Error.REFUSED, local.standing.refusal)
+            return local.outbox.send(client, failed)
         if len(self._pages) >= config.SCANS_MAX:
             text = f"{config.SCANS_MAX} scans are being gathered here"
             return local.outbox.send(

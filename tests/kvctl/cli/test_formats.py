@@ -37,6 +37,8 @@ RUNS = {
     "watch": "--prefix a: --for 1ms",
     "export": "a:",
     "import": "{home}/pairs.csv",
+    "backup create": "{home}/formats.kvbackup --yes",
+    "backup verify": "{home}/formats.kvbackup",
     "explain": "a:1",
     "why": "a:1",
     "up": "",
@@ -102,7 +104,10 @@ RUNS = {
     "report": f"{STORY} --html {{home}}/report.html --force",
 }
 """Command -> its arguments."""
-BEFORE = {"cluster commit": ("cluster clear", "cluster join n4", "cluster plan")}
+BEFORE = {
+    "cluster commit": ("cluster clear", "cluster join n4", "cluster plan"),
+    "backup verify": ("backup create {home}/formats.kvbackup --yes",),
+}
 """What must be run before a command."""
 NOT_RUN = {
     "shell": "runs other commands",
@@ -110,6 +115,7 @@ NOT_RUN = {
     "serve": "serves a page",
     "completion": "prints a script",
     "help": "prints the help",
+    "backup restore": "needs an empty cluster",
     "cluster cancel": "needs a move that is under way",
     "cluster force-remove": "needs a lost majority",
 }

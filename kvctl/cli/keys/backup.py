@@ -1,0 +1,207 @@
+"""`kvctl backup`: create, verify and restore. The work is done in `kvctl/backup`.
+
+Promises: a file is checked to its last byte before a restore writes anything. Never: replaces a file
+without a yes.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
+from kvctl.cli.line.consent import agreed
+from kvctl.cli.line.words import Usage, byte_rate
+from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
+from kvnode import __version__
+
+if TYPE_CHECKING:
+    from kvctl.backup.file import BackupReader, Manifest
+
+app = group("Take a backup of one moment, check it, and restore it into an empty cluster.")
+
+REFUSES = "the cluster refuses clients until that is done"
+
+BackupPath = Annotated[str, typer.Argument(metavar="PATH", show_default=False, help="A file.")]
+Rate = Annotated[
+    str,
+    typer.Option("--rate", metavar="RATE", help="Most bytes of keys and values a second, or none."),
+]
+
+
+def register(parent: typer.Typer) -> None:
+    """Add this group."""
+    parent.add_typer(app, name="backup")
+
+
+@command(app)
+def create(
+    ctl: Ctl, path: BackupPath, rate: Rate = "20MB/s", yes: Yes = False, dry_run: DryRun = False
+) -> None:
+    """Write all keys, as they are at one moment, into a file. The cluster serves meanwhile.
+
+    Exit 6, and no file, if some keys have no majority of their owners.
+    """
+    from kvctl.backup.create import ClusterSnapshot
+    from kvctl.backup.file import BackupSource, new_backup
+    from kvctl.backup.members import LiveMembers, reasons
+
+    bytes_per_s, target, started = byte_rate(rate), Path(path), time.monotonic()
+    if path in ("", "-") or path.endswith("/") or (target.exists() and not target.is_file()):
+        raise Usage(f"a backup needs the name of a file, not '{show(path)}'")
+    client = ctl.client()
+    what = f"back up cluster {show(client.admin.ring().cluster)} to {show(path)}"
+    risks = ["that file is replaced, once the new one is whole"] if target.exists() else []
+    if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
+        return
+    with new_backup(target) as writer, ClusterSnapshot(LiveMembers(client)) as snapshot:
+        with progress_bar("backing up", snapshot.keys) as advance:
+            for entries in snapshot.entries(bytes_per_s):
+                writer.add(entries)
+                advance(len(entries))
+        source = BackupSource(
+            cluster=snapshot.ring.cluster,
+            taken_ms=snapshot.wall_ms,
+            version=__version__,
+            max_pair_bytes=client.admin.welcome().max_pair_bytes,
+            nodes=tuple(member.id for member in snapshot.ring.members),
+            absent=tuple(sorted(snapshot.absent)),
+        )
+        manifest = writer.finish(source)
+    if snapshot.absent:
+        ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
+    brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
+    ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
+
+
+@command(app)
+def verify(ctl: Ctl, path: BackupPath) -> None:
+    """Check every byte of a backup, and say what it holds. It needs no cluster.
+
+    Exit 9 if the file is cut, damaged, of a newer format, or no backup.
+    """
+    from kvctl.backup.file import open_backup
+
+    with open_backup(path) as reader:
+        _check(reader)
+    manifest = reader.manifest
+    brief = f"ok  {show(path)} is whole: {_contents(manifest)}"
+    ctl.show(backup_view("backup.verify", path, manifest, brief))
+
+
+@command(app)
+def restore(
+    ctl: Ctl, path: BackupPath, rate: Rate = "none", yes: Yes = False, dry_run: DryRun = False
+) -> None:
+    """Load a backup into an empty cluster of any size. Every node must be up.
+
+    The cluster refuses clients until the end. After an interruption the same command goes on. Exit 8
+    if the cluster has keys.
+    """
+    from kvctl.backup import restore as restoring
+    from kvctl.backup.entries import has_expired
+    from kvctl.backup.file import open_backup
+    from kvctl.backup.members import LiveMembers
+
+    bytes_per_s, started = byte_rate(rate), time.monotonic()
+    with open_backup(path) as reader:
+        manifest, members = reader.manifest, LiveMembers(ctl.client())
+        plan = restoring.plan_restore(members, manifest)
+        expired = _check(reader, lambda entry: has_expired(entry, plan.wall_ms))
+        into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
+        if plan.progress.loading:
+            into += f", from block {plan.progress.blocks + 1:,} of {manifest.counts.blocks:,} on"
+        what = f"restore {_contents(manifest)}, {into}"
+        if not dry_run:
+            ctl.confirm(f"{what}: {REFUSES}", yes=yes)
+            plan = restoring.plan_restore(members, manifest)
+            try:
+                with progress_bar("restoring", manifest.counts.keys) as advance:
+                    expired = restoring.restore(
+                        members, plan, reader.blocks(), bytes_per_s, advance
+                    )
+            except KeyboardInterrupt:
+                again = suggest("kvctl backup restore {}", path)
+                ctl.note(f"stopped: the cluster refuses clients until {again} has finished")
+                raise
+    keys = manifest.counts.keys - expired
+    brief = (
+        f"would restore {tally(keys, 'key')}" if dry_run else f"ok  {tally(keys, 'key')} restored"
+    )
+    brief += f" {into}" + (f"; {expired:,} more have expired" if expired else "")
+    figures: Object = {"restored": keys, "expired": expired, "skipped_blocks": plan.progress.blocks}
+    figures |= {"dry_run": dry_run, "took_ms": _since(started)}
+    if dry_run:
+        figures |= {"would": what, "risks": [REFUSES]}
+    ctl.show(backup_view("backup.restore", path, manifest, brief, **figures))
+
+
+def _check(reader: BackupReader, counted: Callable[..., bool] | None = None) -> int:
+    """Read a whole backup. Returns for how many of its entries `counted` is true."""
+    count = 0
+    with progress_bar("verifying", reader.manifest.counts.keys) as advance:
+        for block in reader.blocks():
+            count += sum(map(counted, block)) if counted else 0
+            advance(len(block))
+    return count
+
+
+def _contents(manifest: Manifest) -> str:
+    source, keys = manifest.source, tally(manifest.counts.keys, "key")
+    return f"{keys} of cluster {show(source.cluster)}, as of {utc(source.taken_ms)}"
+
+
+def _since(started: float) -> int:
+    return round((time.monotonic() - started) * 1000)
+
+
+def backup_view(name: str, path: str, manifest: Manifest, brief: str, **figures: Json) -> View:
+    """A manifest, with the figures of a command."""
+    from msgspec.structs import asdict
+
+    source = manifest.source
+    data: Object = {
+        "file": path,
+        "format": manifest.format,
+        "cluster": source.cluster,
+        "taken_at": utc(source.taken_ms),
+        **asdict(manifest.counts),
+        "absent_nodes": list(source.absent),
+        "sha256": manifest.sha256,
+        **figures,
+    }
+    table = Table(("FIELD", "VALUE"), tuple((field, _cell(value)) for field, value in data.items()))
+    return View(name, data, table, brief=brief)
+
+
+def _cell(value: Json) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return show(",".join(map(str, value)) if isinstance(value, list) else str(value)) or "-"
+
+
+@contextmanager
+def progress_bar(what: str, keys: int) -> Iterator[Callable[[int], None]]:
+    """A bar on stderr, on a terminal only. Yields the function that advances it."""
+    if not sys.stderr.isatty():
+        yield lambda _: None
+        return
+    from rich import progress
+    from rich.console import Console
+
+    columns = (
+        progress.TextColumn(what),
+        progress.BarColumn(),
+        progress.TextColumn("{task.completed:,.0f} of {task.total:,.0f} keys"),
+        progress.TimeRemainingColumn(),
+    )
+    console = Console(stderr=True)
+    with progress.Progress(*columns, console=console, transient=True, redirect_stdout=False) as bar:
+        task = bar.add_task(what, total=keys)
+        yield lambda count: bar.advance(task, count)
