@@ -152,7 +152,7 @@ def of_cluster(cluster: ClusterReport) -> Quorums:
 
 def quorums_of(ring: Ring, reports: Sequence[NodeReport | None]) -> Quorums:
     """Find the quorums from what each node reports about the others."""
-    able = sum(1 << i for i, r in enumerate(reports) if r is not None and r.writable)
+    able = sum(1 << i for i, r in enumerate(reports) if r and (r.writable or r.disk_full))
     weak = sum(1 << i for i, r in enumerate(reports) if r is not None and unsure(r))
     quorums = quorums_among(ring, grouped(reached(ring, reports), able, weak))
     return replace(quorums, mixed=True) if protocols(reports) else quorums

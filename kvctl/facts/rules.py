@@ -228,7 +228,8 @@ def _quorum(cluster: ClusterReport) -> Finding:
             rule, FAIL, f"{text}; {counts}", suggest("kvctl node start {}", away[0]) if away else ""
         )
     where = ", on one side or the other" if quorums.split else ""
-    return Finding(rule, OK, f"all {q} partitions can be read and written{where}; {counts}")
+    what = "read" if any(r.disk_full for r in reports_of(cluster)) else "read and written"
+    return Finding(rule, OK, f"all {q} partitions can be {what}{where}; {counts}")
 
 
 def _writable(cluster: ClusterReport) -> Finding:
@@ -357,9 +358,15 @@ def _votes(cluster: ClusterReport) -> Finding:
 
 
 def _disk(cluster: ClusterReport) -> Finding:
-    least = min(reports_of(cluster), key=lambda r: r.disk_free_bytes)
-    state = WARN if disk_is_short(least) else OK
-    return Finding("disk", state, f"{size(least.disk_free_bytes)} free at the least ({least.id})")
+    reports = reports_of(cluster)
+    full, short = [r for r in reports if r.disk_full], [r for r in reports if disk_is_short(r)]
+    least = min(full or short or reports, key=lambda r: r.disk_free_bytes)
+    text = f"{size(least.disk_free_bytes)} free at the least ({least.id})"
+    if full:
+        text = f"full, so no new data is taken: {', '.join(r.id for r in full)}; {text}"
+    elif short and least.disk_headroom_bytes:
+        text += f"; below {size(least.disk_headroom_bytes)} it takes no new data"
+    return Finding("disk", FAIL if full else WARN if short else OK, text)
 
 
 def _balance(cluster: ClusterReport) -> Finding:

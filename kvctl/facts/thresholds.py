@@ -16,8 +16,7 @@ CLOCK_WARN_MS = 2_000
 apart, so a smaller difference need not come from the clocks."""
 
 DISK_WARN_BYTES = 512 * 1024 * 1024
-"""A disk with less free space is worth a warning. A full disk fails a commit, which stops the node.
-"""
+"""A disk with less free space is worth a warning."""
 
 REPAIR_WARN_MS = 10 * Settings().repair_interval_ms
 """A partition that was not compared for longer is worth a warning: it has missed ten rounds, so
@@ -43,5 +42,6 @@ def clocks_differ(reports: Iterable[NodeReport]) -> bool:
 
 
 def disk_is_short(report: NodeReport) -> bool:
-    """Whether the disk of this node is almost full."""
-    return report.disk_free_bytes < DISK_WARN_BYTES
+    """Whether a node has less than twice its headroom free, or no room to grow by a quarter."""
+    early = max(DISK_WARN_BYTES, 2 * report.disk_headroom_bytes, report.disk_bytes // 4)
+    return report.disk_free_bytes < early

@@ -68,6 +68,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     least twice the write deadline: a write that the tombstone does not cover may still be on its
     way."""
 
+    disk_headroom_bytes: int = 256 * 1024 * 1024
+    """With less free space than this, or than a quarter of a small disk, the node takes no writes that
+    add data. 0 for no such limit."""
+
     snapshot_bytes: int = 256 * 1024 * 1024
     """Memory for the old values of keys that are written while a backup has not read them yet. Beyond
     it the node drops out of that backup."""
@@ -120,6 +124,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             "repair_bytes_per_s",
             "transfer_bytes_per_s",
             "snapshot_bytes",
+            "disk_headroom_bytes",
         ):
             if getattr(self, name) < 0:
                 found.append(f"{name} must not be negative")

@@ -66,6 +66,45 @@ FORGET_ROWS = 500
 FORGET_PAUSE_S = 0.001
 """Pause between two such slices."""
 
+# ---- a full disk -------------------------------------------------------------------------------
+
+HEADROOM_SHARE = 4
+"""On a small disk the headroom is its size divided by this, if that is less than the setting."""
+
+RESERVE_BYTES, RESERVE_PIECE_BYTES = 16 * 1024 * 1024, 256 * 1024
+"""The reserve file, or half of the headroom if that is less; and how much of it is freed at least when
+a write finds no room. A quarter of it has to take a checkpoint of the log's WAL."""
+
+RESERVE_FROM_BYTES, RESERVE_FROM_HEADROOMS = 1024 * 1024, 16
+"""The reserve is made once a node has so many live bytes, or fewer than so many headrooms are free."""
+
+RESERVE_REFILL_S = 2.0
+"""How long after that the reserve does not grow again."""
+
+DISK_LOOK_S = 0.1
+"""How often the free space is measured; and also after each 1/32 of it that was written."""
+
+FLUSH_FREE_SHARE, FLUSH_BYTES_MIN = 16, 128 * 1024
+"""A flush begins at the latest when the log has grown by the free bytes divided by the first number,
+or by the second number if that is more. So what was accepted always fits the table."""
+
+RECLAIM_S = 1.0
+"""How often a node with a full disk flushes, because only that frees the space of deleted keys."""
+
+RECLAIM_BYTES_MIN, RECLAIM_SHARE = 4 * 1024 * 1024, 0.25
+"""Other nodes flush when so many live bytes have gone, and give free pages back to the file system when
+they are so many: the first number, and this share of all."""
+
+VACUUM_PAGES = 32
+"""Pages that one transaction gives back. They have to fit SQLite's cache with all that they touch."""
+
+FULL_RETRY_S = 0.1
+"""Pause before a write that found no room is tried again."""
+
+UNEXPLAINED_FULL_MAX, UNEXPLAINED_FREE_BYTES = 5, 64 * 1024 * 1024
+"""A write that finds no room so often in a row, while so many bytes more than it needs seem free,
+stops the node."""
+
 # ---- the sweep for rows that are due to expire or to be reaped -----------------------------------
 
 SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
@@ -95,6 +134,10 @@ TABLE_CACHE_KB = 8 * 1024
 ROCKS_BUFFER_BYTES = 1024 * 1024 * 1024
 """RocksDB writes its buffer to a file by itself at this size. It is so large that the end of our flush
 comes first; memory is taken only as it is used."""
+
+ROCKS_COMPACTION_BYTES = 1024 * 1024 * 1024
+"""Room that is kept free for a compaction, beside the headroom; or the size of the table, if that is
+less."""
 
 ROCKS_ARENA_BYTES = 1024 * 1024
 """The pieces in which that buffer takes memory."""

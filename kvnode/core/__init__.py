@@ -10,6 +10,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     databases.py   gives the requests of clients their stored keys
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key
+    diskfull.py    which writes are refused because disks are full
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
 

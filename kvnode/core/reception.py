@@ -3,6 +3,7 @@
 Promises: a request goes to exactly one mechanism, which answers it. Never: answers one itself.
 
     too much to do          `requests/admission.py` refuses it
+    no room on disk         `diskfull.py` says why it is refused
     a key of other owners   `requests/forwarder.py`
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -16,14 +17,16 @@ from collections.abc import Sequence
 from functools import partial
 
 from kvnode import config
+from kvnode.core.diskfull import disk_problem
 from kvnode.core.keyspace import Keyspace
+from kvnode.core.registers.round import refuse
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
 from kvnode.core.transactions.coordinator import Transactions
-from kvnode.protocol.messages import Failed, Get, Got, Put, Stale, Written
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Written
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
@@ -86,10 +89,12 @@ class Reception:
         """A put of a client, or one that a member has forwarded."""
         if self.admission.pressed and not self.admission.admits(sender, ask):
             return
-        routes = self._local.routes
+        local, routes = self._local, self._local.routes
         peers = routes.asked[hash_slot(ask.key) >> routes.shift]
         if peers is None:
             self._forwarder.on_request(sender, ask)
+        elif (local.store.fullness or local.peers.full) and (why := disk_problem(local, ask)):
+            refuse(local, sender, ask, Error.REFUSED, why, "kvctl check")
         elif ask.mode == STRONG:
             self._intake.on_request(sender, ask, peers)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):

@@ -50,6 +50,7 @@ class Alive(Struct, frozen=True, array_like=True, gc=False):
     """The epoch of the ring that it holds, durably."""
     redis: DoorAddress = ""
     """Where it lets in clients of Redis; empty if nowhere."""
+    disk_full: bool = False
 
 
 class Beat(Wire, frozen=True, tag=50):

@@ -297,3 +297,7 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """What it runs with."""
     protocols: tuple[int, int] | None = None
     """The oldest and the newest member protocol that it knows; null if it knows `protocol` alone."""
+    disk_headroom_bytes: int = 0
+    """With less free space it takes no new data."""
+    disk_full: bool = False
+    """Whether that is so now. Then it is not `writable`, but serves reads and deletes."""

@@ -37,7 +37,10 @@ EVENT_LEVELS = (
         re.compile(r"liveness: .*-> down|hints: .*(damaged|dropped)|moves: .*is down"),
     ),
     (logging.WARNING, re.compile(r"(address|amnesia|branch|decree|nonsense|overloaded|scrub):")),
-    (logging.WARNING, re.compile(r"(script|stall|unread|unreadable):|votes: an operator")),
+    (
+        logging.WARNING,
+        re.compile(r"(script|stall|unread|unreadable):|votes: an operator|disk: is full"),
+    ),
 )
 """The level of an event, by the first pattern that `KIND: TEXT` matches. All others are `info`."""
 

@@ -2,7 +2,7 @@
 
 Promises: `submit` makes writes visible at once and begins their commit. A turn counts as durable
 only when `durable()` says so. After a crash everything durable is there.
-Never: serves a damaged record, tries a failed commit again, or blocks the caller on the disk.
+Never: serves a damaged record, tries a failed sync again, or blocks the caller on the disk.
 
     submit(7, writes) ──► visible in get/scan
          │
@@ -35,6 +35,10 @@ class StoreFailed(Exception):
     """
 
 
+class DiskFull(StoreFailed):
+    """A statement found no room and was rolled back. Unlike other failures, it may be tried again."""
+
+
 class StoreLocked(StoreFailed):
     """Another process has this data directory open."""
 
@@ -63,6 +67,7 @@ class EngineStats(Struct, frozen=True):
     disk_free_bytes: int
     counters: dict[str, int]
     """Counters since the boot: commits, flushes, cache_hits, ..."""
+    disk_headroom_bytes: int = 0
 
 
 class Engine(Store, Protocol):

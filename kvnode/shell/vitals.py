@@ -40,6 +40,7 @@ class ProcessVitals:
     def __call__(self) -> NodeReport:
         """A report with process, disk and engine filled in."""
         stats, doors = self._engine.stats(), self._doors()
+        full = bool(self._engine.fullness)
         return NodeReport(
             id=NodeId(""),
             epoch=0,
@@ -52,8 +53,10 @@ class ProcessVitals:
             disk_bytes=stats.disk_bytes,
             durability=self._engine.durability,
             engine=self._engine.name,
-            writable=True,
-            problem="",
+            writable=not full,
+            problem="its disk is full: it serves reads and deletes" if full else "",
+            disk_full=full,
+            disk_headroom_bytes=stats.disk_headroom_bytes,
             p50_ms=None,
             p99_ms=None,
             avoided=(),

@@ -20,7 +20,7 @@ def test_from_the_page_alone_a_keyed_cluster_is_founded_used_grown_and_mended(si
     hosts, op, page = site.add_hosts(5), site.op, sections(PAGE)
     del op.env["KVCTL_KEY"]
     site.network.set_names({host.name: ip4(host.number) for host in hosts})
-    assert page.keys() == set("12345")
+    assert page.keys() == set("1234567"), "test_backup.py follows the last two"
 
     follow(op, page["1"] + page["2"])
     before, after = page["3"].split(CONSOLE)

@@ -2,25 +2,29 @@
 
 What is asked each time: a write whose commit failed is never reported durable, the engine says so
 in one sentence and takes no more, and after a restart on a sound disk all that was reported is
-there.
+there. A write that only found no room is tried again.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import select
 import shutil
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from kvnode.config import Settings
+from kvnode.core.values.store import EXHAUSTED, GONE
 from kvnode.shell.sqlite.engine import SqliteEngine
-from kvnode.shell.store import StoreFailed
+from tests.conftest import eventually
 from tests.harness.cases import later
 from tests.harness.shell.store import everything, held, wait
 
@@ -167,20 +171,30 @@ def test_a_failed_sync_of_the_log_is_never_an_acknowledgement(error: str, tmp_pa
 
 
 @needs_strace
-@pytest.mark.parametrize("error", ["EIO", *later("ENOSPC")])
-def test_a_failed_write_of_the_log_is_never_an_acknowledgement(error: str, tmp_path: Path) -> None:
+def test_a_failed_write_of_the_log_is_never_an_acknowledgement(tmp_path: Path) -> None:
     """A write to the log's WAL fails once, then the disk works again: what was acknowledged
     stays.
     """
     died_well(
-        run(tmp_path / "n1", inject=f"pwrite64:error={error}:when=41", only="log.db-wal"),
+        run(tmp_path / "n1", inject="pwrite64:error=EIO:when=41", only="log.db-wal"),
         tmp_path / "n1",
     )
 
 
 @needs_strace
+@pytest.mark.parametrize("only", ["log.db-wal", "table.db-wal", *later("table.db")])
+def test_a_write_that_finds_no_room_now_and_then_is_tried_again(only: str, tmp_path: Path) -> None:
+    """Every 97th write of a commit, a flush or a checkpoint."""
+    inject = "pwrite64:error=ENOSPC:when=80+97"
+    ran = run(tmp_path / "n1", inject=inject, only=only, memtable=0, turns=100)
+
+    assert ran.injected and not ran.failure and ran.durable == 100, ran.said
+    survives(tmp_path / "n1", ran.durable)
+
+
+@needs_strace
 def test_a_disk_that_stays_full_is_never_an_acknowledgement(tmp_path: Path) -> None:
-    """Every write to the log from some point on fails."""
+    """Every write to the log from some point on fails, though the file system tells of room."""
     died_well(
         run(tmp_path / "n1", inject="pwrite64:error=ENOSPC:when=40+", only="log.db-wal"),
         tmp_path / "n1",
@@ -245,28 +259,46 @@ def tiny_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", str(place)], check=True)
 
 
-def test_a_full_disk_stops_the_node_and_loses_nothing(tiny_disk: Path) -> None:
-    """A real full disk: the commit fails, the start fails while it is full, and with room all is
-    there.
-    """
+def test_a_commit_on_a_full_disk_waits_for_room_and_nothing_is_lost(tiny_disk: Path) -> None:
+    """A real full disk, with a writer that heeds no watermark."""
     path = tiny_disk / "n1"
-    durable = 0
-    engine = SqliteEngine(path, "n1", "fsync", FLUSHING)
-    with pytest.raises(StoreFailed, match="full") as failed:
-        for turn in range(1, 5_000):
+    with closing(SqliteEngine(path, "n1", "fsync", FLUSHING)) as engine:
+        for turn in range(1, 3_000):
             engine.submit(
                 turn, {b"k%04d" % turn: held(b"v" * 500, turn), b"last": held(b"%d" % turn, turn)}
             )
-            wait(engine, turn)
-            durable = turn
-    engine.close()
-    assert "\n" not in str(failed.value)
-    assert durable > 20
+            while engine.durable() < turn and engine.fullness != EXHAUSTED:
+                select.select([engine], [], [], 0.1)
+            if engine.fullness == EXHAUSTED:
+                break
+        assert turn > 20 and engine.fullness == EXHAUSTED
+        engine.submit(turn + 1, {b"large": held(bytes(900_000), turn + 1)})
+        assert not eventually(lambda: engine.durable() > turn, 0.3)
+        assert engine.get(b"k0001") is not None
 
-    filler = tiny_disk / "filler"
-    with pytest.raises(OSError, match="No space"):
-        filler.write_bytes(bytes(2_000_000))
-    with pytest.raises(StoreFailed, match="cannot be opened"):
-        SqliteEngine(path, "n1", "fsync", FLUSHING)
-    subprocess.run(["mount", "-o", "remount,size=8m", str(tiny_disk)], check=True)
-    survives(path, durable)
+        subprocess.run(["mount", "-o", "remount,size=8m", str(tiny_disk)], check=True)
+
+        wait(engine, turn + 1)
+        assert eventually(lambda: bool(engine.durable()) and not engine.fullness)
+    survives(path, turn)
+
+
+@pytest.mark.parametrize("shrinks", [True, False])
+def test_the_space_of_deleted_keys_returns(shrinks: bool, tmp_path: Path) -> None:
+    """To the file system; or for new keys, in a table that was made without `auto_vacuum`."""
+    path, keys = tmp_path / "n1", [b"k%03d" % n for n in range(600)]
+    SqliteEngine(path, "n1", "fsync", Settings()).close()
+    if not shrinks:
+        with closing(sqlite3.connect(path / "table.db", isolation_level=None)) as table:
+            table.executescript("PRAGMA auto_vacuum=NONE; VACUUM")
+    with closing(SqliteEngine(path, "n1", "fsync", Settings())) as engine:
+
+        def in_use() -> int:
+            engine.durable()
+            return (path / "table.db").stat().st_size - engine._space.reusable
+
+        engine.submit(1, {key: held(Random(key).randbytes(10_000), 1) for key in keys})
+        assert eventually(lambda: in_use() > 6_000_000)
+        engine.submit(2, dict.fromkeys(keys, GONE))
+        assert eventually(lambda: in_use() < 500_000)
+        assert bool(engine._space.reusable) != shrinks

@@ -85,8 +85,8 @@ def crashes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Crashes:
     found = Crashes(tmp_path)
     commit = Flusher._commit
 
-    def commit_and_crash(self: Flusher, counts: dict[str, int]) -> None:
-        commit(self, counts)
+    def commit_and_crash(self: Flusher, *transaction: object) -> None:
+        assert commit(self, *transaction) is None
         found.take()
 
     monkeypatch.setattr(config, "FLUSH_ROWS", 3)

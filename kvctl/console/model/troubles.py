@@ -218,12 +218,13 @@ def _node(view: ClusterView, row: NodeRow, now_ms: int) -> Iterator[Trouble]:
             level=DEGRADED,
             what=f"{row.id} accepts no writes",
             why=report.problem or "it gives no reason",
-            heals="after a restart",
-            command=("fault", "restart", row.id) if row.process else (),
+            heals="when you free disk space, or delete keys"
+            if report.disk_full
+            else "when the restore has finished",
         )
     if report.recovering or report.voteless:
         yield from _lost_disk(row, report)
-    if disk_is_short(report):
+    if disk_is_short(report) and not report.disk_full:
         yield Trouble(
             key=f"disk {row.id}",
             level=DEGRADED,

@@ -46,6 +46,7 @@ from kvnode.core.healing.throttle import Throttle
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.room import record_fits
 from kvnode.core.values.hashtree import FAN_OUT, Span, span_of
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
@@ -311,6 +312,9 @@ class AntiEntropy:
             local.ignore("exchange_row")
             return None
         try:
+            if not record_fits(local, row.key, row.record):
+                exchange.skipped += 1
+                return None
             merged = self._outbox.merge(row.key, row.record)
         except msgspec.MsgspecError:
             local.counters["malformed_records"] += 1

@@ -18,7 +18,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.healing.hintqueue import HintQueue, add_to
 from kvnode.core.state.local import Local
-from kvnode.core.values.store import Hint, Unreadable
+from kvnode.core.values.store import OVERFULL, Hint, Unreadable
 from kvnode.core.values.versions import Held, merge_held
 from kvnode.protocol.types import NodeId, time_to_wall
 
@@ -70,7 +70,8 @@ class HintStore:
                 return True
             hint = Hint(merged, first)
             grown = len(merged.blob) - len(old.held.blob)
-        if grown > 0 and self.bytes + grown > self._local.settings.hint_bytes:
+        too_many = self.bytes + grown > self._local.settings.hint_bytes
+        if grown > 0 and (too_many or self._local.store.fullness >= OVERFULL):
             self._local.counters["hints_refused"] += 1
             return False
         self._local.counters["hinted"] += 1

@@ -258,6 +258,7 @@ class Membership:
             self._next_beat = 0.0  # it needs this node's clock before it judges a time to live
         seen.alive = alive
         seen.at = local.now
+        (local.peers.full.add if alive.disk_full else local.peers.full.discard)(node)
         if alive.epoch > local.routes.epoch:
             self._on_epoch(node)
         if not relayed:  # a relayed entry is as old as its way was long
@@ -369,6 +370,7 @@ class Membership:
         for node in [n for n in self._seen if n not in others]:
             del self._seen[node]
             self._local.peers.clear(node)
+            self._local.peers.full.discard(node)
             self._local.ahead.pop(node, None)
             self._against.pop(node, None)
             for accused in list(self._against):
@@ -393,6 +395,8 @@ class Membership:
         oldest = self._oldest_hint()
         if oldest:
             self._kept.note(oldest, now)
+        if (full := bool(local.store.fullness)) != me.disk_full:
+            local.event("disk", "is full: no new data is taken" if full else "has room again")
         self._me = Alive(
             node=me.node,
             incarnation=me.incarnation,
@@ -403,6 +407,7 @@ class Membership:
             oldest_hint=oldest,
             epoch=local.routes.epoch,
             redis=self.redis,
+            disk_full=full,
         )
         for node in [n for n, seen in self._seen.items() if seen.state != UP or n in self._against]:
             self._judge(node, self._seen[node])

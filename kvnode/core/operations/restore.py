@@ -12,6 +12,7 @@ above the tombstones of a cluster that was emptied, and no cas token from before
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import msgspec
@@ -21,9 +22,10 @@ from kvnode import config
 from kvnode.core.state.floors import for_ballots
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import vacant
+from kvnode.core.state.room import DISK_FULL
 from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import FAMILY_BITS, held_of, merge_held
+from kvnode.core.values.versions import FAMILY_BITS, held_of
 from kvnode.protocol.backup.restores import (
     AskRestore,
     BackupEntry,
@@ -35,6 +37,7 @@ from kvnode.protocol.backup.restores import (
     RestoreState,
 )
 from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import Ballot, ClientId, Version, decode_record, encode_record
 
 RESTORE = "restore"
@@ -79,6 +82,8 @@ class Restorer:
     def on_begin(self, client: ClientId, ask: BeginRestore) -> None:
         """Stop serving clients, and take the blocks of a restore."""
         own, progress = self._progress, ask.progress
+        if not re.fullmatch("[0-9a-f]{64}", progress.backup):
+            return self._refuse(client, ask.rid, "a backup is named by its SHA-256")
         if own is not None and own.stamp == progress.stamp and own.finished:
             return self._refuse(client, ask.rid, "this restore has ended")
         if own is not None and own.stamp != progress.stamp and own.loading and not own.finished:
@@ -99,11 +104,7 @@ class Restorer:
         if why := self._block_problem(ask, progress):
             return self._refuse(client, ask.rid, why)
         try:
-            for entry in ask.entries:
-                if entry.siblings:
-                    self._store_record(entry, progress)
-                if entry.register is not None:
-                    self._store_register(entry.key, entry.register, progress)
+            self._store(ask.entries, progress)
         except Unreadable:
             return self._refuse(client, ask.rid, "its disk has a damaged row")
         local.counters["restored"] += len(ask.entries)
@@ -112,27 +113,43 @@ class Restorer:
 
     def _block_problem(self, ask: RestoreBlock, progress: RestoreProgress) -> str:
         routes = self._local.routes
+        if self._local.store.fullness:
+            return DISK_FULL
         if routes.epoch != progress.epoch:
             return "the ring has changed"
         if ask.number > progress.blocks:
             return f"it lacks block {progress.blocks}"
-        if not all(routes.holds(routes.partition(entry.key)) for entry in ask.entries):
+        if any(routes.peers[hash_slot(entry.key) >> routes.shift] is None for entry in ask.entries):
             return "it does not own all keys of this block"
         return self._waiting()
 
-    def _store_record(self, entry: BackupEntry, progress: RestoreProgress) -> None:
-        versions = [_version(value, progress, n) for n, value in enumerate(entry.siblings)]
-        restored, held = held_of(tuple(versions)), self._outbox.read(entry.key)
-        merged = restored if held is None else merge_held(held, restored.blob)
-        if merged is not held:
-            self._outbox.write(entry.key, merged)
+    def _store(self, entries: tuple[BackupEntry, ...], progress: RestoreProgress) -> None:
+        """Write entries. Mostly their keys have no rows yet, and nothing need be read."""
+        outbox = self._outbox
+        new = bool(entries) and self._local.store.are_new(sorted([e.key for e in entries]))
+        for entry in entries:
+            if siblings := entry.siblings:
+                held = held_of(tuple([_version(v, progress, n) for n, v in enumerate(siblings)]))
+                if new:
+                    outbox.write(entry.key, held)
+                else:
+                    outbox.merge(entry.key, held.blob)
+            if entry.register is not None:
+                # It is dated after the key's siblings: a deleted register has to hide them.
+                version = _version(entry.register, progress, config.SIBLINGS_CAP)
+                if new:
+                    ballot, record = Ballot(version.time, version.actor), encode_record((version,))
+                    outbox.keep_register(
+                        entry.key, encode_register(Register(ballot, ballot, record))
+                    )
+                else:
+                    self._replace_register(entry.key, version)
 
-    def _store_register(self, key: bytes, value: BackupValue, progress: RestoreProgress) -> None:
-        """Accept a value, dated after the key's siblings: a deleted register has to hide them."""
+    def _replace_register(self, key: bytes, version: Version) -> None:
+        """Accept a value over a tombstone or a promise."""
         register = for_ballots(self._outbox, self._local.routes.partition(key), key)
         if register.value and not vacant(decode_record(register.value)):
             return  # this block has come before
-        version = _version(value, progress, config.SIBLINGS_CAP)
         record = encode_record((version,))
         if record != register.value:
             ballot = Ballot(max(version.time, register.promised.time + 1), version.actor)

@@ -17,6 +17,7 @@ from kvnode.core.registers.waiting import OpenPrepares
 from kvnode.core.state.floors import floor_of, for_ballots
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import newest_version, vacant
+from kvnode.core.state.room import DISK_FULL, register_fits
 from kvnode.core.values.consensus import (
     Register,
     accept,
@@ -25,7 +26,7 @@ from kvnode.core.values.consensus import (
     encode_register,
     promise,
 )
-from kvnode.core.values.store import Unreadable, is_hole
+from kvnode.core.values.store import EXHAUSTED, OVERFULL, Unreadable, is_hole
 from kvnode.protocol.consensus import (
     Accept,
     Accepted,
@@ -89,6 +90,10 @@ class Acceptor:
         if not acceptable(ask.ballot, ask.record):
             self._local.counters["malformed_records"] += 1
             return self._outbox.send(sender, ReplicaRefused(ask.rid, "malformed record"))
+        if self._local.store.fullness and not register_fits(
+            self._local, register.value, ask.record
+        ):
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, DISK_FULL))
         accepted = accept(register, ask.ballot, ask.record, ask.next)
         if accepted is None:
             return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
@@ -123,6 +128,9 @@ class Acceptor:
             self._local.counters["late_ballots"] += 1
             why = "its deadline has passed" if left < 0 else "its deadline is too far ahead"
             self._outbox.send(sender, ReplicaRefused(ask.rid, why))
+            return None
+        if self._local.store.fullness == EXHAUSTED:
+            self._outbox.send(sender, ReplicaRefused(ask.rid, DISK_FULL))
             return None
         return self._readable(sender, ask.rid, ask.key, ballot=True)
 
@@ -193,7 +201,7 @@ class Acceptor:
         local, routes = self._local, self._local.routes
         alive = 0 <= ask.deadline - local.steady <= config.BALLOT_LIFE_MS + config.SKEW_MS
         settled = ask.epoch == routes.epoch and not routes.pending
-        if alive and settled and not local.standing.voteless:
+        if alive and settled and not local.standing.voteless and local.store.fullness < OVERFULL:
             return False
         self._outbox.send(sender, BatchAnswer(ask.rid, len(ask.keys), list(range(len(ask.keys)))))
         return True

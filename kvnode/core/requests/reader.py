@@ -39,6 +39,7 @@ from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
 from kvnode.core.state.ports import Redirect
+from kvnode.core.state.room import record_fits
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, as_read, merge_held
 from kvnode.protocol.messages import (
@@ -343,10 +344,12 @@ class Reader:
         return self._outbox.reply(quorum.client, got, volatile=quorum.volatile)
 
     def take_in(self, key: bytes, seen: Held) -> bool:
-        """Merge what a read saw into this node's own copy. False if that copy is damaged, or would
-        have too many siblings.
+        """Merge what a read saw into this node's own copy. False if that copy is damaged, would
+        have too many siblings, or finds no room.
         """
         try:
+            if not record_fits(self._local, key, seen.blob):
+                return False
             self._outbox.merge(key, seen.blob)
         except (Unreadable, msgspec.ValidationError):
             return False

@@ -14,7 +14,8 @@ import msgspec
 from kvnode.core.requests.pages import part_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
-from kvnode.core.values.store import Unreadable
+from kvnode.core.state.room import DISK_FULL, record_fits
+from kvnode.core.values.store import OVERFULL, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, merge_held
 from kvnode.protocol.messages import (
     BatchAnswer,
@@ -94,6 +95,8 @@ class Replica:
         except msgspec.MsgspecError:
             local.counters["malformed_records"] += 1
             return outbox.send(sender, ReplicaRefused(order.rid, "malformed record"))
+        if local.store.fullness and not record_fits(local, order.key, order.record):
+            return outbox.send(sender, ReplicaRefused(order.rid, DISK_FULL))
         if merged is not held:
             outbox.write(order.key, merged)
             if strong and merged.live_bytes:
@@ -106,7 +109,8 @@ class Replica:
     def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
         """Merge each record. Skip every key of which `on_write_replica` would have more to say."""
         local, outbox, routes = self._local, self._outbox, self._local.routes
-        if order.deadline < local.steady or order.epoch != routes.epoch:
+        full = local.store.fullness >= OVERFULL
+        if order.deadline < local.steady or order.epoch != routes.epoch or full:
             skipped = list(range(len(order.keys)))
             return outbox.send(sender, BatchAnswer(order.rid, len(skipped), skipped))
         local.store.prefetch(order.keys)

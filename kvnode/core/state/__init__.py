@@ -9,6 +9,7 @@ routes.py      the ring in use, turned into the questions that requests ask of i
 peers.py       which peers are worth waiting for
 ballots.py     fresh ballots for proposers
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
+room.py        which copies a node with a full disk still takes
 floors.py      below which ballot a partition takes nothing for a register that is not there
 sweep.py       finds the rows that are due to expire or to be reaped
 deadlines.py   the deadlines of requests

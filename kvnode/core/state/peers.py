@@ -19,7 +19,7 @@ UNTIL_HEARD = NO_TIMER
 class Peers:
     """What this node alone thinks of its peers."""
 
-    __slots__ = ("_avoid_ms", "_cut_off", "avoided", "served", "silent", "suspected")
+    __slots__ = ("_avoid_ms", "_cut_off", "avoided", "full", "served", "silent", "suspected")
 
     def __init__(self, avoid_ms: int) -> None:
         self._avoid_ms = avoid_ms
@@ -30,6 +30,8 @@ class Peers:
         self.silent: set[NodeId] = set()
         """Peers that missed two heartbeats, and whom others can stand in for. It is too early to
         refuse anything because of that, but `eventual` requests go on without them."""
+        self.full: set[NodeId] = set()
+        """Peers whose disks are full, as they said last."""
         self.served: dict[NodeId, Millis] = {}
         """Peer -> when the request began that it answered last. Whoever counts an answer notes it."""
         self._cut_off: set[NodeId] = set()

@@ -323,6 +323,8 @@ class Taker:
         self._asked.pop(taken.rid, None)
         taken.rid = 0
         sources = self._sources(taken)
+        if self._local.store.fullness:
+            sources, taken.waiting = [], "the disk of this node is full"
         if not sources:
             taken.due = now + config.TRANSFER_RETRY_MS
             return

@@ -10,12 +10,12 @@ a damaged key stays damaged until it is written again. Never: keeps hints, or kn
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, weigh
 from kvnode.core.values.order import KeyOrder
-from kvnode.core.values.store import GONE, Aside, Stored, Unreadable
+from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
 
 SORT_ALL = 1 << 62
@@ -30,6 +30,7 @@ class Contents:
         """Keys whose record fails its checksum."""
         self.damaged_registers: set[bytes] = set()
         """Keys whose register fails its checksum."""
+        self.fullness = ROOMY
         self.clear()
 
     def clear(self) -> None:
@@ -58,6 +59,10 @@ class Contents:
 
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Nothing to do: all is in memory."""
+
+    def are_new(self, keys: Sequence[bytes]) -> bool:
+        """Whether none of these keys has a record or a register."""
+        return not any(key in self.records or key in self.kept_registers for key in keys)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> list[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order."""

@@ -6,7 +6,7 @@ cannot be read is `Unreadable`, or None where a list is asked for.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol, TypeAlias
 
 from msgspec import Struct
@@ -34,6 +34,9 @@ CUT = "cut"
 have taken acknowledged writes."""
 CUT_KNOWN = "cut-known"
 """The fact that names the last power cut that was taken into account."""
+
+ROOMY, FULL, OVERFULL, EXHAUSTED = range(4)
+"""How full a disk is. `core/diskfull.py` says what a node does at each level."""
 
 
 class Stored(Struct, frozen=True, gc=False):
@@ -74,12 +77,23 @@ class Store(Protocol):
         """The hash tree over all records that `get` shows, and over all registers."""
         ...
 
+    @property
+    def fullness(self) -> int:
+        """ROOMY, FULL, OVERFULL or EXHAUSTED."""
+        ...
+
     def get(self, key: bytes) -> Held | None:
         """What is held of a key. Raises `Unreadable` if the copy on disk is damaged."""
         ...
 
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """These keys will be read in a moment. It changes nothing that `get` shows or raises."""
+        ...
+
+    def are_new(self, keys: Sequence[bytes]) -> bool:
+        """True only if none of these sorted keys has a record or a register. It takes one look at
+        their range, and spares their writes one each. Raises `Unreadable`.
+        """
         ...
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:

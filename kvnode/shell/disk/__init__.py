@@ -5,6 +5,7 @@ memtable.py    recent writes in memory; `cache.py` holds records that were read
 format.py      rows and batches as bytes, with checksums
 directory.py   the data directory: locked, checked, numbered
 escaping.py    renames the keys of older directories that look like those of a database
+space.py       how full the disk is, and the reserve file
 wal.py         recognises a damaged WAL file
 worker.py      one SQLite file, written through sqlitedict
 """

@@ -24,8 +24,9 @@ import msgspec
 from kvnode.core.values.store import CUT
 from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.format import FORMAT, UNSEALED, decode_meta, encode_meta
+from kvnode.shell.disk.space import RESERVE, DiskSpace
 from kvnode.shell.disk.wal import wal_frames
-from kvnode.shell.disk.worker import FULL_FSYNC
+from kvnode.shell.disk.worker import FULL_FSYNC, is_full
 from kvnode.shell.store import Identity, StoreFailed, StoreLocked
 
 WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"
@@ -66,7 +67,7 @@ class Directory:
 
     engine = "sqlite"
 
-    def __init__(self, path: Path, node: str, durability: str = "fsync") -> None:
+    def __init__(self, path: Path, node: str, durability: str, headroom_bytes: int) -> None:
         """Open and lock the directory, or create it. Raises `StoreFailed`."""
         self.path = path
         self.table = path / TABLES[self.engine]
@@ -90,6 +91,8 @@ class Directory:
         with contextlib.ExitStack() as undo:
             undo.callback(self.release)
             self._refuse_other_engines()
+            with refusing_damage(path):
+                self.space = DiskSpace(path, headroom_bytes)
             self._open_files()
             undo.pop_all()
 
@@ -125,7 +128,7 @@ class Directory:
             with refusing_damage(self.path):
                 self._identify(log, read_meta(table, "disk_id"))
                 write_meta(table, {"format": FORMAT, "disk_id": self.disk_id})
-                table.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+                checkpoint_if_room(table, "TRUNCATE")
 
     def _open(self, name: str) -> sqlite3.Connection:
         """Create a file with its tables, or check the existing one."""
@@ -139,14 +142,18 @@ class Directory:
             connection.execute(FULL_FSYNC)
             if connection.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
                 self._check(connection, file)
-                read = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()[1]
-                if frames.rotten(read) and not (name == LOG and self._may_lack(connection)):
+                # A table that has lost commits does not join on to the log, so its check can wait.
+                read = checkpoint_if_room(connection, "PASSIVE", needed=name == LOG)
+                rotten = read is not None and frames.rotten(read)
+                if rotten and not (name == LOG and self._may_lack(connection)):
                     raise StoreFailed(
                         f"{file}-wal is damaged before its end: commits are lost in it. {WAY_OUT}"
                     )
             elif frames.commits or not frames.sound:
                 raise StoreFailed(f"{file} is empty, but its WAL is not. {WAY_OUT}")
             connection.execute(f"PRAGMA page_size={PAGE_BYTES[name]}")
+            if name == TABLE and not connection.execute("PRAGMA page_count").fetchone()[0]:
+                connection.execute("PRAGMA auto_vacuum=INCREMENTAL")
             # It commits after its row: only reading to the end raises a failed commit.
             connection.execute("PRAGMA journal_mode=WAL").fetchall()
             for statement in (*SCHEMAS[name], META):
@@ -242,23 +249,31 @@ class Directory:
     # ---- the rest --------------------------------------------------------------------------
 
     def disk_bytes(self) -> int:
-        """The size of all its files."""
+        """The size of all its files but the reserve."""
         total = 0
         for file in (*self.path.iterdir(), *self.table.glob("*")):
             with contextlib.suppress(FileNotFoundError):
-                total += file.stat().st_size
+                total += file.stat().st_size if file.name != RESERVE else 0
         return total
-
-    def disk_free_bytes(self) -> int:
-        """Bytes that can still be written here."""
-        stat = os.statvfs(self.path)
-        return stat.f_bavail * stat.f_frsize
 
     def release(self) -> None:
         """Unlock the directory. Safe to call twice."""
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
+
+
+def checkpoint_if_room(
+    connection: sqlite3.Connection, mode: str, *, needed: bool = False
+) -> int | None:
+    """Copy a WAL into its file. How many frames SQLite reads in it; None if the disk is full."""
+    try:
+        frames: int = connection.execute(f"PRAGMA wal_checkpoint({mode})").fetchone()[1]
+    except sqlite3.OperationalError as error:
+        if needed or not is_full(error):
+            raise
+        return None
+    return frames
 
 
 def open_to_read(file: Path) -> sqlite3.Connection:

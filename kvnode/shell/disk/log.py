@@ -4,7 +4,7 @@ Promises: a batch counts as durable only when its commit has returned; turns tha
 commit is in flight share the next one; a replay is in order and complete, or the directory is
 refused. Turns with facts or registers are synced at every durability, because those are promises
 and votes; all earlier turns are synced with them. Never: blocks the loop on the disk, or forgets a
-failure.
+failure. A batch that finds no room stays in flight, and is sent again until it does.
 
     append(5) ─► in flight ─────────────► durable_turn = 5
     append(6) ─► waits ┐
@@ -34,8 +34,9 @@ from kvnode.shell.disk.format import (
     is_sound,
 )
 from kvnode.shell.disk.memtable import aside_bytes
-from kvnode.shell.disk.worker import CHECKPOINT, Worker
-from kvnode.shell.store import StoreFailed
+from kvnode.shell.disk.space import DiskSpace, SpaceWait
+from kvnode.shell.disk.worker import CHECKPOINT, StatementResult, Worker
+from kvnode.shell.store import DiskFull, StoreFailed
 from kvnode.shell.wake import Wake
 
 COMMIT_NS_MAX = config.COMMIT_S_MAX * 1_000_000_000
@@ -47,7 +48,8 @@ stood still (SIGSTOP)."""
 class CommitLog:
     """The log of one data directory."""
 
-    def __init__(self, path: Path, synchronous: str, wake: Wake) -> None:
+    def __init__(self, path: Path, synchronous: str, wake: Wake, space: DiskSpace) -> None:
+        self._space = space
         self._path = path
         self._worker = Worker(path, synchronous, autocommit=True)
         self._usual = self._level = synchronous
@@ -63,6 +65,11 @@ class CommitLog:
         self._flying_turn = 0
         self._flying_since = self._looked = self._waited = 0
         self._returned = False
+        self._flying: tuple[int, bytes] = (0, b"")
+        self._result: StatementResult | None = None
+        """Of the last attempt at the batch in flight; None while it waits for room."""
+        self._space_wait: SpaceWait | None = None
+        self._again_at = 0.0
         self._gathering = False
         self._sizes: deque[tuple[int, int]] = deque()
         """Number and bytes of each batch in the log."""
@@ -190,8 +197,8 @@ class CommitLog:
         self._waited = 0
         self._sync("FULL" if self._queued_votes else self._usual)
         self._queued_votes = False
-        # One statement is one transaction, and one hop to the worker's thread.
-        self._worker.begin("INSERT INTO log VALUES (?, ?)", (self._next, batch), self._landed)
+        self._flying, self._space_wait = (self._next, batch), None
+        self._insert()
         self._sizes.append((self._next, len(batch)))
         self.appended_bytes += len(batch)
         # The WAL grows by the batch's pages, the last of them cut short, and the page above them.
@@ -199,6 +206,30 @@ class CommitLog:
         # longer file.
         self._since_checkpoint += len(batch) + 2 * LOG_PAGE_BYTES
         self._next += 1
+
+    def _insert(self) -> None:
+        # One statement is one transaction, and one hop to the worker's thread.
+        self._result = self._worker.begin(
+            "INSERT INTO log VALUES (?, ?)", self._flying, self._landed
+        )
+
+    def _wait_for_room(self) -> None:
+        """Send the batch in flight again, once there may be room. Raises `StoreFailed`."""
+        if self._result is not None:
+            self._returned, self._result = False, None
+            self._space_wait = self._space_wait or SpaceWait(self._space, for_log=True)
+            try:
+                pause_s = self._space_wait.pause_s(self._worker.no_room(), len(self._flying[1]))
+            except StoreFailed as error:
+                self._worker.failure = str(error)
+                raise
+            self._again_at = time.monotonic() + pause_s
+        if time.monotonic() >= self._again_at:
+            # With these two the batch may fit into the files as they are.
+            self._worker.run(CHECKPOINT)
+            self._worker.run("DELETE FROM log WHERE n < ?", (self._trim_to,))
+            self._looked, self._waited = time.monotonic_ns(), 0
+            self._insert()
 
     def _sync(self, level: str) -> None:
         """Set what the next commits wait for."""
@@ -217,8 +248,10 @@ class CommitLog:
         # between.
         returned = self._returned
         self.check()
-        if returned:
-            self._returned = False
+        if self._flying_turn and (self._result is None or (returned and self._result.full)):
+            self._wait_for_room()
+        elif returned:
+            self._returned, self._flying = False, (0, b"")
             self.durable_turn, self._flying_turn = self._flying_turn, 0
             self.durable_batch = self._next - 1
             self.commits += 1
@@ -239,7 +272,7 @@ class CommitLog:
         """Checkpoint, then trim a piece. This happens between commits: behind the acks of one,
         before the next.
         """
-        if self._since_checkpoint > config.LOG_CHECKPOINT_BYTES:
+        if self._since_checkpoint > self._space.checkpoint_bytes:
             self._since_checkpoint = 0
             self._worker.run(CHECKPOINT)
         sizes, size = self._sizes, 0
@@ -261,9 +294,12 @@ class CommitLog:
         it. Raises `StoreFailed`.
         """
         self._sync("FULL")
-        self._worker.ask(
-            "INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, encode_meta(name, value))
-        )
+        row = name, encode_meta(name, value)
+        try:
+            self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", row)
+        except DiskFull:
+            self._space.release(2 * len(value), for_log=True)
+            self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", row)
 
     def check(self) -> None:
         """Raise `StoreFailed` if anything has ever failed."""

@@ -2,6 +2,7 @@
 
 Promises: journal and sync level are what was asked for, read back and checked; a failed statement,
 a failed commit and a dead worker are each noticed, and never forgotten; every wait has an end.
+A statement that found no room is no such failure: its caller is told, and may send it again.
 Never: pickles, retries anything that failed, or lets two threads of ours talk to one worker.
 
 The traps (sqlitedict 2.1.0; each was seen by running it), and what is done about them:
@@ -10,8 +11,9 @@ The traps (sqlitedict 2.1.0; each was seen by running it), and what is done abou
 - A `commit()` that fails kills its thread, and the caller waits for ever. It is never called. In
   autocommit mode each statement commits by itself; otherwise `COMMIT` is sent as a statement. Both
   fail as a statement does, and the thread survives that.
-- It reports a failed statement once, to the next caller, and then forgets it. `failure` keeps it.
-- It keeps only a weak reference to the queue for an answer. The worker here holds the queue.
+- It reports a failed statement once, to the next caller, and then forgets it. So statements are put
+  into its queue directly, and each one's error is taken on its own thread. `failure` keeps it.
+- It keeps only a weak reference to the queue for an answer. It is given a strong one.
 - Its queue has a lock that both threads want, so each statement wakes the thread twice. Another one
   takes its place.
 - SQLite drops the error of an automatic checkpoint. These are off, and checkpoints are asked for by
@@ -30,7 +32,7 @@ from typing import Any
 from sqlitedict import SqliteDict
 
 from kvnode import config
-from kvnode.shell.store import StoreFailed
+from kvnode.shell.store import DiskFull, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
@@ -44,21 +46,32 @@ logging.getLogger("sqlitedict").propagate = False
 logging.getLogger("sqlitedict").addHandler(logging.NullHandler())
 
 
+def is_full(error: BaseException) -> bool:
+    """Whether SQLite found no room for a write. A failed sync is another error."""
+    return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+
+
 def _same(value: bytes) -> bytes:
     return value
 
 
-class Told:
-    """Stands where sqlitedict expects a queue for answers, and calls a function instead, on the
-    worker's thread.
-    """
+class StatementResult:
+    """Stands where sqlitedict expects a queue for the rows of one statement, on the worker's thread."""
 
-    def __init__(self, tell: Callable[[], None]) -> None:
+    def __init__(self, ended: Callable[[], bool], tell: Callable[[], None]) -> None:
+        self._ended = ended
         self._tell = tell
+        self.rows: list[tuple[Any, ...]] = []
+        self.full = False
+        """Whether the statement found no room on the disk."""
 
-    def put(self, _: object) -> None:
-        """Pass on that an answer came."""
-        self._tell()
+    def put(self, row: object) -> None:
+        """Take a row, or the mark of the end."""
+        if isinstance(row, tuple):
+            self.rows.append(row)
+        else:
+            self.full = self._ended()
+            self._tell()
 
 
 class Worker:
@@ -72,9 +85,6 @@ class Worker:
         self._path = path
         self.failure = ""
         """Why nothing more can be written; empty while all is well. It is never reset."""
-        self._tell: Callable[[], None] = _ignore
-        self._told = Told(self._answered)
-        self._drain = Told(_ignore)
         try:
             self._dict: Any = SqliteDict(
                 str(path),
@@ -114,53 +124,50 @@ class Worker:
     # ---- statements ------------------------------------------------------------------------
 
     def run(self, sql: str, args: tuple[object, ...] = ()) -> None:
-        """Queue a statement. Raises `StoreFailed` when an earlier one is known to have failed."""
-        self._send(sql, args, self._drain)
+        """Queue a statement that may as well find no room. Raises `StoreFailed` when an earlier one
+        is known to have failed.
+        """
+        self.begin(sql, args, _ignore)
 
-    def begin(self, sql: str, args: tuple[object, ...], tell: Callable[[], None]) -> None:
+    def begin(
+        self, sql: str, args: tuple[object, ...], tell: Callable[[], None]
+    ) -> StatementResult:
         """Queue a statement. `tell` is called on the worker's thread when it has returned.
 
-        Only one such statement may be under way. If it failed, `check` says so before `tell` is
-        called.
+        If it failed, `check` or its result's `full` says so before `tell` is called.
         """
-        self._tell = tell
-        self._send(sql, args, self._told)
+        self.check()
+        result = StatementResult(self._ended, tell)
+        self._conn.reqs.put((sql, args, lambda: result, None))
+        return result
 
     def ask(self, sql: str, args: tuple[object, ...] = ()) -> tuple[Any, ...] | None:
-        """The first row of an answer; None where there is none. Raises `StoreFailed`."""
-        answers: SimpleQueue[Any] = SimpleQueue()
-        self._send(sql, args, answers)
+        """The first row of an answer; None where there is none. Raises `StoreFailed`, or `DiskFull`."""
+        ended: SimpleQueue[None] = SimpleQueue()
+        result = self.begin(sql, args, lambda: ended.put(None))
         waited = 0.0  # not by a clock, which goes on while this process is stopped (SIGSTOP)
-        rows: list[tuple[Any, ...]] = []
         while True:
             try:
-                row = answers.get(timeout=config.WORKER_LOOK_S)
+                ended.get(timeout=config.WORKER_LOOK_S)
             except Empty:
                 self.check()
                 waited += config.WORKER_LOOK_S
                 if waited > config.COMMIT_S_MAX:
                     raise self.fail(f"it has not answered for {config.COMMIT_S_MAX} s") from None
                 continue
-            if not isinstance(row, tuple):
-                self.check()
-                return rows[0] if rows else None
-            rows.append(row)
+            self.check()
+            if result.full:
+                raise self.no_room()
+            return result.rows[0] if result.rows else None
 
-    def _send(self, sql: str, args: tuple[object, ...], answers: object) -> None:
-        self.check()
-        try:
-            self._conn.execute(sql, args, answers)
-        except sqlite3.Error as error:
-            # An earlier statement failed after our check. By telling us, sqlitedict has forgotten
-            # it.
-            raise self.fail(str(error)) from error
-
-    def _answered(self) -> None:
-        """Note whether the statement failed, then tell. Runs on the worker's thread."""
-        failed = self._conn.exception
-        if failed and not self.failure:
-            self.failure = self._say(str(failed[1]))
-        self._tell()
+    def _ended(self) -> bool:
+        """Note how a statement has ended. True if it found no room. Runs on the worker's thread."""
+        failed, self._conn.exception = self._conn.exception, None
+        if failed and is_full(failed[1]):
+            return True
+        if failed:
+            self.fail(str(failed[1]))
+        return False
 
     # ---- failure and the end ---------------------------------------------------------------
 
@@ -168,11 +175,12 @@ class Worker:
         """Raise `StoreFailed` if a statement has ever failed, or the worker is gone."""
         if self.failure:
             raise StoreFailed(self.failure)
-        failed = self._conn.exception
-        if failed:
-            raise self.fail(str(failed[1]))
         if not self._conn.is_alive():
             raise self.fail("its writing thread has died")
+
+    def no_room(self) -> DiskFull:
+        """The error for a statement that found the disk full."""
+        return DiskFull(self._say("database or disk is full"))
 
     def fail(self, why: str) -> StoreFailed:
         """Give up for good. Returns the error to raise."""

@@ -12,6 +12,7 @@ declines when RocksDB would stall, and `sync` does all the waiting. Its errors a
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import rocksdict
@@ -96,6 +97,16 @@ class Database:
             self._db.flush(wait=True)
         except Exception as error:
             raise self._failed(error) from error
+
+    def file_bytes(self) -> int:
+        """The size of the files that hold its rows."""
+        return self._db.property_int_value("rocksdb.live-sst-files-size") or 0
+
+    def compact_early(self, early: bool) -> None:
+        """Compact after each sync, which frees the space of deleted rows; or as usual again."""
+        files = "1" if early else "4"
+        with suppress(Exception):  # no room for its file of options: they are in force all the same
+            self._db.set_options({"level0_file_num_compaction_trigger": files})
 
     def close(self) -> None:
         """Close the files. Raises `StoreFailed` if a write has failed."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from pathlib import Path
 
+from kvnode import config
 from kvnode.shell.disk.directory import LOG, Directory, refusing_damage
 from kvnode.shell.rocks.database import Database
 from kvnode.shell.rocks.flusher import RocksFlusher
@@ -54,10 +55,15 @@ class RocksEngine(SqliteEngine):
     _directory: RocksDirectory
 
     def _open_directory(self, path: Path, node: str) -> RocksDirectory:
-        return RocksDirectory(path, node, self.durability)
+        return RocksDirectory(path, node, self.durability, self._settings.disk_headroom_bytes)
 
     def _open_flusher(self) -> RocksFlusher:
-        return RocksFlusher(self._directory.database, self.identity.boot, self._wake)
+        return RocksFlusher(self._directory.database, self.identity.boot, self._wake, self._space)
+
+    def _bytes_to_come(self) -> int:
+        # A compaction deletes its inputs only when its outputs are written.
+        compacted = min(self._directory.database.file_bytes(), config.ROCKS_COMPACTION_BYTES)
+        return 2 * super()._bytes_to_come() + compacted
 
     def _open_table(self) -> RocksTable:
         return RocksTable(self._directory.database, self.identity.boot)

@@ -26,6 +26,7 @@ from kvnode.shell.disk.format import (
     encode_register_row,
     encode_row,
 )
+from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.rocks.table import (
     FACT,
@@ -49,14 +50,26 @@ UNCOMPRESSED = sys.maxsize
 class RocksFlusher(FlushThread):
     """The thread for a table in RocksDB."""
 
-    def __init__(self, database: Database, boot: int, wake: Wake) -> None:
+    def __init__(self, database: Database, boot: int, wake: Wake, space: DiskSpace) -> None:
         """Raises `StoreFailed`. The caller calls `start` afterwards."""
-        super().__init__(wake)
+        super().__init__(wake, space)
         self._database = database
         self._boot = boot
+        self._compacts_early = False
         self._counts = {name: meta_of(database, name) for name in ("keys", "value_bytes")}
 
     def _write(self, job: Flush) -> None:
+        # RocksDB does not get over a failed write, so a flush begins only when it will fit.
+        needed = job.memtable.bytes + config.RESERVE_PIECE_BYTES
+        while (lacking := needed - self._space.free_bytes()) > 0:
+            released = self._space.release(lacking, for_log=False)
+            if self._stopping.wait(0 if released else config.FULL_RETRY_S):
+                return
+        # Only with room for it: RocksDB does not get over a failed compaction either.
+        early = bool(self._space.fullness) and self._space.free > self._space.headroom
+        if early != self._compacts_early:
+            self._compacts_early = early
+            self._database.compact_early(early)
         whole = self._copy(job)
         self._database.sync()
         if whole:

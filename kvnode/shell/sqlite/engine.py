@@ -16,7 +16,7 @@ import select
 import time
 import zlib
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from queue import Empty
 
@@ -25,7 +25,7 @@ import msgspec
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import HashTree
-from kvnode.core.values.store import CUT, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
@@ -62,6 +62,11 @@ class SqliteEngine:
         self._frozen_mark = 0
         self._frozen_bytes = 0
         """How much the log had been given when the last flush began."""
+        self._flushed_bytes = 0
+        """The same for the last flush that has ended."""
+        self._frozen_at = self._next_look = 0.0
+        self._next_look_bytes = 0
+        self.fullness = ROOMY
         self._flush_waits = False
         self._last_turn = 0
         self._flushes = 0
@@ -74,23 +79,26 @@ class SqliteEngine:
             undo.callback(self._wake.close)
             self._directory = self._open_directory(path, node)
             undo.callback(self._directory.release)
-            self.identity = self._directory.identity()
-            self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake)
+            self.identity, self._space = self._directory.identity(), self._directory.space
+            self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake, self._space)
             undo.callback(self._log.close, config.STOP_S_MAX)
             self._flusher = self._open_flusher()
             undo.callback(self._flusher.stop, config.STOP_S_MAX)
             self._layers = self._open_layers(self._directory.table)
             undo.callback(self._layers.close)
+            self._frozen_value_bytes = self._layers.value_bytes
+            self._look_at_disk()
             self._flusher.start()
             undo.pop_all()
 
     def _open_directory(self, path: Path, node: str) -> Directory:
-        return Directory(path, node, self.durability)
+        return Directory(path, node, self.durability, self._settings.disk_headroom_bytes)
 
     def _open_flusher(self) -> FlushThread:
         table = self._directory.table
         self._rows_indexed = index_table(table)
-        return Flusher(table, self.identity.boot, self._settings.compress_min_bytes, self._wake)
+        compress_min = self._settings.compress_min_bytes
+        return Flusher(table, self.identity.boot, compress_min, self._wake, self._space)
 
     def _open_table(self) -> Table:
         return TableReader(self._directory.table, self.identity.boot)
@@ -142,6 +150,17 @@ class SqliteEngine:
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Read by one statement those of these records that are not in memory."""
         self._layers.prefetch(keys)
+
+    def are_new(self, keys: Sequence[bytes]) -> bool:
+        """Whether the range of these sorted keys has no row. Raises `Unreadable`."""
+        layers, before = self._layers, keys[0][:-1]
+        if keys[0][-1]:
+            before += bytes([keys[0][-1] - 1]) + b"\xff" * config.STORED_KEY_BYTES_MAX
+        following = *layers.records_after(before, 1), *layers.registers_after(before, 1)
+        if any(key <= keys[-1] for key, _ in following):
+            return False
+        layers.note_absent(keys)
+        return True
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
@@ -217,6 +236,9 @@ class SqliteEngine:
         log_bytes = min(
             config.REPLAY_BYTES_MAX, config.LOG_BYTES_MIN + config.LOG_SHARE * layers.value_bytes
         )
+        log_bytes = min(
+            log_bytes, max(config.FLUSH_BYTES_MIN, self._space.free // config.FLUSH_FREE_SHARE)
+        )
         self._flusher.fill = fill = self._haste * max(
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
             (self._log.appended_bytes - self._frozen_bytes) / log_bytes,
@@ -240,7 +262,25 @@ class SqliteEngine:
         self._frozen_turn = self._last_turn
         self._frozen_mark = self._log.last_batch
         self._frozen_bytes = self._log.appended_bytes
+        self._frozen_value_bytes, self._frozen_at = self._layers.value_bytes, time.monotonic()
         self._flush_waits = True
+
+    def _bytes_to_come(self) -> int:
+        """The room that the table will need without any further write."""
+        return self._log.appended_bytes - self._flushed_bytes
+
+    def _look_at_disk(self) -> None:
+        """Measure the free space, and begin a flush if that would free some."""
+        space, layers, now = self._space, self._layers, time.monotonic()
+        space.look(self._bytes_to_come(), layers.value_bytes)
+        self.fullness = space.fullness
+        self._next_look = now + config.DISK_LOOK_S
+        self._next_look_bytes = self._log.appended_bytes + space.free // 32
+        gone = self._frozen_value_bytes - layers.value_bytes
+        many = max(config.RECLAIM_BYTES_MIN, config.RECLAIM_SHARE * self._frozen_value_bytes)
+        due = (self.fullness or gone > many) and now >= self._frozen_at + config.RECLAIM_S
+        if due and layers.frozen is EMPTY and (layers.memtable.leaves or layers.memtable.hints):
+            self._freeze()
 
     def _start_flush(self) -> None:
         """Hand the frozen memtable to the flusher: the log holds all of it by now."""
@@ -268,6 +308,8 @@ class SqliteEngine:
         if self._flusher.failure:
             raise StoreFailed(self._flusher.failure)
         self._log.poll()
+        if self._log.appended_bytes > self._next_look_bytes or time.monotonic() >= self._next_look:
+            self._look_at_disk()
         if self._flush_waits:
             # The log comes first: nothing may reach the table that a crash could still undo.
             if self._log.durable_turn >= self._frozen_turn:
@@ -291,6 +333,7 @@ class SqliteEngine:
             self._flusher.finished.put(done)  # looked at again the next time
             return
         self._log.trim(done.mark)
+        self._flushed_bytes = self._frozen_bytes
         self._flusher.forget(self._layers.thaw())
 
     @property
@@ -327,13 +370,14 @@ class SqliteEngine:
             "registers": max(0, layers.register_rows),
             "memtable_bytes": layers.memtable.bytes,
         }
-        disk, free = directory.disk_bytes(), directory.disk_free_bytes()
+        disk, free = directory.disk_bytes(), self._space.free_bytes()
         return EngineStats(
             keys=layers.keys,
             value_bytes=layers.value_bytes,
             disk_bytes=disk,
             disk_free_bytes=free,
             counters=counters,
+            disk_headroom_bytes=self._space.headroom,
         )
 
     def close(self) -> None:

@@ -12,6 +12,9 @@ The thread keeps its bursts short and waits for each statement: Python has one i
 while this thread holds it the loop waits. Under load it also rests, in proportion to the CPU time that
 it has used: at full speed a flush takes half of a node's time for some seconds. It only has to be done
 before the next memtable is full, so the rests get shorter as that fills.
+
+A transaction that finds the disk full is rolled back, and tried again in single statements until there
+is room. Between flushes the thread gives the pages of deleted keys back to the file system.
 """
 
 from __future__ import annotations
@@ -26,11 +29,13 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.hashtree import HashTree
+from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
 from kvnode.shell.disk.format import decode_meta, encode_meta
 from kvnode.shell.disk.memtable import Emptied, Memtable
+from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
-from kvnode.shell.sqlite.steps import Steps
-from kvnode.shell.store import StoreFailed
+from kvnode.shell.sqlite.steps import Statement, Steps
+from kvnode.shell.store import DiskFull, StoreFailed
 from kvnode.shell.wake import Wake
 
 
@@ -54,8 +59,9 @@ class Flush(Struct, frozen=True, eq=False):
 class FlushThread(Thread, ABC):
     """The one thread that writes to the table."""
 
-    def __init__(self, wake: Wake) -> None:
+    def __init__(self, wake: Wake, space: DiskSpace) -> None:
         super().__init__(name="flusher", daemon=True)
+        self._space = space
         self._wake = wake
         self._jobs: SimpleQueue[Flush | list[Emptied] | None] = SimpleQueue()
         self._stopping = Event()
@@ -99,6 +105,7 @@ class FlushThread(Thread, ABC):
                 else:
                     for part in job:
                         self._empty(part)
+                    self._reclaim()
         except StoreFailed as error:
             self.failure = str(error)
         except BaseException as error:  # a bug of ours: the loop must hear of it
@@ -122,6 +129,9 @@ class FlushThread(Thread, ABC):
                 self.served = False
                 self._stopping.wait(used * config.FLUSH_REST_FACTOR * (1 - self.fill))
 
+    def _reclaim(self) -> None:
+        """Give back the space of what a flush has deleted, until the next job comes."""
+
     def _close(self, seconds: float) -> bool:
         """Close what this thread has open. False if that did not happen in time."""
         return True
@@ -136,45 +146,114 @@ class FlushThread(Thread, ABC):
 class Flusher(FlushThread):
     """The thread for a table in SQLite."""
 
-    def __init__(self, path: Path, boot: int, compress_min: int, wake: Wake) -> None:
+    def __init__(
+        self, path: Path, boot: int, compress_min: int, wake: Wake, space: DiskSpace
+    ) -> None:
         """Open the file. Raises `StoreFailed`. The caller calls `start` afterwards."""
-        super().__init__(wake)
+        super().__init__(wake, space)
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
         self._steps = Steps(boot, compress_min, self._rest)
         self._keys = self._count("keys")
         self._value_bytes = self._count("value_bytes")
+        self._shrinks = bool(self._pragma("auto_vacuum"))
+        """False for a table that was made without `auto_vacuum`: it only reuses its free pages."""
+        self._vacuuming = False
+        """Whether another job has interrupted `_reclaim`."""
+        self._note_free_pages()
 
     def _count(self, name: str) -> int:
         row = self._worker.ask("SELECT value FROM meta WHERE key=?", (name,))
         return 0 if row is None else int(decode_meta(name, row[0]))
 
-    def _write(self, job: Flush) -> None:
-        keys, value_bytes = self._keys, self._value_bytes
-        counts = {"logged": job.logged}
-        for number, step in enumerate(self._steps.of(job.memtable, job.tree), 1):
-            self._worker.ask(step.sql, step.args)
-            keys += step.keys
-            value_bytes += step.value_bytes
-            self._rest()
-            if number % config.FLUSH_STATEMENTS == 0:
-                self._commit(counts | {"keys": keys, "value_bytes": value_bytes})
-                if self._stopping.is_set():
-                    return
-        counts |= {"mark": job.mark, "flush": job.number, "flushing": 0}
-        if job.reindex:
-            counts["indexed"] = 0
-        self._commit(counts | {"keys": keys, "value_bytes": value_bytes})
-        self._keys, self._value_bytes = keys, value_bytes
-        self.finished.put(job)
-        self._wake.ring()
+    def _pragma(self, name: str) -> int:
+        row = self._worker.ask(f"PRAGMA {name}")
+        assert row is not None
+        return int(row[0])
 
-    def _commit(self, counts: dict[str, int]) -> None:
-        for name, number in counts.items():
-            row = encode_meta(name, str(number).encode())
-            self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
-        self._worker.ask("COMMIT")
-        self._worker.ask(CHECKPOINT)
+    def _write(self, job: Flush) -> None:
+        counts = {"logged": job.logged}
+        steps: list[Statement] = []
+        for step in self._steps.of(job.memtable, job.tree):
+            steps.append(step)
+            self._rest()
+            # The WAL needs room for a whole transaction.
+            tight = self._space.free < config.FLUSH_STATEMENTS**2 * config.FLUSH_BYTES
+            if tight or len(steps) == config.FLUSH_STATEMENTS:
+                if not self._transact(steps, counts) or self._stopping.is_set():
+                    return
+                steps = []
+        marks = {"mark": job.mark, "flush": job.number, "flushing": 0}
+        if job.reindex:
+            marks["indexed"] = 0
+        if self._transact(steps, counts, marks):
+            self.finished.put(job)
+            self._wake.ring()
+
+    def _transact(
+        self, steps: list[Statement], counts: dict[str, int], marks: dict[str, int] | None = None
+    ) -> bool:
+        """Commit statements, with marks that hold once all have. False if told to stop before."""
+        keys = self._keys + sum(step.keys for step in steps)
+        value_bytes = self._value_bytes + sum(step.value_bytes for step in steps)
+        meta = counts | (marks or {}) | {"keys": keys, "value_bytes": value_bytes}
+        wait = SpaceWait(self._space, for_log=False)
+        while error := self._commit(steps, meta):
+            if len(steps) > 1:
+                singly = all(self._transact([step], counts) for step in steps)
+                return singly and self._transact([], counts, marks)
+            if self._stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
+                return False
+            self._checkpoint()
+        self._keys, self._value_bytes = keys, value_bytes
+        while error := self._checkpoint():
+            if self._stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
+                return False
+        return True
+
+    def _commit(self, steps: list[Statement], meta: dict[str, int]) -> DiskFull | None:
+        """One transaction. Returns the error if it found no room, and was rolled back."""
+        try:
+            self._worker.ask("BEGIN")
+            for step in steps:
+                self._worker.ask(step.sql, step.args)
+                self._rest()
+            for name, number in meta.items():
+                row = encode_meta(name, str(number).encode())
+                self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
+            self._worker.ask("COMMIT")
+        except DiskFull as error:
+            # SQLite may have rolled back by itself. A savepoint begins a transaction only then.
+            self._worker.ask("SAVEPOINT any_state")
+            self._worker.ask("ROLLBACK")
+            return error
+        return None
+
+    def _checkpoint(self) -> DiskFull | None:
+        try:
+            self._worker.ask(CHECKPOINT)
+        except DiskFull as error:
+            return error
+        return None
+
+    def _reclaim(self) -> None:
+        """Give free pages back to the file system, if they are many or the disk is full."""
+        free, page_bytes = self._pragma("freelist_count"), PAGE_BYTES[TABLE]
+        many = max(
+            config.RECLAIM_BYTES_MIN / page_bytes, config.RECLAIM_SHARE * self._pragma("page_count")
+        )
+        if self._shrinks and free and (free > many or self._space.fullness or self._vacuuming):
+            step = Statement(f"PRAGMA incremental_vacuum({config.VACUUM_PAGES})", ())
+            while free and self._jobs.empty() and not self._commit([step], {}):
+                self._checkpoint()
+                free = self._pragma("freelist_count")
+            self._vacuuming = bool(free)
+            self._checkpoint()
+        self._note_free_pages()
+
+    def _note_free_pages(self) -> None:
+        if not self._shrinks:
+            self._space.reusable = self._pragma("freelist_count") * self._pragma("page_size")
 
     def _close(self, seconds: float) -> bool:
         return self._worker.close(seconds)

@@ -217,6 +217,13 @@ class Layers:
             elif self.tree.is_empty(leaf_of(key)):  # else `get` looks for a row without its name
                 absent.add(key)
 
+    def note_absent(self, keys: Collection[bytes]) -> None:
+        """These keys have neither a record nor a register, so their writes need not look."""
+        self._absent = set(keys)
+        for key in keys:
+            if self._register_leaves[leaf_of(key)] and self.cache.get((key,)) is None:
+                self.cache.put((key,), GONE)
+
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
         `Unreadable`.

@@ -1,0 +1,71 @@
+"""A full disk: which writes a coordinator refuses before they leave a trace.
+
+Promises: a write that would make a key larger is refused if this node's disk is full, or if too few
+nodes with room could take it. Reads and deletes go on. Never: refuses to free the keys of a transaction.
+
+    fullness     as a coordinator                  as a replica (`state/room.py`)
+    FULL         no write that makes a key larger  takes no partitions over
+    OVERFULL     the same                          no copy or hint that makes a key larger
+    EXHAUSTED    no write at all                   no write at all
+
+Heartbeats tell others of FULL. So they stop long before this node refuses their copies, which would
+leave a write half done.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvnode.core.registers.effect import effect_of
+from kvnode.core.registers.intents import intent_effect
+from kvnode.core.requests.rules import needed_w
+from kvnode.core.state.local import Local
+from kvnode.core.state.room import payload
+from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.store import EXHAUSTED, Unreadable
+from kvnode.protocol.messages import Put
+from kvnode.protocol.ring import majority
+from kvnode.protocol.transactions import COMMIT, ENDINGS, HOLD
+from kvnode.protocol.types import EVENTUAL, STRONG, Ballot, decode_record
+
+
+def disk_problem(local: Local, ask: Put) -> str:
+    """Why a write finds no room, as a sentence; empty if it may go on."""
+    if ask.function == COMMIT and ask.args[1:]:
+        ask = replace(ask, function=HOLD)  # it brings the commands of its own key along
+    if ask.function in ENDINGS:
+        return ""
+    if local.store.fullness == EXHAUSTED:
+        return f"the disk of {local.me} is full, and has no room even for deletes"
+    full = [local.me] if local.store.fullness else _full_peers(local, ask)
+    if not full or not _grows(local, ask):
+        return ""
+    whose = f"disk of {full[0]} is" if len(full) == 1 else f"disks of {', '.join(full)} are"
+    return f"the {whose} full: keys can be read and deleted, but not added or made larger"
+
+
+def _full_peers(local: Local, ask: Put) -> list[str]:
+    """The nodes whose full disks leave too few for this write; empty if there are enough."""
+    routes = local.routes
+    partition = routes.partition(ask.key)
+    owners = routes.owners[partition]
+    nodes = (*owners, *routes.fallbacks(partition)) if ask.mode == EVENTUAL else owners
+    need = (
+        majority(len(owners)) if ask.mode == STRONG else needed_w(ask.w, ask.mode, len(owners))[0]
+    )
+    full: list[str] = [node for node in nodes if node in local.peers.full]
+    return full if len(nodes) - len(full) < need else []
+
+
+def _grows(local: Local, ask: Put) -> bool:
+    """Whether a write would make its key larger, by what this node holds of it."""
+    if ask.mode != STRONG:
+        return ask.value is not None
+    try:
+        blob = decode_register(local.outbox.register(ask.key)).value
+    except Unreadable:
+        blob = b""
+    current, wall = decode_record(blob) if blob else (), local.cluster_wall
+    known = current, Ballot(wall << 16, 0), wall, local.settings.max_pair_bytes
+    version, _ = intent_effect(ask, *known) if ask.function == HOLD else effect_of([ask], *known)
+    return version is not None and payload((version,)) > payload(current)
