@@ -184,6 +184,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.backup.fuzz
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets
+	$(BIN)/python -m tests.harness.fronts.scriptfuzz
 	$(BIN)/python -m tests.harness.kvctl.labfuzz
 	$(BIN)/python -m tests.harness.live.fuzz
 

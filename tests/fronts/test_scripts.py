@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import random
 
 import hiredis
 import pytest
@@ -15,6 +14,7 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.scripts.requests import ScriptCache, sha_of
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
+from tests.harness.fronts.scriptfuzz import fuzz
 
 
 class Session:
@@ -210,27 +210,8 @@ def test_json_survives_a_script(document, escaped) -> None:
     )
 
 
-def test_any_text_is_json_or_an_error(ask) -> None:
-    draw = random.Random(1)
-    parts = [
-        b"[",
-        b"]",
-        b"{",
-        b"}",
-        b'"',
-        b":",
-        b",",
-        b"1e999",
-        b"\\ud800",
-        b"\xff",
-        b"null",
-        b"[" * 2000,
-    ]
-    for _ in range(500):
-        reply = ask("EVAL", AGAIN, 0, b"".join(draw.choices(parts, k=draw.randint(0, 6))))
-        assert isinstance(reply, bytes) or (
-            reply.startswith("-ERR ") and "bad argument" not in reply
-        )
+def test_any_text_is_json_or_an_error_and_any_call_has_a_reply() -> None:
+    fuzz(2_000, seed=1)
 
 
 # ---- beside Redis ------------------------------------------------------------------------------

@@ -38,7 +38,7 @@ LEFT_OUT = (
 """Tests of blocking commands, of BUSY, and of `maxmemory` and the like. They wait in vain, or leave their
 connection in a state in which all later tests fail."""
 LONG = "[Ff]uzz|[Ss]tress|ziplist implementation|skiplist implementation|histogram|does not leak"
-"""Tests that send 10,000 commands or more, one at a time. They are run with `TEST_ALL=1`."""
+"""Random and repeated tests that send thousands of commands, one at a time. They are run with `TEST_ALL=1`."""
 DECLARED = {
     "a command that does not exist here": (
         r"n (sub)?command '|n Redis command called|\"dump\": no such|does not track"

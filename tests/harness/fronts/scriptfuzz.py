@@ -1,0 +1,49 @@
+"""Random text to `cjson`, and random words to `redis.call`: each gets a reply, and leaves valid values.
+
+python -m tests.harness.fronts.scriptfuzz [ROUNDS] [SEED]
+"""
+
+from __future__ import annotations
+
+import sys
+from random import Random
+
+from kvnode.core.functions import GONE, Problem
+from kvnode.core.functions.evaluation import ScriptJob
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.redis.commands import TOP
+from tests.harness.fronts.lua import evaluate
+
+JSON = rb'[ ] { } " : , 1e999 -1 \ud800 \u00e9 null "a"'.split() + [b"\xff", b"[" * 2_000]  # noqa: RUF005
+WORDS = b"a a a b b 0 1 1 2 -1 -9 1.5 inf (1 [a - + LEFT MIN COUNT LIMIT REV WEIGHTS NX".split()
+SIGNS_OF_A_BUG = ("bad argument to", "not enough memory", "MB of memory")
+"""What a script is told if a function of Python raises."""
+
+
+def fuzz(rounds: int, seed: int) -> None:
+    """Raises AssertionError."""
+    draw, held, names = Random(seed), {b"a": GONE, b"b": GONE}, [name.encode() for name in TOP]
+    for _ in range(rounds):
+        if draw.randrange(4):
+            script = b"return redis.call(unpack(ARGV))"
+            argv = [draw.choice(names), *draw.choices(WORDS, k=draw.randint(0, 5))]
+        else:
+            script = b"return cjson.encode(cjson.decode(ARGV[1]))"
+            argv = [b"".join(draw.choices(JSON, k=draw.randint(0, 6)))]
+        step = (b"a", b"EVAL", (script, b"rw", b"2", b"a", b"b", *argv), (b"b",))
+        result = evaluate(ScriptJob(1, [[step]], held, 1_000, 10_000))
+        (reply,) = unpack_reply(result.replies[0])
+        text = reply.text if isinstance(reply, Problem) else ""
+        assert not any(sign in text for sign in SIGNS_OF_A_BUG), (seed, argv, held, text)
+        held = held | result.changes
+        assert not any(c.value and meta_problem(c.value, c.kind) for c in held.values()), (
+            seed,
+            argv,
+        )
+
+
+if __name__ == "__main__":
+    given = [*map(int, sys.argv[1:])]
+    fuzz(*(given + [500_000, Random().getrandbits(32)][len(given) :]))
+    print("scripts: every input got a reply")
