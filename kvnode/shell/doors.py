@@ -526,6 +526,10 @@ class Doors:
             sent = 0
         except OSError:
             sent = len(guest.out)  # the client has gone: its replies are dropped, its commands not
+            if guest.behind:  # but for those that waited for it to read
+                guest.backlog.clear()
+                guest.ended = True
+                self._resumed[guest] = None
         if sent:
             del guest.out[:sent]
             guest.door.sent_bytes += sent

@@ -154,7 +154,7 @@ def test_connections_are_ended_by_others_and_a_node_sleeps_where_faults_are_allo
 
 
 def test_who_sends_nonsense_or_never_reads_harms_nobody_else(ports: list[int]) -> None:
-    """Redis' own error for the first; the second is not listened to any more."""
+    """Redis' own error for the first; the second one's commands wait until it reads."""
     with socket.create_connection(("127.0.0.1", ports[0]), 10) as rude:
         rude.sendall(b"*1\r\n$-9\r\n")
         assert rude.recv(100).startswith(b"-ERR Protocol error")
@@ -162,12 +162,11 @@ def test_who_sends_nonsense_or_never_reads_harms_nobody_else(ports: list[int]) -
     client = redis.Redis(port=ports[0], socket_timeout=10)
     client.set("big", b"x" * 9_000)
     with socket.create_connection(("127.0.0.1", ports[0]), 10) as greedy:
-        greedy.settimeout(0.5)
-        asks = b"*2\r\n$3\r\nGET\r\n$3\r\nbig\r\n" * 1_000
-        with pytest.raises(TimeoutError):
-            for _ in range(2_000):
-                greedy.sendall(asks)
+        greedy.sendall(b"CLIENT SETNAME greedy\r\n" + b"*2\r\n$3\r\nGET\r\n$3\r\nbig\r\n" * 500_000)
         assert client.get("big") == b"x" * 9_000
+        (held,) = (each for each in client.client_list() if each["name"] == "greedy")
+        assert int(held["omem"]) < 20_000_000, "all replies would be 4.5 GB"
+    assert eventually(lambda: all(each["name"] != "greedy" for each in client.client_list()))
 
 
 def test_memcached_clients_share_the_same_values(ports: list[int]) -> None:
