@@ -127,7 +127,9 @@ def random_binary(draw: Random, _: str) -> Callable[[Server], tuple[str, str]]:
         if len(told) == 2 and told[0].cas:
             assert told[1].cas in (0, told[0].cas), f"{data!r} tells another cas than a get"
         shown = [
-            f"{r.name} {r.status} {r.extras.hex()} {r.key!r} {r.opaque} c{r.cas and 1} {r.value!r}"
+            f"{r.name} {r.status} {r.extras.hex()} {r.key!r} {r.opaque} "
+            + f"c{r.cas and 1} VALUE " * (r.status == 0 or r.cas != 0)
+            + f"{r.value.decode('latin-1')} / END"
             for r in told
         ]
         return f"{NAMES[data[1]]} with the {cas} cas: {data!r}", " / ".join(shown)

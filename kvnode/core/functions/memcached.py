@@ -50,7 +50,7 @@ BAD_DELTA = Problem("CLIENT_ERROR invalid numeric delta argument")
 NO_NUMBER = Problem("CLIENT_ERROR cannot increment or decrement non-numeric value")
 
 _SIGNED = re.compile(rb"[+-]?[0-9]{1,19}")
-_UNSIGNED = re.compile(rb"\s*\+?([0-9]{1,20})(?![^\s])")
+_UNSIGNED = re.compile(rb"\s*\+?([0-9]{1,20})(?![^\s\0])")
 
 
 def signed(text: bytes, problem: Problem = BAD_LINE) -> int:
@@ -61,7 +61,7 @@ def signed(text: bytes, problem: Problem = BAD_LINE) -> int:
 
 
 def unsigned(text: bytes, problem: Problem = BAD_LINE) -> int:
-    """A number of 64 bits without a sign. What stands behind a space is ignored."""
+    """A number of 64 bits without a sign. What stands behind a space or a zero byte is ignored."""
     found = _UNSIGNED.match(text)
     if found is None or int(found.group(1)) >= WORD:
         raise Refused(problem)
