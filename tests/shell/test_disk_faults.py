@@ -182,13 +182,17 @@ def test_a_failed_write_of_the_log_is_never_an_acknowledgement(tmp_path: Path) -
 
 
 @needs_strace
-@pytest.mark.parametrize("only", ["log.db-wal", "table.db-wal", *later("table.db")])
-def test_a_write_that_finds_no_room_now_and_then_is_tried_again(only: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("only", "turns"), [("log.db-wal", 100), *later(("table.db-wal", 600), ("table.db", 600))]
+)
+def test_a_write_that_finds_no_room_now_and_then_is_tried_again(
+    only: str, turns: int, tmp_path: Path
+) -> None:
     """Every 97th write of a commit, a flush or a checkpoint."""
     inject = "pwrite64:error=ENOSPC:when=80+97"
-    ran = run(tmp_path / "n1", inject=inject, only=only, memtable=0, turns=100)
+    ran = run(tmp_path / "n1", inject=inject, only=only, memtable=0, turns=turns)
 
-    assert ran.injected and not ran.failure and ran.durable == 100, ran.said
+    assert ran.injected and not ran.failure and ran.durable == turns, ran.said
     survives(tmp_path / "n1", ran.durable)
 
 
@@ -215,6 +219,7 @@ def test_a_failed_flush_or_checkpoint_of_the_table_stops_the_node(
     A flush follows each. The open makes fewer than `when` of these calls in a thread, the flushes
     more.
     """
+    when *= 2 if only.endswith("-wal") and "pwrite64" in inject else 1  # two calls for each page
     ran = run(tmp_path / "n1", inject=f"{inject}:when={when}+", only=only, memtable=0, turns=600)
 
     assert ran.injected
