@@ -91,6 +91,8 @@ class Requests:
         rest = held[used:]
         if rest and (not rest.startswith(b"*") or len(rest) > config.BULK_BYTES_MAX):
             return None
+        if len(rest) > config.INLINE_BYTES_MAX and b"\r" not in rest:
+            return None  # a header that does not end
         self._held = rest
         return commands
 

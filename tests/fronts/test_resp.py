@@ -150,3 +150,10 @@ def test_a_giant_inside_a_command_costs_no_memory(header: bytes) -> None:
     tracemalloc.stop()
     assert peak < 500_000
     assert requests.problem is not None
+
+
+def test_a_header_that_does_not_end_is_refused_at_the_limit_of_a_line() -> None:
+    requests = Requests()
+    requests.feed(b"*\0")
+    assert requests.feed(b"x" * 70_000) == []
+    assert requests.problem == Problem("ERR Protocol error: too big mbulk count string")

@@ -31,7 +31,7 @@ FLAGS = ("--singledb", "--ignore-encoding", "--ignore-digest", "--durable")
 OUTCOME = re.compile(r"^\[(ok|err|exception)\]: (.*)\n(?=(.*))", re.MULTILINE)
 
 LEFT_OUT = (
-    "B[LR]POP|BLMPOP|BLMOVE|BZPOP|BZMPOP|[Bb]locking|[Bb]locked|Linked LMOVEs",
+    "B[LR]POP|BLMPOP|BLMOVE|BZPOP|BZMPOP|[Bb]locking|[Bb]locked|[Uu]nblock|NON-BLOCK|Linked LMOVEs",
     "Timedout|script timeout",
     "OOM|oom|use-memory|queueing commands #2|MULTI with (SAVE|SHUTDOWN|config error)",
 )
