@@ -37,7 +37,7 @@ LEFT_OUT = (
 )
 """Tests of blocking commands, of BUSY, and of `maxmemory` and the like. They wait in vain, or leave their
 connection in a state in which all later tests fail."""
-LONG = "[Ff]uzz|[Ss]tress|ziplist implementation|skiplist implementation|histogram|does not leak"
+LONG = "[Ff]uzz|[Ss]tress|ziplist implementation|skiplist implementation|histogram|does not leak|issue #4906"
 """Random and repeated tests that send thousands of commands, one at a time. They are run with `TEST_ALL=1`."""
 DECLARED = {
     "a command that does not exist here": (
