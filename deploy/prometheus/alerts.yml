@@ -70,7 +70,8 @@ groups:
       - alert: KvnodeDiskFilling
         expr: >-
           kvnode_disk_free_bytes < 512 * 1024 * 1024
-          or predict_linear(kvnode_disk_free_bytes[1h], 4 * 3600) < 0
+          or kvnode_disk_free_bytes < 2 * kvnode_disk_headroom_bytes
+          or predict_linear(kvnode_disk_free_bytes[1h], 4 * 3600) < kvnode_disk_headroom_bytes
         for: 10m
         labels:
           severity: warning

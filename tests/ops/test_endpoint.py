@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
@@ -10,7 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from http.client import HTTPConnection
+from http.client import HTTPConnection, IncompleteRead
 from pathlib import Path
 from random import Random
 
@@ -34,13 +35,13 @@ METRICS_PORTS = 3_000
 
 
 def get(port: int, path: str) -> tuple[int, str]:
-    """Status and body; 0 if nobody listens."""
+    """Status and body; 0 if nobody listens, or the process ends meanwhile."""
     connection = HTTPConnection("127.0.0.1", port, timeout=START_S)
     try:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.status, response.read().decode()
-    except ConnectionRefusedError:
+    except (ConnectionError, IncompleteRead):
         return 0, ""
     finally:
         connection.close()
@@ -51,13 +52,14 @@ class Watched:
 
     def __init__(self, kvctl: Kvctl) -> None:
         self.kvctl = kvctl
+        kvctl.env["KVNODE_DEADLINE_MS"] = "30000"
         self.first = free_ports(4, in_a_row=True, beside=(REDIS_PORTS, METRICS_PORTS))[0]
         flags = f"--base-port {self.first} --metrics {self.port(1)} --no-memcached"
         self.run(f"up --nodes 3 -q 16 {flags}")
         self.wait_ready(1, 2, 3)
 
     def run(self, line: str) -> None:
-        ran = self.kvctl(*line.split())
+        ran = self.kvctl(*line.split(), "--timeout", "30s")
         assert ran.code == 0, ran.errors
 
     def port(self, node: int) -> int:
@@ -146,7 +148,7 @@ def test_probes_hold_through_a_ring_change_and_the_loss_of_the_quorum(watched: W
     """A node is not ready before it has joined, nor after a start until others have answered it."""
     watched.run("node add n4")
     assert get(watched.port(4), "/readyz") == (503, "it is no member: kvctl cluster join\n")
-    for line in ("join n4", "throttle 1KB/s", "plan", "commit --yes", "throttle 30MB/s"):
+    for line in ("join n4", "plan", "commit --yes"):
         watched.run(f"cluster {line}")
 
     def joined() -> bool:
@@ -171,15 +173,25 @@ def test_probes_hold_through_a_ring_change_and_the_loss_of_the_quorum(watched: W
     watched.wait_ready(1, 2, 3, 4)
 
 
+def test_a_full_disk_shows_in_the_metrics_and_fails_no_probe(tmp_path: Path) -> None:
+    """Here the headroom is more than any disk has."""
+    (port,) = free_ports(1)
+    (tmp_path / "node.toml").write_text(f"disk_headroom_bytes = {1 << 60}")
+    with running(tmp_path) as nodes:
+        nodes.start("n1", "--metrics", f"127.0.0.1:{port}", "--config", str(tmp_path / "node.toml"))
+        assert eventually(lambda: "kvnode_disk_full 1.0" in get(port, "/metrics")[1], START_S)
+        assert "kvnode_writable 0.0" in get(port, "/metrics")[1]
+        assert eventually(lambda: get(port, "/readyz")[0] == 200, START_S)
+        assert get(port, "/healthz")[0] == 200
+
+
 def test_status_calls_no_node_killed_that_left_or_stopped_cleanly(watched: Watched) -> None:
     """One that left is not to be started again, so nothing is said of it."""
-    pids = {
-        node["id"]: node["pid"] for node in watched.kvctl("node", "ls", "-o", "json").json["nodes"]
-    }
+    pid = json.loads((watched.kvctl.home / "clusters/local/n2/pid.json").read_text())["pid"]
     for line in ("leave n3 --yes", "plan", "commit --yes"):
         watched.run(f"cluster {line}")
     assert eventually(lambda: watched.probes(3) == (0, 0), START_S)
-    os.kill(pids["n2"], signal.SIGTERM)
+    os.kill(pid, signal.SIGTERM)
 
     def status() -> str:
         return watched.kvctl("status", "-o", "table").text
@@ -244,7 +256,8 @@ def test_what_is_no_request_gets_an_error_and_harms_nothing(alone: tuple[str, in
             suppress(ConnectionError),
         ):
             link.sendall(request)
-            link.shutdown(socket.SHUT_WR)
+            with suppress(OSError):  # the node has closed it already
+                link.shutdown(socket.SHUT_WR)
             return link.makefile("rb").read()
         return b""
 

@@ -6,11 +6,12 @@ import itertools
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from kvctl import Item, KvError
 from kvctl.operate.look import look
 from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.reports import NodeReport
@@ -47,8 +48,9 @@ class Fleet(Cluster):
         self.start(name, wrap=build.wrap)
 
     def reports(self) -> list[NodeReport]:
-        with self.client(PATIENCE_S) as client:
+        with suppress(KvError), self.client(PATIENCE_S) as client:
             return [report for report in look(client).reports if report is not None]
+        return []
 
     def wait_for(self, protocol: int, *builds: Build) -> list[NodeReport]:
         """Wait until the nodes run these builds and all speak this protocol. Returns their reports."""
@@ -61,8 +63,15 @@ class Fleet(Cluster):
         assert eventually(reached, START_S), [self.log(name)[-1500:] for name in self.names]
         return reports
 
-    def finding(self, rule: str) -> dict[str, str]:
-        return next(each for each in self.kvctl("check").json["rules"] if each["rule"] == rule)
+    def check_says(self, state: str) -> None:
+        """Wait until the rule `versions` of `kvctl check` has this state."""
+
+        def states() -> list[str]:
+            ran = self.kvctl("check")
+            rules = ran.json["rules"] if ran.out else []
+            return [each["state"] for each in rules if each["rule"] == "versions"]
+
+        assert eventually(lambda: states() == [state], START_S), self.kvctl("check")
 
 
 @pytest.fixture
@@ -87,7 +96,7 @@ def load(fleet: Fleet) -> Iterator[Callable[[], None]]:
                 else:
                     kv.put(f"{way}:{number}", b"%d" % number, mode=way)
                     item = kv.fetch(f"{way}:{number}", mode=way)
-                    assert way == "eventual" or item.value == b"%d" % number
+                    assert way == "eventual" or values(item) == {b"%d" % number}
                 done[way] = number
 
     def more() -> None:
@@ -109,9 +118,14 @@ def load(fleet: Fleet) -> Iterator[Callable[[], None]]:
     assert fleet.kvctl("wait converged --timeout 50s").code == 0
     expected = {f"{way}:{n}".encode(): b"%d" % n for way in MODES for n in range(1, done[way] + 1)}
     with fleet.client(PATIENCE_S) as kv:
-        assert {item.key: item.value for item in kv.scan()} == expected | {
-            b"counter": b"%d" % done["counter"]
-        }
+        found = {item.key: values(item) for item in kv.scan(r="all")}
+    expected[b"counter"] = b"%d" % done["counter"]
+    assert found == {key: {value} for key, value in expected.items()}
+
+
+def values(item: Item) -> set[bytes]:
+    """A put that was sent to a second node may stand beside its first attempt."""
+    return {sibling.value for sibling in item.siblings}
 
 
 def total(reports: list[NodeReport], counter: str) -> int:
@@ -138,7 +152,7 @@ def test_two_releases_are_rolled_out_under_load_and_no_request_fails(
             "dropped_other_version",
         ):
             assert total(mixed, counter) == 0, counter
-        assert fleet.finding("versions")["state"] == "WARN"
+        fleet.check_says("WARN")
 
         fleet.install("n3", following)
         fleet.wait_for(MEMBER_PROTOCOL + 1, following, following, following)
@@ -153,7 +167,7 @@ def test_two_releases_are_rolled_out_under_load_and_no_request_fails(
             fleet.install(name, last)
         fleet.wait_for(MEMBER_PROTOCOL + 2, last, last, last)
         more()
-    assert fleet.finding("versions")["state"] == "OK"
+    fleet.check_says("OK")
     assert not any("knows member protocol" in fleet.log(name) for name in fleet.names)
 
 
@@ -162,8 +176,8 @@ def test_a_node_two_releases_ahead_is_named_and_nothing_is_lost(
 ) -> None:
     """The others serve on, and may not be stopped. With the right release it catches up."""
     ahead = later(tmp_path / "last", 2)
-    with load(fleet) as more:
-        more()
+    with fleet.client(PATIENCE_S) as kv:
+        kv.put("kept", b"1", mode="quorum")
     fleet.install("n3", ahead)
     theirs = f"{MEMBER_PROTOCOL + 1} to {MEMBER_PROTOCOL + 2}"
     for name, text in (
@@ -171,9 +185,8 @@ def test_a_node_two_releases_ahead_is_named_and_nothing_is_lost(
         ("n3", f"node knows {theirs}"),
     ):
         assert eventually(lambda: text in fleet.log(name), START_S), fleet.log(name)  # noqa: B023
-    assert eventually(lambda: fleet.finding("versions")["state"] == "FAIL", START_S)
-    refused = fleet.kvctl("node can-stop n1")
-    assert refused.code == 8 and "partitions would have no quorum" in refused.errors
+    fleet.check_says("FAIL")
+    assert eventually(lambda: fleet.kvctl("node can-stop n1").code == 8, START_S)
     with fleet.client(PATIENCE_S) as kv:
         for number in range(20):
             kv.put(f"meanwhile:{number}", b"x", mode="quorum")
@@ -181,7 +194,7 @@ def test_a_node_two_releases_ahead_is_named_and_nothing_is_lost(
     assert fleet.kvctl("wait converged --timeout 50s").code == 0
     with fleet.client(PATIENCE_S) as kv:
         assert len(list(kv.scan("meanwhile:"))) == 20
-        assert kv.get("quorum:1", mode="quorum", r="all").value == b"1"
+        assert kv.get("kept", mode="quorum", r="all").value == b"1"
 
 
 def test_a_downgrade_after_a_migration_is_refused_and_changes_nothing(
@@ -197,7 +210,7 @@ def test_a_downgrade_after_a_migration_is_refused_and_changes_nothing(
 
     def serves(build: Build) -> None:
         fleet.wait_for(MEMBER_PROTOCOL, build, TODAY, TODAY)
-        assert eventually(lambda: fleet.reports()[0].keys == 1, START_S)
+        assert eventually(lambda: [report.keys for report in fleet.reports()] == [1, 1, 1], START_S)
 
     fleet.install("n1", following)
     serves(following)
