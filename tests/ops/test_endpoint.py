@@ -10,7 +10,7 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection, IncompleteRead
 from pathlib import Path
 from random import Random
@@ -29,7 +29,8 @@ from kvnode.shell.unread import Unread
 from tests.conftest import Kvctl, eventually
 from tests.harness.core.hand import Hand
 from tests.harness.live.nodes import free_address, running
-from tools.live.procs import START_S, free_ports
+from tests.hosts.conftest import reason_to_skip
+from tools.live.procs import START_S, Cluster, free_ports
 
 METRICS_PORTS = 3_000
 
@@ -174,11 +175,14 @@ def test_probes_hold_through_a_ring_change_and_the_loss_of_the_quorum(watched: W
 
 
 def test_a_full_disk_shows_in_the_metrics_and_fails_no_probe(tmp_path: Path) -> None:
-    """Here the headroom is more than any disk has."""
-    (port,) = free_ports(1)
-    (tmp_path / "node.toml").write_text(f"disk_headroom_bytes = {1 << 60}")
-    with running(tmp_path) as nodes:
-        nodes.start("n1", "--metrics", f"127.0.0.1:{port}", "--config", str(tmp_path / "node.toml"))
+    """On a tmpfs of 40 MB, which only the node sees, 8 MB are free."""
+    if reason_to_skip():
+        pytest.skip(reason_to_skip())
+    (port,), disk = free_ports(1), tmp_path / "n1"
+    disk.mkdir()
+    script = 'mount -t tmpfs -o size=40m none "$0"; head -c 32M /dev/zero > "$0/other"; exec "$@"'
+    with closing(Cluster(tmp_path, 1, "--metrics", f"127.0.0.1:{port}")) as cluster:
+        cluster.start("n1", wrap=("unshare", "--mount", "sh", "-ec", script, str(disk)))
         assert eventually(lambda: "kvnode_disk_full 1.0" in get(port, "/metrics")[1], START_S)
         assert "kvnode_writable 0.0" in get(port, "/metrics")[1]
         assert eventually(lambda: get(port, "/readyz")[0] == 200, START_S)
