@@ -48,7 +48,7 @@ test-hosts: setup
 	$(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) --timeout 400 -rfsP tests/hosts
 
 # The same random commands to the doors, to redis-server and to memcached. PEERS_SEEDS=2..9 for more.
-test-peers: setup  ## compare the doors with Redis and memcached
+test-peers: setup
 	$(PYTEST) -n 2 --timeout 300 -rfs tests/peers
 
 # Rolling upgrades, Prometheus and the systemd unit. Needs prometheus, promtool, systemd-analyze, and
@@ -65,7 +65,7 @@ test-kube: setup
 
 # Locks, limiters, caches and sessions of others, also with a node killed. Needs npm; PHP and Ruby if they are there.
 APPS := $(CURDIR)/.venv/apps
-test-apps: setup  ## run libraries of Redis and memcached users on real nodes
+test-apps: setup
 	$(MAKE) -j 2 .venv/apps/python.done .venv/apps/node.done
 	PYTHONPATH='$(APPS)/python' NODE_PATH='$(APPS)/node_modules' $(PYTEST) --dist load --maxschedchunk 1 -n $(WORKERS) -rfs tests/apps $(ARGS)
 
@@ -122,7 +122,7 @@ bench-engines: setup
 	$(BIN)/python -m bench.engines $(FOR)
 
 # Twenty minutes, or some parts: FOR="nodes cores simulated keys repair background".
-bench-scale: setup  ## measure with more nodes, cores and keys
+bench-scale: setup
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
 	$(BIN)/python -m bench.scale $(FOR)
 
@@ -144,7 +144,7 @@ bench-console: setup
 pictures: setup  ## take the manual's pictures of the console
 	$(BIN)/python -m tools.console_pictures docs
 
-test-storm: setup  ## break real nodes under load, a hundred times
+test-storm: setup
 	$(BIN)/python -m bench.failures storm
 
 test-strong: setup
@@ -228,6 +228,7 @@ strong: test-strong
 detection: test-detection
 kill-rounds: test-kills
 async: async-client
+web-apps: test-apps
 
 # Every target that is a plain word is a command, and no file.
 .PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile)

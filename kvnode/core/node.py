@@ -524,6 +524,7 @@ class Node:
         self._recovery.check_invariants()
         self.shaping.check_invariants()
         self._observer.check_invariants()
+        self.snapshots.check_invariants()
 
     # ---- where mechanisms know what another one needs --------------------------------------
 

@@ -251,6 +251,15 @@ class OpenSnapshots:
             if snapshot.due <= now:
                 self._drop(number, "kvctl was silent for too long")
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert len(self.open) <= config.SNAPSHOTS_MAX, f"{len(self.open)} snapshots are open"
+        for snapshot in self.open.values():
+            assert snapshot.turn < self._local.outbox.number, "a snapshot is of a turn to come"
+            assert snapshot.bytes <= self._local.settings.snapshot_bytes, (
+                "a snapshot keeps too much"
+            )
+
     def _drop_damaged(self, number: int, error: Exception) -> str:
         if not isinstance(error, Unreadable):
             return self._drop(number, f"a key has too many siblings ({error})")

@@ -178,6 +178,7 @@ def test_every_other_function_can_write() -> None:
         "1 1",
         "- +",
         "AFTER f 1",
+        "N30",
     ]
     wrote = {
         name

@@ -38,6 +38,7 @@ CALLS: dict[str, Callable[[Any], Any]] = {
     "scan": lambda kv: kv.scan(),
     "watch": lambda kv: kv.watch("k", every=0.01),
     "typed": lambda kv: kv.typed(str).get("k"),
+    "database": lambda kv: kv.database(0).get("k"),
     "admin": lambda kv: kv.admin.explain("k"),
 }
 """Every method that both clients have, but `close`."""
@@ -71,7 +72,7 @@ def errors_of(result: object) -> Iterable[object]:
 def test_no_method_is_left_out() -> None:
     """Whoever adds one says here how it is called."""
     public = {name for name in dir(AsyncClient) if not name.startswith("_")}
-    assert public == {*CALLS, "close"}
+    assert public == {*CALLS, "close", "db"}
 
 
 @pytest.mark.parametrize("name", CALLS)

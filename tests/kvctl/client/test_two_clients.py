@@ -48,7 +48,7 @@ def test_both_clients_take_the_same_arguments_and_say_the_same(
     one, other = getattr(blocking, name), getattr(later, name)
 
     assert inspect.getdoc(one) == inspect.getdoc(other)
-    if name != "admin":  # it is a property
+    if name not in ("admin", "db"):  # they are properties
         assert inspect.signature(one).parameters == inspect.signature(other).parameters
 
 
