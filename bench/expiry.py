@@ -28,7 +28,7 @@ from kvctl import Client
 
 SECONDS, RATE, TTL_S = 1_200, 1_000, 5
 SETTINGS = "write_deadline_ms = 5000\ngrace_ms = 10000\n"
-CONNECTIONS = 96
+CONNECTIONS = 300
 """Each has one command in flight."""
 SAMPLES, LINES = 200, 20
 """Looks at the nodes during a run, and lines of the curve. A line shows the highest of its looks."""
@@ -137,7 +137,8 @@ def main() -> int:
     )
     if (seconds, rate, engine) == (SECONDS, RATE, "sqlite"):
         method = (
-            f"Three nodes get {rate:,} `SET` a second, each of a new key with {len(VALUE)} bytes and "
+            f"Three nodes get {rate:,} `SET` a second on {CONNECTIONS} connections, each of a new key with "
+            f"{len(VALUE)} bytes and "
             f"`EX {TTL_S}`. Nobody reads them.\nThe grace is 10 s. A line has the highest figures of "
             "any node since the line before. Rows include tombstones."
         )
