@@ -28,7 +28,7 @@ from bench.page import publish, table
 from bench.systems import VALUE_BYTES, Running, kvnode
 
 COMMANDS, ROUNDS = 1_000, 9
-INCREMENTS, CALLERS = 100_000, 30
+INCREMENTS, CALLERS = 100_000, 150
 VALUE = b"v" * VALUE_BYTES
 _fresh = count()
 
