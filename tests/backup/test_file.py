@@ -69,7 +69,7 @@ def test_a_newer_format_is_told_from_damage(whole: bytes) -> None:
 
 @pytest.mark.parametrize(
     ("data", "hint"),
-    [(b"", ""), (b"hello", ""), (b"{}", "import"), (gzip.compress(b"{}"), "import")],
+    [(b"", ""), (b"hello", ""), (b"{}", "import"), (gzip.compress(b"{}", mtime=0), "import")],
 )
 def test_another_file_is_no_backup(data: bytes, hint: str) -> None:
     with pytest.raises(Invalid, match="is not a backup") as refused:

@@ -66,7 +66,7 @@ def test_each_form_is_read_however_it_was_saved(form: str) -> None:
         (f"[{ONE},\n{TWO[:-5]}".encode(), "line 2 .* cut off"),
         (f"[{ONE}\n{TWO}]".encode(), "line 2 .* comma"),
         (b"[" * 200_000, "nested more than"),
-        (gzip.compress(f"{ONE}\n".encode() * 9)[:-9], "gzip file was cut off"),
+        (gzip.compress(f"{ONE}\n".encode() * 9, mtime=0)[:-9], "gzip file was cut off"),
         (b"key,value\na,1\nb,Gr\xfc\xdfe\n", "line 3 is not UTF-8"),
         (b'key,value\na,1\nb,"2\nc,3\n', "line 3: a quote is not closed"),
         (b"key,value,expires\na,1,\n", "unknown column `expires` .*`expires_at`"),
