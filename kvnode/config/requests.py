@@ -39,8 +39,7 @@ GLANCE_KEYS_MAX = 512
 """Keys in one glance. Further gets of the turn begin another one."""
 
 BATCH_FROM = 8
-"""Writes under way at a node from which further ones are batched. Fewer gain nothing by it, and a
-strong one would lose its prepared ballot."""
+"""Writes under way at a node from which further ones are batched. Fewer gain nothing by it."""
 
 BATCH_KEYS_MAX = 512
 """Keys in one batch of writes. Further writes of the turn begin another one."""

@@ -110,6 +110,9 @@ stops the node."""
 SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
 """Rows that a pass reads in a second; or for each written row that will be due, if that is more."""
 
+SWEEP_NOTE_MS = 500
+"""The sweep hears of a register this long after it was written, as it is by then."""
+
 SWEEP_ROW_BYTES = 1_024
 """A row counts once more for each so many bytes."""
 

@@ -174,7 +174,9 @@ class Judge:
         return self._dated(ask.ballot)
 
     def _accept_batch(self, sender: Address, ask: m.AcceptBatch) -> str:
-        return self._write_batch(sender, ask) or self._dated(ask.ballot)
+        if len(set(ask.keys)) != len(ask.ballots) or len(ask.keys) != len(ask.ballots):
+            return "not every key is there once, with one ballot"
+        return self._write_batch(sender, ask) or self._dated(ask.next, *ask.ballots)
 
     # ---- members and staged changes --------------------------------------------------------
 

@@ -146,7 +146,7 @@ class Pipeline:
         while self._going_on or (waiting and not (self._asked or paused)):
             if self._going_on:
                 self._go_on(self._going_on.popleft(), asked)
-            elif len(waiting) == 1:
+            elif len(waiting) == 1 or type(waiting[1].request) is Then:
                 self._go_on(waiting.popleft(), asked)
             elif (count := _side_by_side(waiting)) > 1:
                 self._going_on += [waiting.popleft() for _ in range(count)]
@@ -165,16 +165,16 @@ class Pipeline:
 
     def _go_on(self, entry: Entry, asked: list[tuple[int, Question]]) -> None:
         """Follows a request to its next questions. Without any, the reply is known and packed."""
-        while type(request := entry.request) is not Run:
+        while type(request := entry.request) is not Run and type(request) is not Together:
             match request:
-                case Then(first, then):
-                    entry.steps.append(then)
-                    entry.request = first
-                case Known(reply) if entry.steps:
-                    entry.request = entry.steps.pop()(reply)
-                case Known(reply):
-                    entry.shown = entry.packer(reply)
+                case Known() if entry.steps:
+                    entry.request = entry.steps.pop()(request.reply)
+                case Known():
+                    entry.shown = entry.packer(request.reply)
                     return None
+                case Then():
+                    entry.steps.append(request.then)
+                    entry.request = request.first
                 case Fan(runs, _, order) if order is Order.ANY or not (runs[1:] or runs[0].more):
                     asked += [self._ask([entry], run) for run in runs]
                     entry.missing = len(runs)

@@ -273,6 +273,8 @@ class RedisConnection(Connection):
                 return Ask(parent.upper().encode(), tuple(command[1:]))
             if spec.name in self._scripts.commands:
                 request = self._scripts.request(spec.name, command[1 + bool(word) :])
+                if self.mode == STRONG and not self.db and max(command) < MARK:
+                    return request
             else:
                 request = request_of(spec, command[1:], next(self._seeds))
             request = databases.in_database(request, self.db)

@@ -147,14 +147,17 @@ class PrepareBatch(Wire, frozen=True, tag=104):
 
 
 class AcceptBatch(Wire, frozen=True, tag=105):
-    """Asks to accept each record under one ballot."""
+    """Asks to accept each record under its ballot."""
 
     rid: Rid
     epoch: Count
     deadline: Count
-    ballot: Ballot
     keys: Keys
+    ballots: Annotated[list[Ballot], _COLUMN]
     records: Records
+    next: Ballot
+    ahead: Places
+    """Who accepts the record of one of these keys promises `next` for it, too."""
 
 
 class BatchAnswer(Wire, frozen=True, tag=106):

@@ -16,7 +16,7 @@ in which one owner is gained for one lost.
 from __future__ import annotations
 
 from binascii import crc_hqx
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import NamedTuple, NewType
 
 from msgspec import Struct
@@ -175,6 +175,13 @@ def hash_slot(key: bytes) -> int:
         if end > start:
             key = key[start:end]
     return crc_hqx(key, 0) & 0x3FFF
+
+
+def hash_slots(keys: Sequence[bytes]) -> list[int]:
+    """The slot of each key."""
+    if TAG_BEGINS in b"".join(keys):
+        return list(map(hash_slot, keys))
+    return [crc_hqx(key, 0) & 0x3FFF for key in keys]
 
 
 def shift_of(q: int) -> int:

@@ -62,6 +62,8 @@ class Transact(Wire, frozen=True, tag=35):
     @property
     def keys(self) -> list[bytes]:
         """Every key that it uses, once."""
+        if len(self.steps) == 1 and not (self.watched or self.steps[0].more) and self.steps[0].key:
+            return [self.steps[0].key]
         named = [step.key for step in self.steps if step.key or step.function != SCRIPT]
         keys = dict.fromkeys(named) | dict.fromkeys(self.watched)
         for step in self.steps:

@@ -9,6 +9,7 @@ had seen. See "Dotted Version Vectors", Preguiça et al. 2010 (arXiv:1011.5808),
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Annotated, NamedTuple, NewType, TypeAlias
 
 import msgspec
@@ -154,6 +155,8 @@ _decoder = msgspec.msgpack.Decoder(Record)
 
 encode_record = _encoder.encode
 """Encode a record, as the store keeps it and the wire carries it."""
+decode_stored_record: Callable[[bytes], Record] = _decoder.decode
+"""`decode_record` for a record of this node's own store, which has been decoded once."""
 
 
 def decode_record(blob: bytes) -> Record:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
+from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.core.values.store import Aside
 from kvnode.protocol import messages as m
@@ -137,6 +138,70 @@ def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
         assert cluster.kinds <= {m.WriteBatch, m.PrepareBatch, m.AcceptBatch, m.BatchAnswer}
 
 
+def acquire(rid, key):
+    return replace(put(key, None, mode=STRONG, function=b"SET", args=(b"40", b"EX", b"9")), rid=rid)
+
+
+def written_elsewhere(cluster):
+    """The other two owners choose another value of `b`, and n1 does not hear of it."""
+    later = Ballot(LATE.time, 8)
+    for name in (N2, N3):
+        keep_register(cluster.hands[name], b"b", later, later, version(8, 50, value=b"70"))
+
+
+SECOND_TROUBLES = TROUBLES | {"the others have a newer register": written_elsewhere}
+del SECOND_TROUBLES["an owner has promised more"]  # that would take n2's value away
+del SECOND_TROUBLES["one Accept is outbid"], SECOND_TROUBLES["two Accepts are outbid"]
+
+
+@pytest.mark.parametrize("trouble", SECOND_TROUBLES)
+def test_a_batch_under_prepared_ballots_ends_as_its_writes_would_one_by_one(trouble):
+    """Three new keys with a time to live, and then an INCR of each."""
+    write = put(value=None, mode=STRONG, function=b"INCR")
+    outcomes = []
+    for batches in (False, True):
+        cluster = Cluster(batches=batches)
+        cluster.carry(N1, cluster.hands[N1].hear(CLIENT, *map(acquire, (7, 8, 9), KEYS)))
+        cluster.replies, cluster.kinds = [], set()
+        SECOND_TROUBLES[trouble](cluster)
+        outcomes.append(cluster.outcome([replace(write, rid=n, key=k) for n, k in enumerate(KEYS)]))
+        assert cluster.hands[N1].counters["strong_prepared"] == 3
+    assert outcomes[1] == outcomes[0]
+    if trouble == "none":
+        assert cluster.kinds == {m.AcceptBatch, m.BatchAnswer}
+
+
+def test_an_owner_promises_the_next_ballot_for_the_keys_that_the_batch_names():
+    hand = Hand()
+    order = replace(ORDERS["accept"], keys=KEYS[:2], ballots=[NOW] * 2, records=[blob(OLD)] * 2)
+    hand.say(N2, replace(order, ahead=[1]))
+    assert [decode_register(hand.store.register(key)).promised for key in KEYS[:2]] == [NOW, LATE]
+
+
+def test_a_batch_prepares_no_ballot_for_a_key_that_another_node_wrote_last():
+    hand = batching()
+    keep_register(hand, b"a")
+    ahead = []
+    for _ in range(2):
+        asked = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.PrepareBatch)
+        order = one(N2, hand.say(N2, m.BatchAnswer(asked.rid, 1, [])), m.AcceptBatch)
+        assert one(CLIENT, hand.say(N2, m.BatchAnswer(order.rid, 1, [])), m.Written)
+        ahead.append(order.ahead)
+    assert ahead == [[], [0]]
+
+
+def test_a_batch_leaves_under_the_ring_in_which_its_ballots_were_promised():
+    cluster = Cluster(batches=True)
+    hand = cluster.hands[N1]
+    cluster.carry(N1, hand.hear(CLIENT, acquire(7, b"a")))
+    hand.node.begin(hand.now, hand.wall, hand.local.outbox.durable)
+    hand.node.receive(CLIENT, [put(b"a", mode=STRONG)])
+    hand.local.routes = Routes(replace(hand.local.routes.ring, epoch=2), N1)
+    hand.node._proposer.on_ring([])
+    sent = hand.local.outbox.take().sends[N2]
+    assert [order.epoch for order in sent if type(order) is m.AcceptBatch] == [1]
+
+
 def test_a_bug_in_one_write_of_a_batch_costs_only_that_write(monkeypatch):
     def effect(asks, *rest):
         if asks[0].key == b"b":
@@ -193,7 +258,7 @@ def test_an_answer_that_comes_after_a_split_counts_for_each_put():
 ORDERS = {
     "write": m.WriteBatch(5, 1, WALL + 900, [b"a"], [blob(OLD)]),
     "prepare": m.PrepareBatch(5, 1, WALL + 900, NOW, [b"a"], [NO_BALLOT], [0]),
-    "accept": m.AcceptBatch(5, 1, WALL + 900, NOW, [b"a"], [blob(OLD)]),
+    "accept": m.AcceptBatch(5, 1, WALL + 900, [b"a"], [NOW], [blob(OLD)], LATE, []),
 }
 
 
@@ -249,6 +314,8 @@ def test_the_expiry_of_a_key_and_a_write_of_it_never_share_a_ballot():
     [
         replace(ORDERS["write"], records=[]),
         replace(ORDERS["accept"], keys=[]),
+        replace(ORDERS["accept"], keys=[b"a"] * 2, ballots=[LATE, NOW], records=[blob(OLD)] * 2),
+        replace(ORDERS["accept"], next=Ballot(1 << 62, 1)),
         replace(ORDERS["prepare"], vacant=[1]),
         replace(ORDERS["prepare"], ballot=Ballot(1 << 62, 1)),
     ],

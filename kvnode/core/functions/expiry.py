@@ -47,8 +47,9 @@ def options(words: Sequence[bytes], known: frozenset[bytes]) -> dict[bytes, byte
         name = word.upper()
         if name not in known:
             raise Refused(SYNTAX)
-        if any(other != name and GROUPS[other] == GROUPS[name] for other in found):
-            raise Refused(SYNTAX)
+        for other in found:
+            if other != name and GROUPS[other] == GROUPS[name]:
+                raise Refused(SYNTAX)
         value = next(rest, None) if name in UNITS else b""
         if value is None:
             raise Refused(SYNTAX)

@@ -49,9 +49,9 @@ def is_integer(text: bytes) -> bool:
 
 def integer(text: bytes, problem: Problem = NOT_AN_INTEGER) -> int:
     """The number in a text, or `Refused` with the problem."""
-    if not is_integer(text):
+    if _INTEGER.fullmatch(text) is None or not INT_MIN <= (number := int(text)) <= INT_MAX:
         raise Refused(problem)
-    return int(text)
+    return number
 
 
 def cursor_in(text: bytes) -> int:

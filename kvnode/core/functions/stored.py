@@ -7,11 +7,13 @@ except in `newest_of`.
 from __future__ import annotations
 
 from kvnode.core.functions.content import Content
-from kvnode.protocol.types import Record, Version, pack_meta, unpack_meta
+from kvnode.protocol.types import STRING, Record, Version, pack_meta, unpack_meta
 
 
 def content_of(version: Version) -> Content:
     """What a function sees of a version."""
+    if not version.meta:
+        return Content(version.value, version.expires_at, 0, STRING, version.time)
     kind, flags, lease = unpack_meta(version.meta)
     return Content(
         value=version.value,

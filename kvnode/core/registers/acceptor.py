@@ -13,16 +13,18 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvnode import config
-from kvnode.core.registers.waiting import OpenPrepares
-from kvnode.core.state.floors import floor_of, for_ballots
+from kvnode.core.registers.waiting import OpenPrepares, Waiters
+from kvnode.core.state.floors import floor_of, for_ballots, with_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import newest_version, vacant
 from kvnode.core.state.room import DISK_FULL, register_fits
 from kvnode.core.values.consensus import (
+    EMPTY,
     Register,
     accept,
     acceptable,
     decode_register,
+    decode_whole_register,
     encode_register,
     promise,
 )
@@ -48,15 +50,18 @@ from kvnode.protocol.replication import (
     PrepareBatch,
     ReplicaRefused,
 )
-from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.ring import hash_slots
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time, decode_record, time_to_wall
 
 
 class Acceptor:
     """This node's registers, as proposers see them."""
 
-    def __init__(self, local: Local, prepares: OpenPrepares, wake: Callable[[bytes], None]) -> None:
-        """`wake` is told of each key whose register has accepted a value."""
+    def __init__(
+        self, local: Local, prepares: OpenPrepares, waiters: Waiters, wake: Callable[[bytes], None]
+    ) -> None:
+        """`wake` is told of each key whose register has accepted a value while there are `waiters`."""
+        self._waiters = waiters
         self._prepares = prepares
         self._wake = wake
         self._local = local
@@ -165,12 +170,12 @@ class Acceptor:
         """Promise the ballot for each key that holds what the sender holds."""
         if self._refuses(sender, ask):
             return
-        local, ballot, keep = self._local, ask.ballot, self._outbox.keep_register
-        vacant = {ask.keys[place] for place in ask.vacant}
+        local, ballot, keys = self._local, ask.ballot, ask.keys
+        vacant = {keys[place] for place in ask.vacant} if self._outbox.any_records else set()
         local.store.prefetch(vacant)
-        skipped = []
-        for place, key in enumerate(ask.keys):
-            register = self._open_to(key, ballot)
+        promised, skipped = {}, []
+        for place, register in enumerate(self._open_to(keys, [ballot] * len(keys))):
+            key = keys[place]
             if (
                 register is None
                 or register.accepted != ask.accepted[place]
@@ -180,21 +185,27 @@ class Acceptor:
             ):
                 skipped.append(place)
             else:
-                keep(key, encode_register(Register(ballot, register.accepted, register.value)))
-        self._outbox.ack(sender, BatchAnswer(ask.rid, len(ask.keys), skipped))
+                promised[key] = encode_register(Register(ballot, register.accepted, register.value))
+        self._outbox.keep_registers(promised)
+        self._outbox.ack(sender, BatchAnswer(ask.rid, len(keys), skipped))
 
     def on_accept_batch(self, sender: NodeId, ask: AcceptBatch) -> None:
         """Accept each value, unless its key has promised a higher ballot."""
         if self._refuses(sender, ask):
             return
-        ballot, keep, skipped = ask.ballot, self._outbox.keep_register, []
-        for place, (key, record) in enumerate(zip(ask.keys, ask.records, strict=True)):
-            if self._open_to(key, ballot) is None or not acceptable(ballot, record):
+        keys, ballots, records, ahead = ask.keys, ask.ballots, ask.records, set(ask.ahead)
+        accepted, skipped = {}, []
+        for place, register in enumerate(self._open_to(keys, ballots)):
+            ballot, record = ballots[place], records[place]
+            if register is None or not acceptable(ballot, record):
                 skipped.append(place)
-                continue
-            keep(key, encode_register(Register(ballot, ballot, record)))
+            else:
+                promised = max(ballot, ask.next) if place in ahead else ballot
+                accepted[keys[place]] = encode_register(Register(promised, ballot, record))
+        self._outbox.keep_registers(accepted)
+        for key in accepted if self._waiters.count else ():
             self._wake(key)
-        self._outbox.ack(sender, BatchAnswer(ask.rid, len(ask.keys), skipped))
+        self._outbox.ack(sender, BatchAnswer(ask.rid, len(keys), skipped))
 
     def _refuses(self, sender: NodeId, ask: PrepareBatch | AcceptBatch) -> bool:
         """Whether this node casts no vote on a batch. Then the sender has been told."""
@@ -206,17 +217,21 @@ class Acceptor:
         self._outbox.send(sender, BatchAnswer(ask.rid, len(ask.keys), list(range(len(ask.keys)))))
         return True
 
-    def _open_to(self, key: bytes, ballot: Ballot) -> Register | None:
-        """The register that a ballot meets; None if it is outbid, damaged or not owned."""
-        routes = self._local.routes
-        partition = hash_slot(key) >> routes.shift
-        if routes.peers[partition] is None:
-            return None
-        try:
-            register = for_ballots(self._outbox, partition, key)
-        except Unreadable:
-            return None
-        return None if ballot < register.promised else register
+    def _open_to(self, keys: list[bytes], ballots: list[Ballot]) -> list[Register | None]:
+        """The registers that these ballots meet; None for one that is outbid, damaged or not owned."""
+        outbox, peers, shift = self._outbox, self._local.routes.peers, self._local.routes.shift
+        found: list[Register | None] = []
+        columns = zip(hash_slots(keys), outbox.registers_of(keys), ballots, strict=True)
+        for slot, kept, ballot in columns:
+            partition = slot >> shift
+            if kept is None or peers[partition] is None:
+                found.append(None)
+                continue
+            register = decode_whole_register(kept) if kept else EMPTY
+            if not register.value:
+                register = with_floor(outbox, partition, register)
+            found.append(None if ballot < register.promised else register)
+        return found
 
     # ---- for nodes that lost their registers -----------------------------------------------
 

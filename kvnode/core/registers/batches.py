@@ -5,7 +5,8 @@ majority has promised, and chosen only when a majority has accepted it. Never: t
 Input: first tries at writes, BatchAnswer, the end of a turn, lost peers, ticks.
 
     PrepareBatch   "promise this ballot for each key whose value you accepted under the same ballot as I"
-    AcceptBatch    the next value of each key for which a majority has promised
+    AcceptBatch    the next value of each key for which a majority has promised, in that PrepareBatch or
+                   with the key's last Accept (`prepared.py`)
 
 One ballot has one value in one key. So an owner that promises has the value that this node has, and
 need not send it. Registers of different keys never meet, so they may use the same ballot.
@@ -55,6 +56,9 @@ class RoundBatch(Struct, gc=False):
     """Writes of different keys that have the same owners, in one phase."""
 
     ballot: Ballot
+    """What the owners are to promise: in the phase ACCEPT, for the next write of some keys."""
+    epoch: int
+    """Of the ring in which it began. Promises count among the owners of that ring only."""
     poll: Poll
     """Counts the owners that have answered, whatever they skipped."""
     phase: Phase
@@ -63,6 +67,9 @@ class RoundBatch(Struct, gc=False):
     """Places that an owner in `poll.agreed` has skipped."""
     keys: set[bytes] = set()
     """Kept while it fills: a key that came twice would get two values under one ballot."""
+    records: list[bytes] = []
+    """In the phase ACCEPT, what each round proposes."""
+    size: int = 0
     asked: Millis = 0
     deadline: Millis = 0
     """The earliest among the rounds. No owner acts on the batch after it."""
@@ -85,9 +92,9 @@ class RoundBatches:
         self._stragglers = stragglers
         self._silent = silent
         self._rids = local.questions.asker(from_node(BatchAnswer, self._on_answer))
-        self._filling: dict[tuple[frozenset[NodeId], int], RoundBatch] = {}
-        """Owners and time left, within a factor of two -> the batch that writes of this turn join.
-        Invariant: empty between turns."""
+        self._filling: dict[tuple[Phase, frozenset[NodeId], int], RoundBatch] = {}
+        """Phase, owners and time left, within a factor of two -> the batch that writes of this turn
+        join. Invariant: empty between turns."""
         self._sent: dict[int, RoundBatch] = {}
         self.load = 0
         """Invariant: the number of rounds in all batches."""
@@ -98,52 +105,90 @@ class RoundBatches:
 
         own, record: this node's register, and the value in it.
         """
+        batch = self._open_to(one, PREPARE)
+        if batch is None or own.promised.time >= batch.ballot.time:
+            return False
+        one.ballot, one.accepted, one.record, one.tries = batch.ballot, own.accepted, record, 1
+        self._join(batch, one)
+        return True
+
+    def takes_prepared(self, one: Round, record: bytes) -> bool:
+        """Have a value accepted under a prepared ballot. False if it needs a round of its own."""
+        batch = self._open_to(one, ACCEPT)
+        if batch is None or batch.size + len(record) > config.BATCHED_BYTES_MAX:
+            return False
+        batch.records.append(record)
+        batch.size += len(record)
+        self._join(batch, one)
+        return True
+
+    def _open_to(self, one: Round, phase: Phase) -> RoundBatch | None:
+        """The batch of this turn that a round may join, if there is one."""
         local = self._local
         if local.peers.avoided or local.routes.pending or one.epoch != local.routes.epoch:
-            return False
-        group = frozenset(one.poll.members), int(one.deadline - local.now).bit_length()
+            return None
+        group = phase, frozenset(one.poll.members), int(one.deadline - local.now).bit_length()
         batch = self._filling.get(group)
         if batch is None:
-            batch = self._filling[group] = RoundBatch(
-                ballot=self._ballots.above(NO_BALLOT),
-                poll=one.poll.anew(),
-                phase=PREPARE,
-                rounds=[],
-                skipped=set(),
-            )
-        if own.promised.time >= batch.ballot.time or one.ask.key in batch.keys:
-            return False
+            batch = self._filling[group] = self._new(phase, one.poll)
+        return None if one.ask.key in batch.keys else batch
+
+    def _new(self, phase: Phase, like: Poll) -> RoundBatch:
+        ballot, epoch = self._ballots.above(NO_BALLOT), self._local.routes.epoch
+        return RoundBatch(ballot, epoch, like.anew(), phase, rounds=[], skipped=set())
+
+    def _join(self, batch: RoundBatch, one: Round) -> None:
         batch.keys.add(one.ask.key)
-        one.ballot, one.accepted, one.record, one.tries = batch.ballot, own.accepted, record, 1
         batch.rounds.append(one)
         self.load += 1
         if len(batch.rounds) == config.BATCH_KEYS_MAX:
             self.seal()
-        return True
 
     def seal(self) -> None:
-        """Ask for the promises of this turn's batches."""
-        local = self._local
+        """Send the batches of this turn."""
         for batch in self._filling.values():
-            if not batch.rounds:
-                continue
-            rid, rounds = self._open(batch), batch.rounds
-            keys, accepted = [one.ask.key for one in rounds], [one.accepted for one in rounds]
-            empty = [place for place, one in enumerate(rounds) if vacant(one.record)]
-            for node in batch.poll.members:
-                order = PrepareBatch(
-                    rid=rid,
-                    epoch=local.routes.epoch,
-                    deadline=local.until(node, max(0, batch.deadline - local.now)),
-                    ballot=batch.ballot,
-                    keys=keys,
-                    accepted=accepted,
-                    vacant=empty,
-                )
-                local.outbox.send(node, order)
-            local.counters["strong_rounds"] += len(rounds)
-            local.counters["batched_rounds"] += len(rounds)
+            if batch.rounds:
+                self._prepare(batch) if batch.phase == PREPARE else self._accept(batch)
+                self._local.counters["batched_rounds"] += len(batch.rounds)
         self._filling.clear()
+
+    def _prepare(self, batch: RoundBatch) -> None:
+        local, rid, rounds = self._local, self._open(batch), batch.rounds
+        keys, accepted = [one.ask.key for one in rounds], [one.accepted for one in rounds]
+        empty = [place for place, one in enumerate(rounds) if vacant(one.record)]
+        for node in batch.poll.members:
+            order = PrepareBatch(
+                rid=rid,
+                epoch=batch.epoch,
+                deadline=local.until(node, max(0, batch.deadline - local.now)),
+                ballot=batch.ballot,
+                keys=keys,
+                accepted=accepted,
+                vacant=empty,
+            )
+            local.outbox.send(node, order)
+        local.counters["strong_rounds"] += len(rounds)
+
+    def _accept(self, batch: RoundBatch) -> None:
+        local, rid, rounds, ahead = self._local, self._open(batch), batch.rounds, []
+        for place, one in enumerate(rounds):
+            one.next = NO_BALLOT
+            if _comes_again(one) and one.ballot.time < batch.ballot.time:
+                one.next = batch.ballot
+                ahead.append(place)
+        keys, ballots = [one.ask.key for one in rounds], [one.ballot for one in rounds]
+        for node in batch.poll.members:
+            order = AcceptBatch(
+                rid=rid,
+                epoch=batch.epoch,
+                deadline=local.until(node, max(0, batch.deadline - local.now)),
+                keys=keys,
+                ballots=ballots,
+                records=batch.records,
+                next=batch.ballot,
+                ahead=ahead,
+            )
+            local.outbox.send(node, order)
 
     def _open(self, batch: RoundBatch) -> int:
         batch.asked, batch.deadline = self._local.now, min([one.deadline for one in batch.rounds])
@@ -212,26 +257,11 @@ class RoundBatches:
                 one.poll, one.asked = batch.poll, batch.asked
                 others.append((one, proposal))
         if rounds:
-            self._accept(batch, rounds, records)
+            accepting = self._new(ACCEPT, batch.poll)
+            accepting.rounds, accepting.records = rounds, records
+            self.load += len(rounds)
+            self._accept(accepting)
         return _each(others, lambda other: self._single.promised(*other))
-
-    def _accept(self, promised: RoundBatch, rounds: list[Round], records: list[bytes]) -> None:
-        local, ballot = self._local, promised.ballot
-        batch = RoundBatch(
-            ballot=ballot, poll=promised.poll.anew(), phase=ACCEPT, rounds=rounds, skipped=set()
-        )
-        self.load += len(rounds)
-        rid, keys = self._open(batch), [one.ask.key for one in rounds]
-        for node in batch.poll.members:
-            order = AcceptBatch(
-                rid=rid,
-                epoch=local.routes.epoch,
-                deadline=local.until(node, batch.deadline - local.now),
-                ballot=ballot,
-                keys=keys,
-                records=records,
-            )
-            local.outbox.send(node, order)
 
     def _finish(self, rid: int, batch: RoundBatch) -> None:
         """A majority has accepted: the values are chosen."""
@@ -295,6 +325,19 @@ class RoundBatches:
         assert self.load == len(self.rounds), f"{len(self.rounds)} wait, {self.load} are counted"
         for batch in self._sent.values():
             assert not batch.poll.enough and not batch.poll.hopeless, "a batch does not go on"
+
+
+def _comes_again(one: Round) -> bool:
+    """Whether the next write of a key is likely to be this node's. A prepared ballot that is not used
+    only makes reads wait for all owners.
+    """
+    made = one.proposed[0]
+    if isinstance(one.ask, Get) or one.blocked is not None or vacant(one.proposed):
+        return False
+    if made.intent is not None:
+        return True
+    # A new key with a time to live may be a lock, which its holder will release.
+    return made.expires_at != 0 if vacant(one.record) else one.accepted.by == one.ballot.by
 
 
 def _each(items: Iterable[T], act: Callable[[T], None]) -> None:

@@ -27,6 +27,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.registers.round import Round
 from kvnode.protocol.types import Ballot, Millis, Record
 
 
@@ -39,6 +40,11 @@ class PreparedBallot(Struct, frozen=True, gc=False):
     record: Record
     """The value."""
     dies: Millis
+
+
+def prepared_by(one: Round) -> PreparedBallot:
+    """The next ballot of a round whose value is chosen."""
+    return PreparedBallot(one.next, one.ballot, one.proposed, one.asked + config.BALLOT_LIFE_MS)
 
 
 class PreparedBallots:

@@ -44,7 +44,7 @@ from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
-from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
+from kvnode.core.registers.prepared import PreparedBallots, prepared_by
 from kvnode.core.registers.proposal import Refusal, proposal_for
 from kvnode.core.registers.round import (
     ITSELF,
@@ -201,18 +201,20 @@ class Proposer:
         one.highest = own.promised if own else one.highest
         if own is None or self.open_prepares.older(one.ask.key, one.began):
             return self._prepare(one)
-        busy = len(self._rounds) + self.batches.load >= self._local.batch_from
-        if batch and busy and self.batches.takes(one, own, record):
-            return None
         # If this node has promised a higher ballot itself, the others will have, too.
         if prepared is None or own.promised > prepared.ballot:
-            return self._prepare(one)
+            batched = batch and self._crowded and self.batches.takes(one, own, record)
+            return None if batched else self._prepare(one)
         heard = list(filterfalse(self._silent, one.poll.members))
         if one.deadline <= self._local.now or not one.poll.suffice(heard):
             return self._prepare(one)
         one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
         self._local.counters["strong_prepared"] += 1
         return self._propose(self._open(one, PREPARE), one)
+
+    @property
+    def _crowded(self) -> bool:
+        return len(self._rounds) + self.batches.load >= self._local.batch_from
 
     def _own(self, key: bytes) -> Register | None:
         """What this node's own acceptor holds; None if that is damaged."""
@@ -254,6 +256,9 @@ class Proposer:
         assert one.phase == PREPARE, f"a value of {one.ask.key!r} is proposed without promises"
         del self._rounds[rid]
         one.proposed = record
+        prepared = not one.tries and one.answers is None
+        if prepared and self._crowded and self.batches.takes_prepared(one, blob):
+            return
         # Who is outbid has others beside him, who would only outbid a prepared ballot.
         lives = record[0].value is not None or record[0].intent is not None
         ahead = isinstance(one.ask, Put) and lives and one.tries <= 1 and one.blocked is None
@@ -356,11 +361,6 @@ class Proposer:
         one.tell(self._local.now, sender, "written")
         if not one.poll.enough:
             return self._settle(told.rid, one)
-        if one.next != NO_BALLOT:
-            dies = one.asked + config.BALLOT_LIFE_MS
-            self._prepared.keep(
-                one.ask.key, PreparedBallot(one.next, one.ballot, one.proposed, dies)
-            )
         for node in one.poll.lost - one.poll.agreed:
             self.stragglers.miss((one.ask.key,), node)
         self.stragglers.wait(told.rid, (one.ask.key,), one.poll.waiting, one.deadline)
@@ -369,6 +369,8 @@ class Proposer:
     def chosen(self, one: Round, rid: int = BATCHED) -> None:
         """A majority has accepted the proposal."""
         self._rounds[rid] = one
+        if one.next != NO_BALLOT:
+            self._prepared.keep(one.ask.key, prepared_by(one))
         if isinstance(one.ask, Get):
             return self._got(rid, one, one.proposed, one.ballot)
         if one.ask.key in self._read_in_vain:

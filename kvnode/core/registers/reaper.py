@@ -28,9 +28,10 @@ See Rystsov, "CASPaxos" (2018) §3.1, and docs/internals/healing.md "Tombstones"
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Collection
 from enum import Enum, auto
+from itertools import islice
 
 from msgspec import Struct
 
@@ -39,8 +40,8 @@ from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
 from kvnode.core.state.sweep import NOT_DUE, Sweep
-from kvnode.core.values.consensus import EMPTY, Register, decode_register
-from kvnode.core.values.store import Unreadable, is_hole
+from kvnode.core.values.consensus import EMPTY, Register, decode_register, decode_whole_register
+from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.consensus import ReapRegister, RegisterReapAnswer
 from kvnode.protocol.types import (
     NO_BALLOT,
@@ -48,7 +49,7 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     WallMillis,
-    decode_record,
+    decode_stored_record,
     time_to_wall,
 )
 
@@ -66,7 +67,7 @@ def due_at(register: Register, grace_ms: int) -> tuple[WallMillis, Chore]:
     """When a register needs the reaper, and for what."""
     if not register.value:
         return _dead_at(register.promised), Chore.FORGET
-    version = decode_record(register.value)[0]
+    version = decode_stored_record(register.value)[0]
     if version.intent is not None:
         return _dead_at(register.accepted), Chore.EXPIRE  # the read that ends a value ends a lock
     if version.value is None:
@@ -117,8 +118,10 @@ class RegisterReaper:
         self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self.visit)
         self._expiring: dict[bytes, Millis] = {}
         """Key whose deletion was proposed -> when that round is over at the latest."""
-        self._promised: dict[bytes, tuple[bytes, WallMillis]] = {}
-        """Rows of the last tick that an Accept will mostly replace. The sweep hears only of the rest."""
+        self._unnoted: deque[tuple[Millis, int]] = deque()
+        """When so many further keys of `Outbox.new_registers` are to be noted, the oldest first."""
+        self._counted = 0
+        """Invariant: the sum of those numbers."""
         self._earned = 0.0
         """How many deletions may be proposed beyond `EXPIRIES_AT_ONCE`."""
         self._burials: OrderedDict[bytes, RegisterBurial] = OrderedDict()
@@ -157,9 +160,9 @@ class RegisterReaper:
         """Act on a register of the store if it is due. Returns when it is, or was; None if it has
         to wait for the next tick.
         """
-        if is_hole(kept):
+        if kept[:1] == HOLE:
             return NOT_DUE
-        register = decode_register(kept)
+        register = decode_whole_register(kept)
         due, chore = due_at(register, self._local.settings.grace_ms)
         if chore is Chore.NONE or not self._sweep.is_due(due):
             return due
@@ -212,42 +215,52 @@ class RegisterReaper:
         """Go on with the sweep, ask about tombstones that have waited, and give up those whose
         owners do not answer.
         """
-        self._note_commits()
         if self._expiring:
-            self._expiring = {key: end for key, end in self._expiring.items() if end > now}
+            self._end_expiries(now)
+        self._note_commits(now)
         self._sweep.on_tick(now)
         while self._asked and next(iter(self._asked.values())).due <= now:
             self._asked.popitem(last=False)
         while self._burials and next(iter(self._burials.values())).due <= now:
             self._ask(self._burials.popitem(last=False)[1])
 
-    def _note_commits(self) -> None:
-        """Tell the sweep of the registers that were written, and count the expiries that they end
-        or pay for.
+    def _due_of(self, kept: bytes) -> tuple[WallMillis, Chore]:
+        if not kept or kept[:1] == HOLE:
+            return NOT_DUE, Chore.NONE
+        return due_at(decode_whole_register(kept), self._local.settings.grace_ms)
+
+    def _end_expiries(self, now: Millis) -> None:
+        """Free the places of the expiries that are over, or whose value has been replaced."""
+        written, wall = self._outbox.new_registers, self._local.cluster_wall
+        for key, end in list(self._expiring.items()):
+            due, chore = self._due_of(written[key]) if key in written else (0, Chore.EXPIRE)
+            if end <= now or chore is not Chore.EXPIRE or due > wall:
+                del self._expiring[key]
+
+    def _note_commits(self, now: Millis) -> None:
+        """Tell the sweep of the registers that were written a moment ago, and count the expiries that
+        they pay for. By then an Accept has replaced most promises, and a release most locks.
         """
-        local = self._local
-        wall, lasting, written = local.cluster_wall, 0, self._outbox.new_registers
-        for key in [key for key in self._promised if key not in written]:
-            self._sweep.note(*self._promised[key])
-        self._promised = {}
-        for key, kept in written.items():
-            if kept and not is_hole(kept):
-                register = decode_register(kept)
-                due, chore = due_at(register, local.settings.grace_ms)
-                if register.promised != register.accepted and (not register.value or due <= wall):
-                    self._promised[key] = kept, due
-                else:
-                    self._sweep.note(kept, due)
-                if chore is not Chore.EXPIRE or due > wall:
-                    self._expiring.pop(key, None)
-                    lasting += chore is Chore.EXPIRE
-        written.clear()
+        local, written, unnoted = self._local, self._outbox.new_registers, self._unnoted
+        if more := len(written) - self._counted:
+            unnoted.append((now + config.SWEEP_NOTE_MS, more))
+        ripe = lasting = 0
+        written_at = local.cluster_wall - 2 * config.SWEEP_NOTE_MS
+        while unnoted and unnoted[0][0] <= now:
+            ripe += unnoted.popleft()[1]
+        for kept in map(written.pop, list(islice(written, ripe))):
+            due, chore = self._due_of(kept)
+            if chore is not Chore.NONE:
+                self._sweep.note(kept, due)
+                lasting += chore is Chore.EXPIRE and due > written_at
+        self._counted = len(written)
         earned = self._earned + lasting * config.EXPIRIES_PER_WRITE / local.routes.ring.n
         self._earned = min(earned, max(config.EXPIRIES_SAVED, lasting))
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self._sweep.check_invariants()
+        assert self._counted == sum(count for _, count in self._unnoted), "a write is never noted"
         for burial in self._asked.values():
             assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"
 

@@ -55,7 +55,8 @@ class Registering:
         self.proposer = Proposer(
             local, ballots, silent=silent, missed=missed, settle=settle, to_eventual=to_eventual
         )
-        self.acceptor = Acceptor(local, self.proposer.open_prepares, self.proposer.wake)
+        proposer = self.proposer
+        self.acceptor = Acceptor(local, proposer.open_prepares, proposer.waiters, proposer.wake)
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,

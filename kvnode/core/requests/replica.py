@@ -28,7 +28,7 @@ from kvnode.protocol.messages import (
     WriteReplica,
 )
 from kvnode.protocol.replication import RECOVERING, STRONG_KEY, UNREADABLE
-from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.ring import hash_slot, hash_slots
 from kvnode.protocol.types import NodeId
 
 
@@ -115,10 +115,9 @@ class Replica:
             return outbox.send(sender, BatchAnswer(order.rid, len(skipped), skipped))
         local.store.prefetch(order.keys)
         peers, shift, skipped = routes.peers, routes.shift, []
-        for place, (key, record) in enumerate(zip(order.keys, order.records, strict=True)):
-            if peers[hash_slot(key) >> shift] is None or (
-                outbox.any_registers and strong_here(local, key)
-            ):
+        for place, slot in enumerate(hash_slots(order.keys)):
+            key, record = order.keys[place], order.records[place]
+            if peers[slot >> shift] is None or (outbox.any_registers and strong_here(local, key)):
                 skipped.append(place)
                 continue
             try:

@@ -23,12 +23,13 @@ FLOOR = "floor:"
 """The name of the fact that keeps a partition's floor, before the partition's number."""
 REAPED = "reaped:"
 """The same for the time of the last deletion whose register was dropped."""
+_decode_ballot = msgspec.msgpack.Decoder(Ballot).decode
 
 
 def floor_of(outbox: Outbox, partition: int) -> Ballot:
     """The floor of a partition; below every ballot if nothing was reaped."""
     kept = outbox.fact(f"{FLOOR}{partition}")
-    return msgspec.msgpack.decode(kept, type=Ballot) if kept else NO_BALLOT
+    return _decode_ballot(kept) if kept else NO_BALLOT
 
 
 def raise_floor(outbox: Outbox, partition: int, ballot: Ballot) -> None:
@@ -61,4 +62,9 @@ def for_ballots(outbox: Outbox, partition: int, key: bytes) -> Register:
     register = decode_register(outbox.register(key))
     if register.value:
         return register
+    return with_floor(outbox, partition, register)
+
+
+def with_floor(outbox: Outbox, partition: int, register: Register) -> Register:
+    """A register without a value, as a ballot meets it."""
     return Register(max(register.promised, floor_of(outbox, partition)), NO_BALLOT, b"")

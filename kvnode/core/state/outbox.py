@@ -32,7 +32,7 @@ been an ack is a lost write that shows up only after a power cut.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 from typing import Any, TypeVar
@@ -88,7 +88,7 @@ class Outbox:
         self.new_records: dict[bytes, Held] = {}
         """What was committed since the reaper last looked, which it does at each tick."""
         self.new_registers: dict[bytes, bytes] = {}
-        """The same for the reaper of registers."""
+        """The same for the reaper of registers, which takes out the oldest keys."""
         self.any_registers = _any(store)
         """False means that no register was ever kept here. A quick test before a lookup."""
         self.volatile = False
@@ -200,6 +200,28 @@ class Outbox:
         if self._holes:
             self._holes.pop(key, None)
 
+    def keep_registers(self, registers: dict[bytes, bytes]) -> None:
+        """`keep_register` for each of these keys."""
+        if registers:
+            self._set_aside().registers.update(registers)
+            self.any_registers = True
+            for key in registers.keys() & self._holes.keys() if self._holes else ():
+                del self._holes[key]
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The `register` of each key; None for one that is damaged or a hole."""
+        found = self._store.registers_of(keys)
+        for _, _, registers in self._committing:
+            found = list(map(registers.get, keys, found))
+        if self._aside is not None:
+            found = list(map(self._aside.registers.get, keys, found))
+        # No other register begins with as high a byte as a hole.
+        if None in found or max(found, default=b"") >= HOLE:  # type: ignore[operator, type-var]
+            for place in [place for place, kept in enumerate(found) if is_hole(kept)]:
+                self.on_hole(keys[place])
+                found[place] = None
+        return found
+
     def register(self, key: bytes) -> bytes:
         """The key's register, what this turn made of it included. Raises `Unreadable`."""
         found = self._aside.registers.get(key) if self._aside is not None else None
@@ -268,6 +290,11 @@ class Outbox:
         if self._aside is None:
             self._aside = Aside({}, {})
         return self._aside
+
+    @property
+    def any_records(self) -> bool:
+        """False means that no key has a record here, as where only Redis clients write."""
+        return self._store.any_records or any(self._layers())
 
     def read(self, key: bytes) -> Held | None:
         """What is held of the key, writes of this turn included; sets `volatile`."""

@@ -13,7 +13,7 @@ proposing a function of what the promises showed. Epochs of the ring can be deci
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final, Literal
 
 import msgspec
@@ -43,15 +43,15 @@ class Register(Struct, frozen=True, array_like=True, gc=False):
 
 EMPTY = Register(NO_BALLOT, NO_BALLOT, b"")
 
-_FULL = b"\x93\xcf"
-"""Bytes 0 and 11 of a register whose promise is two numbers of 64 bits: it ends at byte 20."""
+_FULL = b"\xcf\xcf"
+"""Bytes 2 and 11 of a register whose promise is two numbers of 64 bits: it ends at byte 20."""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Register)
 
-
-def encode_register(register: Register) -> bytes:
-    """A register as a store keeps it."""
-    return _encoder.encode(register)
+encode_register: Callable[[Register], bytes] = _encoder.encode
+"""A register as a store keeps it."""
+decode_whole_register: Callable[[bytes], Register] = _decoder.decode
+"""`decode_register` for bytes that are neither empty nor a hole."""
 
 
 def decode_register(kept: bytes) -> Register:
@@ -65,7 +65,7 @@ def only_promises(old: bytes, new: bytes) -> bool:
     """Whether two encoded registers surely differ in nothing but their promise. It decodes neither,
     and so knows only ballots of full width, which all but one in two billion have.
     """
-    return old[20:] == new[20:] and old[:12:11] == new[:12:11] == _FULL and old[2] == new[2] == 0xCF
+    return old[20:] == new[20:] and old[2:12:9] == new[2:12:9] == _FULL
 
 
 def hole_of(kept: bytes) -> bytes:

@@ -51,6 +51,11 @@ class Contents:
 
     # ---- reading ---------------------------------------------------------------------------
 
+    @property
+    def any_records(self) -> bool:
+        """Whether there is a record, damaged or not."""
+        return bool(self.records or self.damaged)
+
     def get(self, key: bytes) -> Held | None:
         """The record of a key. Raises `Unreadable` when it is damaged."""
         if self.damaged and key in self.damaged:
@@ -85,6 +90,11 @@ class Contents:
         if key in self.damaged_registers:
             raise Unreadable(key)
         return self.kept_registers.get(key, b"")
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The register of each key; None for a damaged one."""
+        kept, damaged = self.kept_registers, self.damaged_registers
+        return [None if key in damaged else kept.get(key, b"") for key in keys]
 
     def registers(
         self, after: bytes, prefix: bytes, limit: int

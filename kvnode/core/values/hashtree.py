@@ -23,7 +23,7 @@ import struct
 import sys
 import zlib
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -37,6 +37,9 @@ PAGE_BYTES = SLOT_LEAVES * HASH_BYTES
 """The leaves of one slot, as they are saved."""
 NOTHING = bytes(HASH_BYTES)
 """The hash of an empty leaf, and of any span of only empty ones."""
+
+Change = tuple[bytes, bytes, bytes]
+"""A key, its old digest and its new one."""
 
 _words = struct.Struct("=QQ").unpack
 _pack = struct.Struct("=QQ").pack
@@ -117,34 +120,41 @@ class HashTree:
 
     def change(self, key: bytes, old: bytes, new: bytes) -> None:
         """A key went from one digest to another; empty for no record."""
-        if old == new:
-            return
-        # As `contribution` and `leaf_of`, without the calls: each write comes here.
-        first = second = 0
-        if new:
-            hashed = _leaf_hash.copy()
-            hashed.update(new + key)
-            first, second = _words(hashed.digest())
-        if old:
-            hashed = _leaf_hash.copy()
-            hashed.update(old + key)
-            was_first, was_second = _words(hashed.digest())
-            first ^= was_first
-            second ^= was_second
-        self._flip(hash_slot(key), zlib.crc32(key) & (SLOT_LEAVES - 1), first, second)
+        self.change_all([(key, old, new)])
 
-    def _flip(self, slot: int, leaf: int, first: int, second: int) -> None:
-        """Lay two words over a leaf of a slot, and over the slot."""
-        page = self._pages.get(slot)
-        if page is None:
-            page = self._pages[slot] = array("Q", _EMPTY)
-        at = leaf * 2
-        page[at] ^= first
-        page[at + 1] ^= second
-        slots, at = self._slots, slot * 2
-        slots[at] ^= first
-        slots[at + 1] ^= second
-        self._written[slot] = self.second
+    def change_all(self, changes: Sequence[Change]) -> None:
+        """The same for many keys."""
+        # As `contribution` and `leaf_of`, without the calls: each write comes here.
+        flips, begin, crc32 = [], _leaf_hash.copy, zlib.crc32
+        for key, old, new in changes:
+            if old == new:
+                continue
+            hashed = begin()
+            hashed.update((new or old) + key)
+            first, second = _words(hashed.digest())
+            if old and new:
+                hashed = begin()
+                hashed.update(old + key)
+                was_first, was_second = _words(hashed.digest())
+                first ^= was_first
+                second ^= was_second
+            flips.append((hash_slot(key), crc32(key) & 63, first, second))
+        self._flip(flips)
+
+    def _flip(self, flips: list[tuple[int, int, int, int]]) -> None:
+        """For each slot, leaf of it and two words: lay the words over the leaf, and over the slot."""
+        pages, slots, written, now = self._pages, self._slots, self._written, self.second
+        for slot, leaf, first, second in flips:
+            page = pages.get(slot)
+            if page is None:
+                page = pages[slot] = array("Q", _EMPTY)
+            at = leaf + leaf
+            page[at] ^= first
+            page[at + 1] ^= second
+            at = slot + slot
+            slots[at] ^= first
+            slots[at + 1] ^= second
+            written[slot] = now
 
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
         """Compute a leaf anew from its keys and their digests. True if it was wrong."""
@@ -152,7 +162,7 @@ class HashTree:
         new_first, new_second = _words(leaf_hash(entries))
         if (first, second) == (new_first, new_second):
             return False
-        self._flip(leaf // SLOT_LEAVES, leaf % SLOT_LEAVES, first ^ new_first, second ^ new_second)
+        self._flip([(*divmod(leaf, SLOT_LEAVES), first ^ new_first, second ^ new_second)])
         return True
 
     # ---- reading ---------------------------------------------------------------------------

@@ -14,10 +14,11 @@ from hashlib import blake2b
 
 from msgspec import Struct
 
-from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.store import Store, Unreadable, is_hole
+from kvnode.core.values.consensus import decode_register, decode_whole_register
+from kvnode.core.values.store import HOLE as HOLE_BYTE
+from kvnode.core.values.store import Store, is_hole
 from kvnode.core.values.versions import ABSENT, Held
-from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_record
+from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_stored_record
 
 MARK_BYTES = 16
 MARKS_KEPT = 256
@@ -48,14 +49,13 @@ def weigh(register: bytes) -> Weight:
     """The weight of an encoded register."""
     if not register:
         return NONE
-    try:
-        kept = decode_register(register)
-    except Unreadable:
+    if register[:1] == HOLE_BYTE:
         return HOLE
+    kept = decode_whole_register(register)
     if not kept.value:
         return NONE
     live = expires_at = 0
-    for version in decode_record(kept.value):
+    for version in decode_stored_record(kept.value):
         if version.value is not None:
             live += len(version.value) or 1
             expires_at = version.expires_at

@@ -82,6 +82,11 @@ class Store(Protocol):
         """ROOMY, FULL, OVERFULL or EXHAUSTED."""
         ...
 
+    @property
+    def any_records(self) -> bool:
+        """False only if `get` shows nothing of any key, and raises nothing."""
+        ...
+
     def get(self, key: bytes) -> Held | None:
         """What is held of a key. Raises `Unreadable` if the copy on disk is damaged."""
         ...
@@ -124,6 +129,10 @@ class Store(Protocol):
 
     def register(self, key: bytes) -> bytes:
         """A key's register, encoded; empty if there is none. Raises `Unreadable`."""
+        ...
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The `register` of each key; None for a damaged one."""
         ...
 
     def registers(

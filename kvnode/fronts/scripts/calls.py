@@ -21,6 +21,7 @@ NOT_ALLOWED = Problem("ERR This Redis command is not allowed from script")
 READ_ONLY = Problem("ERR Write commands are not allowed from read-only scripts.")
 GROUPS = frozenset(("string", "bitmap", "generic", "hash", "list", "set", "sorted-set"))
 """Of these groups a script may call the commands that name their keys."""
+DELETES = (b"del", b"DEL")
 
 
 class ScriptKeys:
@@ -39,7 +40,8 @@ class ScriptKeys:
     def call(self, command: Sequence[bytes]) -> Reply:
         """Carry out one command."""
         plain = PLAIN.get(command[0])
-        if plain and plain.counts(command) and command[1] in self._held and not self.read_only:
+        short = plain.counts(command) if plain else len(command) == 2 and command[0] in DELETES
+        if short and command[1] in self._held and not self.read_only:
             # The short way for nearly all commands; what follows would come to the same.
             key = command[1]
             reply, after = FUNCTIONS[command[0].upper()](self._held[key], command[2:], self._wall)

@@ -40,6 +40,7 @@ PLAIN, ZLIB = 0, 1
 _HEAD = Struct(">BQQ")
 _HINT_HEAD = Struct(">Bq")
 _CRC = Struct(">I")
+_REGISTER_CRC = zlib.crc32(b"register\0")
 _encoder = msgspec.msgpack.Encoder()
 _batch = msgspec.msgpack.Decoder(list[bytes])
 
@@ -133,12 +134,15 @@ def decode_fact(name: str, row: bytes) -> bytes:
 
 def encode_register_row(key: bytes, register: bytes) -> bytes:
     """The row of a register. Its checksum covers another name than that of the key's record."""
-    return _sealed(b"register\0" + key, b"", register)
+    return _CRC.pack(zlib.crc32(register, zlib.crc32(key, _REGISTER_CRC))) + register
 
 
 def decode_register_row(key: bytes, row: bytes) -> bytes:
     """The register in a row. Raises `Damaged`."""
-    return _opened(b"register\0" + key, row, 0)[1]
+    register = row[_CRC.size :] if isinstance(row, bytes) else b""
+    if encode_register_row(key, register) != row:
+        raise Damaged("the row fails its checksum")
+    return register
 
 
 def encode_page(slot: int, page: bytes) -> bytes:

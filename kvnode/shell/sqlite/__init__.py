@@ -2,6 +2,7 @@
 
 engine.py      the engine: log, layers and flusher as one store
 layers.py      reads and writes over all layers. Read this first: it explains how they fit together
+replay.py      brings the layers from the table to the end of the log, at a start
 flusher.py     a thread that copies full memtables into the table; `steps.py` are its statements
 table.py       reads the table
 indexing.py    builds the index of a table that has none

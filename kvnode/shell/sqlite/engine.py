@@ -25,7 +25,7 @@ import msgspec
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import HashTree
-from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
@@ -34,6 +34,7 @@ from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
+from kvnode.shell.sqlite.replay import Replay
 from kvnode.shell.sqlite.table import Table, TableReader
 from kvnode.shell.store import EngineStats, StoreFailed
 from kvnode.shell.wake import Wake
@@ -107,7 +108,8 @@ class SqliteEngine:
         """Begin with what the table holds, then apply the newer batches of the log."""
         try:
             layers = Layers(self._open_table(), self._settings.cache_bytes)
-            self._log.replay(layers.table.meta("mark"), layers.table.meta("logged"), layers.replay)
+            replay = Replay(layers)
+            self._log.replay(layers.table.meta("mark"), layers.table.meta("logged"), replay.apply)
         except UNUSABLE as error:
             raise StoreFailed(f"{path.parent} cannot be read ({error}). {WAY_OUT}") from error
         if layers.lost_facts:
@@ -141,6 +143,11 @@ class SqliteEngine:
     def tree(self) -> HashTree:
         """The hash tree over all records and registers."""
         return self._layers.tree
+
+    @property
+    def any_records(self) -> bool:
+        """False if there never was a record."""
+        return self._layers.records_kept
 
     def get(self, key: bytes) -> Held | None:
         """The record of a key; None where there is none. Raises `Unreadable`."""
@@ -185,6 +192,18 @@ class SqliteEngine:
         """The register of a key; empty where there is none. Raises `Unreadable`."""
         self._flusher.served = True
         return self._layers.register(key)
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The register of each key; None for a damaged one."""
+        self._flusher.served = True
+        layers = self._layers
+        found = list(map(layers.memtable.registers.get, keys))
+        for place in [place for place, kept in enumerate(found) if kept is None]:
+            try:  # `suppress` costs more than the read
+                found[place] = layers.register(keys[place])
+            except Unreadable:
+                pass
+        return found
 
     def registers(
         self, after: bytes, prefix: bytes, limit: int

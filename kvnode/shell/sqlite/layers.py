@@ -46,7 +46,6 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator
-from itertools import chain
 
 from kvnode import config
 from kvnode.core.values.consensus import only_promises
@@ -54,9 +53,7 @@ from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, 
 from kvnode.core.values.marks import counted, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import ABSENT, Held
-from kvnode.protocol.ring import SLOTS
 from kvnode.shell.disk.cache import HotCache
-from kvnode.shell.disk.format import LogRow
 from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import Table
 
@@ -68,7 +65,7 @@ class Layers:
     """All that one data directory holds. Only the loop's thread calls it."""
 
     def __init__(self, table: Table, cache_bytes: int) -> None:
-        """Begin with what the table holds. Raises one of `UNUSABLE`."""
+        """Begin with what the table holds. `replay.py` fills the tree. Raises one of `UNUSABLE`."""
         self.table = table
         self.keys, self.value_bytes = self.table.meta("keys"), self.table.meta("value_bytes")
         self.memtable = Memtable()
@@ -92,54 +89,17 @@ class Layers:
             self.register_rows += 1
             self._register_leaves[leaf_of(key)] = True
         self._registers_kept = True in self._register_leaves
-        self._records_kept = self._has_records()
+        self.records_kept = self._has_records()
         """False means that there never was a record, as in a store that only Redis clients use."""
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
-        self._interrupted = self.table.meta("flushing") != 0
-        """Whether a crash interrupted the last flush of an earlier boot."""
-        self._added_up: set[int] = set()
-        """Leaves that the replay after such a crash has already added up."""
-        self._slots_added_up: set[int] = set()
-        """Slots that had no saved leaves: all of theirs are added up before the replay."""
-        self._load_leaves()
 
     def _has_records(self) -> bool:
         with contextlib.suppress(Unreadable):
             return bool(self.table.rows(b"", b"", 1))
         return True
 
-    def _load_leaves(self) -> None:
-        """Begin the tree with the saved leaves. Leaves that are damaged or missing are added up
-        from the rows.
-        """
-        lost = set(range(SLOTS))
-        for slot, page in self.table.pages():
-            if page is not None:
-                lost.discard(slot)
-                if page:
-                    self.tree.load(slot, page)
-        # Where many slots lack their leaves the table is small, or its first flush was cut.
-        leaves = [e for e in self.table.leaves() if e // SLOT_LEAVES in lost] if lost else []
-        self.memtable.mended.update(leaf // SLOT_LEAVES for leaf in leaves)
-        self._add_up(leaves)
-        self._slots_added_up = lost
-
-    def replay(self, batch: LogRow) -> None:
-        """Apply a batch of the log. Raises one of `UNUSABLE`."""
-        if self._interrupted:
-            # The table has some rows of this batch, and its saved leaves know of some of those. So
-            # each leaf is added up before the replay first changes it; from then on it is right.
-            registers = batch.aside.registers if batch.aside is not None else {}
-            changes = {leaf_of(key) for key in chain(batch.writes, registers)} - self._added_up
-            self._added_up |= changes
-            self._add_up([e for e in changes if e // SLOT_LEAVES not in self._slots_added_up])
-        there = self._read_ahead(batch.writes)
-        self.apply(self._not_flushed(batch.writes, there) if self._interrupted else batch.writes)
-        if batch.aside is not None:
-            self.set_aside(batch.aside)
-
-    def _read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
+    def read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
         """Read what a batch replaces by one statement, not by one for each key. What was read."""
         found = self.table.records(
             [k for k in keys if k not in self._held and self.cache.get(k) is None]
@@ -151,29 +111,6 @@ class Layers:
                 self.cache.put(key, held)
         return found
 
-    def _not_flushed(
-        self, writes: dict[bytes, Held], there: dict[bytes, Held | None]
-    ) -> dict[bytes, Held]:
-        """The writes that the cut flush had not brought to the table yet. So the next flush has less to
-        do, and a node that is killed again and again gets on with it.
-        """
-        rest: dict[bytes, Held] = {}
-        for key, held in writes.items():
-            old = there.get(key)
-            if old is None or old.digest != held.digest:
-                rest[key] = held
-            else:
-                # Its leaf may not have been saved yet.
-                self.memtable.mended.add(leaf_of(key) // SLOT_LEAVES)
-        return rest
-
-    def _add_up(self, leaves: Collection[int]) -> None:
-        """Compute leaves from the rows in the table."""
-        found = self.table.digests(leaves)
-        for leaf in leaves:
-            self.tree.replace(leaf, found.get(leaf, ()))
-        self.leaves_rebuilt += len(leaves)
-
     # ---- reading ---------------------------------------------------------------------------
 
     def get(self, key: bytes) -> Held | None:
@@ -181,7 +118,7 @@ class Layers:
         held = self._held.get(key) or self.frozen.records.get(key)
         if held is not None:
             return held if held is not GONE else None
-        if not self._records_kept:
+        if not self.records_kept:
             return None
         held = self.cache.get(key)
         if held is not None:
@@ -204,7 +141,7 @@ class Layers:
 
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Read by one statement those of these records that are not in memory."""
-        if not self._records_kept:
+        if not self.records_kept:
             return
         newest, frozen, absent, cache = self._held, self.frozen.records, self._absent, self.cache
         unknown = [k for k in keys if k not in newest and k not in frozen and k not in absent]
@@ -418,9 +355,7 @@ class Layers:
         """Take in what a turn writes beside records. Hints wait for the flush; facts and registers
         can be read at once.
         """
-        for key, register in aside.registers.items():
-            self._change_register(key, register)
-        self.memtable.register_order.seal()
+        self._change_registers(aside.registers)
         self.memtable.set_aside(aside)
         if self._doubtful:
             self._settle_doubts()
@@ -428,57 +363,65 @@ class Layers:
         if self.lost_facts:
             self.lost_facts -= aside.facts.keys()
 
-    def _change_register(self, key: bytes, register: bytes) -> None:
-        """Put a register in place of the old one, in memtable, tree and counters."""
-        memtable = self.memtable
-        old = memtable.registers.get(key)
-        if old is None:
-            old = self._replace_register(key, register)
-            memtable.bytes += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
-        memtable.registers[key] = register
-        memtable.bytes += len(register) - len(old)
-        if only_promises(old, register):
-            return
-        self.register_rows += bool(register) - bool(old)
-        was = memtable.weights[key]
-        weight = memtable.weights[key] = weigh(register)
-        self.tree.change(key, was.mark, weight.mark)
-        if weight.live_bytes != was.live_bytes:
-            before, now = counted(key, was), counted(key, weight)
-            self.keys += bool(now) - bool(before)
-            self.value_bytes += now - before
+    def _change_registers(self, registers: dict[bytes, bytes]) -> None:
+        """Put registers in place of the old ones, in memtable, tree and counters."""
+        held, weights, changes, grown = self.memtable.registers, self.memtable.weights, [], 0
+        for key, register in registers.items():
+            old = held.get(key)
+            if old is None:
+                old = self._replace_register(key, register)
+                grown += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
+            held[key] = register
+            grown += len(register) - len(old)
+            if only_promises(old, register):
+                continue
+            if not (old and register):
+                self.register_rows += bool(register) - bool(old)
+            was = weights[key]
+            weight = weights[key] = weigh(register)
+            changes.append((key, was.mark, weight.mark))
+            if weight.live_bytes != was.live_bytes:
+                more = (not was.live_bytes) - (not weight.live_bytes)
+                self.keys += more
+                self.value_bytes += more * len(key) + weight.live_bytes - was.live_bytes
+        self.tree.change_all(changes)
+        self.memtable.register_order.seal()
+        self.memtable.bytes += grown
 
     def _replace_register(self, key: bytes, register: bytes) -> bytes:
         """Make room for the memtable's first register of this key. Returns the one that it
         replaces, which is weighed.
         """
-        leaf = leaf_of(key)
-        try:
-            old = self.register(key)
-        except Unreadable:
-            self._doubtful.add(leaf)  # as in `_replace`
-            old = register
-        self.cache.take((key,))
-        was = self.memtable.weights[key] = weigh(old)
+        leaf, memtable, frozen = leaf_of(key), self.memtable, self.frozen
+        if (old := frozen.registers.get(key)) is not None:
+            frozen.rewritten.append((key,))
+        elif not self._register_leaves[leaf]:
+            old = b""
+        elif (cached := self.cache.take((key,))) is not None:
+            old = cached.blob
+        else:
+            try:
+                old = self._flushed_register(key)
+            except Unreadable:
+                self._doubtful.add(leaf)  # as in `_replace`
+                old = register
+        was = memtable.weights[key] = weigh(old)
         if old:
-            self.memtable.replaced_registers[key] = counted(key, was)
-        if key in self.frozen.registers:
-            self.frozen.rewritten.append((key,))
-        self.memtable.place(key, leaf)
-        self.memtable.register_order.fresh.append(key)
+            memtable.replaced_registers[key] = counted(key, was)
+        memtable.place(key, leaf)
+        memtable.register_order.fresh.append(key)
         self._registers_kept = self._register_leaves[leaf] = True
-        if self.frozen is not EMPTY and leaf // SLOT_LEAVES not in self.frozen.pages:
-            # As in `apply`.
-            self.frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
+        if frozen is not EMPTY and leaf // SLOT_LEAVES not in frozen.pages:  # as in `apply`
+            frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
         return old
 
     def apply(self, writes: dict[bytes, Held]) -> None:
         """Put records into the memtable, and change tree and counters accordingly."""
         # This is the hottest loop of a write. So it is one function, and stores its sums once.
-        held_of_key, fresh, change = self._held, self.memtable.order.fresh, self.tree.change
+        held_of_key, fresh, changes = self._held, self.memtable.order.fresh, []
         leaves, pages = self.memtable.leaves, self.frozen.pages
         flushing = self.frozen is not EMPTY
-        self._records_kept |= bool(writes)
+        self.records_kept |= bool(writes)
         overhead = config.ENTRY_OVERHEAD_BYTES
         keys = value_bytes = grown = 0
         for key, held in writes.items():
@@ -499,13 +442,14 @@ class Layers:
             else:
                 grown += entry - len(old.blob)
             held_of_key[key] = held
-            change(key, old.digest, held.digest)
+            changes.append((key, old.digest, held.digest))
             if old.live_bytes:
                 keys -= 1
                 value_bytes -= len(key) + old.live_bytes
             if live:
                 keys += 1
                 value_bytes += len(key) + live
+        self.tree.change_all(changes)
         self.memtable.order.seal()
         self.memtable.bytes += grown
         self.keys += keys

@@ -8,9 +8,9 @@ few partitions, so a root is made of a thousand slots, where that of a real node
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, Span, leaf_of
+from kvnode.core.values.hashtree import SLOT_LEAVES, Change, HashTree, Span, leaf_of
 
 REMEMBERED_LEAVES_MIN = 256 * SLOT_LEAVES
 """Smaller spans are cheap, and so many that a write could not look through them."""
@@ -44,10 +44,11 @@ class RememberingTree(HashTree):
             known = self._seconds[span] = super().changed(span)
         return known
 
-    def change(self, key: bytes, old: bytes, new: bytes) -> None:
-        """A key went from one digest to another."""
-        super().change(key, old, new)
-        self._forget(leaf_of(key))
+    def change_all(self, changes: Sequence[Change]) -> None:
+        """Keys went from one digest to another."""
+        super().change_all(changes)
+        for key, _, _ in changes:
+            self._forget(leaf_of(key))
 
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
         """Compute a leaf anew. True if it was wrong."""
