@@ -138,7 +138,7 @@ class HashTree:
                 was_first, was_second = _words(hashed.digest())
                 first ^= was_first
                 second ^= was_second
-            flips.append((hash_slot(key), crc32(key) & 63, first, second))
+            flips.append((hash_slot(key), crc32(key) & (SLOT_LEAVES - 1), first, second))
         self._flip(flips)
 
     def _flip(self, flips: list[tuple[int, int, int, int]]) -> None:

@@ -64,6 +64,7 @@ def test_many_keys_that_expire_at_once_leave_room_for_clients() -> None:
     world = started()
     for number in range(150):
         world.wait(world.put(f"k{number}", "v", "n1", mode="strong", ttl_ms=3_000))
+    world.run(2 * config.SWEEP_NOTE_MS)
     for node in world.nodes.values():
         node.node._registering.reaper._earned = 0
         node.disk.commit = (2_000, 2_000)
