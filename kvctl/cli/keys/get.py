@@ -36,7 +36,7 @@ class Reading(NamedTuple):
 def show_values(ctl: Ctl, keys: Sequence[str], how: Reading | None = None) -> None:
     """Print what is under these keys. Raises `NotFound` and `Conflict` after that."""
     how = how or Reading()
-    if how.raw and (how.siblings or ctl.form_given or len(keys) > 1):
+    if how.raw and (how.siblings or ctl.shared.output or len(keys) > 1):
         raise Usage("--raw takes one key, and cannot be used with --siblings or -o")
     if len(keys) == 1:
         show_value(ctl, keys[0], how)
@@ -52,19 +52,21 @@ def show_value(ctl: Ctl, key: str, how: Reading) -> None:
     ctl.heard(item.story, explain=how.explain)
     if item.register and how.mode is None and how.r is None:
         note_strays(ctl, item, how)
-    if ctl.wants_story:
+    # `--raw` goes before a format of the environment or the context.
+    as_object = ctl.wants_story and not how.raw
+    if as_object:
         from kvctl.render.keys import get_view
 
         ctl.show(get_view(item))
     if not item.found:
         raise absent(ctl, item, how)
     if len(item.siblings) > 1 and not how.siblings:
-        raise undecided(item, listed=not ctl.wants_story)
-    if ctl.form == "wide":
+        raise undecided(item, listed=not as_object)
+    if ctl.form == "wide" and not how.raw:
         from kvctl.render.keys import get_view
 
         ctl.show(get_view(item))
-    elif not ctl.wants_story:
+    elif not as_object:
         print_values([printed(ctl, item, value, how) for value in item.siblings], raw=how.raw)
 
 

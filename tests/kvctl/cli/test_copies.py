@@ -145,6 +145,12 @@ def test_put_takes_the_file_dash_for_stdin(node: Node) -> None:
     assert node("get", "p", "--raw") == b"\xff\n"
 
 
+def test_raw_goes_before_the_format_of_the_environment(node: Node) -> None:
+    node("put", "r", "milk")
+    for form in ("table", "wide", "json"):
+        assert node("get", "r", "--raw", KVCTL_OUTPUT=form) == b"milk"
+
+
 def test_an_export_has_what_was_chosen_and_not_what_one_owner_accepted() -> None:
     """Each key's scan shows a proposal that failed. `beside` and `plain` also have a plain value."""
 
