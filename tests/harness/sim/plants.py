@@ -14,7 +14,7 @@ def reads_do_not_complete_what_they_show(patch: pytest.MonkeyPatch) -> None:
     """A majority disagrees, and the newest of it is told as if it were chosen."""
 
     def newest(self: Proposer, sender: NodeId, told: RegisterRead) -> None:
-        one = self._round(told.rid, READ, "register_read")
+        one = self._round(sender, told.rid, READ, "register_read")
         if one is None or not one.poll.agree(sender):
             return
         one.told[sender] = told
