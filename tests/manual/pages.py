@@ -1,4 +1,4 @@
-"""The pages of the manual, and the examples in them.
+"""The pages of the manual, the examples in them, and the commands of kvctl.
 
 An example is a line of a `sh` block, a whole `python` block, or a `toml` block. The comment beside a
 command may say `exit 7` or `prints milk`, which ends at a semicolon. A `toml` block that begins with
@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from functools import cache
+from typing import Any, NamedTuple
 
+from kvctl.cli.line.tree import tree_of
 from tests.harness.source import ROOT
 
 FOR_DEVELOPERS = ("docs/contributing.md",)
@@ -65,3 +67,20 @@ def examples(page: str) -> Iterator[Example]:
                 yield Example(language, command, *comment)
         elif language in ("python", "toml"):
             yield Example(language, block)
+
+
+@cache
+def commands() -> dict[str, Any]:
+    """Every command, by its words. The root has none."""
+
+    def below(words: str, command: Any) -> Iterator[tuple[str, Any]]:
+        yield words, command
+        for name, inner in getattr(command, "commands", {}).items():
+            yield from below(f"{words} {name}".strip(), inner)
+
+    return dict(below("", tree_of()))
+
+
+def flags_in(text: str) -> set[str]:
+    """The words of a text that look like flags."""
+    return set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", text))

@@ -36,6 +36,16 @@ SHORTER = {
     "kvctl simulate": " --jobs 1",
 }
 """What is added to a command, so that the test is quick."""
+PATIENT = re.compile(
+    r"kvctl (?=(put|get|cp|expire|ttl|edit|exists|delete|incr|convert|import"
+    r"|(hints|repair|cluster) (throttle|deliver|drop|pause|resume|waive|clear))\b)(?!.* --via )"
+)
+"""Commands that get 20 s for a request, because the machine may stall for longer than their 2 s."""
+TO_EACH_NODE = re.compile(
+    r" (hints (throttle|deliver|drop)|repair (pause|resume|waive)|cluster throttle|node config"
+    r"|fault (drop|duplicate|reorder|corrupt|skew|full-disk|fail-fsync))\b"
+)
+"""Commands that exit with 6 if a stall delays their connection to a node, and are then given again."""
 SOONER = {"BALLOT_LIFE_MS": 3_000, "BALLOTS_DEAD_MS": 6_000}
 """A wiped node votes again after six seconds. In `make test-all` it takes its twenty."""
 COMMAND_S = 330
@@ -108,11 +118,13 @@ class Reader:
             text,
         )
         text += "".join(more for command, more in SHORTER.items() if text.startswith(command))
+        text = PATIENT.sub("kvctl --timeout 20s ", text)
         return text.replace("/tmp/", f"{Path.cwd()}/")
 
     def _check(self, line: str, code: int, shows: str) -> None:
         """A command that only looks may need a moment, as for a node to be called down."""
         ran = self._run(line)
+        unreached = ran.code == 6 and TO_EACH_NODE.search(line)
 
         def as_told(ran: Ran) -> bool:
             return ran.code == code and bool(re.search(shows, ran.text + ran.errors, re.MULTILINE))
@@ -120,13 +132,13 @@ class Reader:
         if not as_told(ran):
             words = shlex.split(line)
             looks = words[0] == "kvctl" and Action(tuple(words[1:])).read_only
-            assert looks and eventually(lambda: as_told(self._run(line))), (
+            assert (looks or unreached) and eventually(lambda: as_told(self._run(line))), (
                 f"{line}: not exit {code} and {shows!r}, but exit {ran.code}\n{ran.text}{ran.errors}"
             )
 
     def _run(self, line: str) -> Ran:
         env, words = self.kvctl.env, shlex.split(line)
-        if words[0] == "make":  # CI runs these targets, and this test runs inside them
+        if words[0] == "make":  # CI runs `make test`, and test_demos.py the tour of `make demo`
             words = ["make", "-C", str(ROOT), "--dry-run", words[1]]
             return self._process(words)
         for command, (shown, key) in ON_A_TERMINAL.items():

@@ -11,6 +11,7 @@ from tests.manual.pages import TUTORIAL, examples, user_pages
 from tests.manual.reader import Reader
 
 PAGES = [page for page in user_pages() if page != TUTORIAL and any(examples(page))]
+PAGES.sort(key=lambda page: -len(list(examples(page))))  # so that two workers end together
 
 
 @pytest.mark.slow

@@ -7,21 +7,18 @@ from __future__ import annotations
 
 import re
 import tomllib
-from collections.abc import Iterator
-from functools import cache
 from typing import Any
 
 import msgspec
 
 from kvctl import Client
-from kvctl.cli.line.tree import tree_of
 from kvctl.facts.rules import HELP
 from kvnode import __version__
 from kvnode.config import Settings
 from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
-from tests.manual.pages import FENCE, ON_HOSTS, pages, read, user_pages
+from tests.manual.pages import ON_HOSTS, commands, flags_in, pages, read, user_pages
 
 DIARY = re.compile(
     r"\b20\d\d-\d\d-\d\d\b|\b[Bb]efore,|(?<!is )(?<!are )(?<!be )\bused to\b"
@@ -31,27 +28,10 @@ DIARY = re.compile(
 """Dates, what was so once, seeds, and stories of runs."""
 
 
-@cache
-def commands() -> dict[str, Any]:
-    """Every command, by its words. The root has none."""
-
-    def below(words: str, command: Any) -> Iterator[tuple[str, Any]]:
-        yield words, command
-        for name, inner in getattr(command, "commands", {}).items():
-            yield from below(f"{words} {name}".strip(), inner)
-
-    return dict(below("", tree_of()))
-
-
 def flags_of(command: Any) -> list[list[str]]:
     """The spellings of each flag that its help shows."""
     shown = [each for each in command.params if not getattr(each, "hidden", False)]
     return [[*each.opts, *each.secondary_opts] for each in shown if each.opts[0].startswith("-")]
-
-
-def flags_in(text: str) -> set[str]:
-    """The words of a text that look like flags."""
-    return set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", text))
 
 
 def row_of(name: str, page: str) -> str:
@@ -114,33 +94,6 @@ def test_every_method_of_the_client_is_told() -> None:
     """On the page of the Python client."""
     told = set(re.findall(r"\w+", " ".join(re.findall(r"`[^`\n]+`", read("docs/python.md")))))
     assert [name for name in dir(Client) if name[0] != "_" and name not in told] == []
-
-
-def test_no_command_hides_from_the_test_of_examples() -> None:
-    """A block of commands is fenced as `sh`, so it is run."""
-    hidden = []
-    for page in user_pages():
-        text = FENCE.sub(lambda block: "" if block[1] in ("sh", "toml") else block[0], read(page))
-        hidden += [f"{page}: {line}" for line in re.findall(r"(?m)^    \S.*", FENCE.sub("", text))]
-        command = r"(?m)^(?:\$ .*|(?:kvctl|kvnode|redis-cli) [a-z-].*)"
-        for _, block in FENCE.findall(text):
-            hidden += [f"{page}: {line}" for line in re.findall(command, block)]
-    assert not hidden, hidden
-
-
-def test_a_command_inside_a_sentence_exists_with_its_flags() -> None:
-    """Those are not run, because they stand for many or need a broken cluster."""
-    wrong = []
-    for page in (*user_pages(), *ON_HOSTS, "ARCHITECTURE.md", "CHANGELOG.md"):
-        for line in re.findall(r"`kvctl\s([a-z][^`]*)`", FENCE.sub("", read(page))):
-            words = line.split()
-            name = " ".join(words[:2]) if " ".join(words[:2]) in commands() else words[0]
-            command = commands().get(name)
-            known = {flag for flags in flags_of(command) for flag in flags} if command else set()
-            group = hasattr(command, "commands") and len(words) > 1
-            if command is None or group or flags_in(line) - known - {"-h"}:
-                wrong.append(f"{page}: kvctl {line}")
-    assert not wrong, wrong
 
 
 def test_no_page_keeps_a_diary() -> None:

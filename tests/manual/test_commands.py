@@ -1,0 +1,171 @@
+"""Every command that a user's page names is run by a test.
+
+Blocks are run as they stand. A command in a sentence or a table stands for many, such as
+`kvctl get KEY -r 1`: some example must run it, with all the flags that are named.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pytest
+
+from tests.manual.pages import (
+    FENCE,
+    ON_HOSTS,
+    commands,
+    examples,
+    flags_in,
+    read,
+    user_pages,
+)
+
+PROGRAM = r"(?:kvctl|kvnode|redis-cli)"
+CHOSEN_BY_ARGUMENT = ("kvctl demo", "kvctl wait")
+"""Commands whose argument says what is run, so that it is part of their name."""
+RUN_BY_OTHER_TESTS = {
+    "kvctl demo backup": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo lock": "tests/apps/test_contended.py::test_the_demo_of_the_lock_keeps_its_claims",
+    "kvctl demo --dashboard": (
+        "tests/console/test_live.py::test_a_story_is_told_while_the_console_shows_it"
+    ),
+    "kvctl --install-completion": (
+        "tests/releases/test_deprecated.py::test_the_flags_of_completion_write_a_script_that_completes"
+    ),
+}
+"""Commands that take too long for an example, or are deprecated."""
+BLOCKS_ON_HOSTS = {
+    "docs/monitoring.md": {"Scrape three machines"},
+    "docs/deployment.md": {"systemd", "The image", "Compose", "Kubernetes", "Scale"},
+}
+"""The sections whose blocks tests/ops and tests/kube know. tests/hosts takes all of its page."""
+
+
+class Command(NamedTuple):
+    """A command line without its arguments."""
+
+    name: str
+    flags: frozenset[str]
+
+    def covers(self, named: Command) -> bool:
+        """Whether running this is running what is named. A dry run only covers a dry run."""
+        if "--dry-run" in self.flags - named.flags:
+            return False
+        return f"{self.name} ".startswith(f"{named.name} ") and named.flags <= self.flags
+
+
+def parse(line: str) -> Command:
+    """The command of a line that begins with a program. A misspelt subcommand stays in its name."""
+    program, *words = line.split()
+    name = [program]
+    for word in words:
+        below = commands().get(" ".join(name[1:])) if program == "kvctl" else None
+        goes_on = hasattr(below, "commands") or " ".join(name) in ("kvnode", *CHOSEN_BY_ARGUMENT)
+        if not goes_on or not re.fullmatch(r"[a-z][a-z-]*", word):
+            break
+        name.append(word)
+    return Command(" ".join(name), frozenset(flags_in(line)))
+
+
+def run_by_examples() -> list[Command]:
+    """The commands that the examples of this machine run with success."""
+    lines = [
+        each.text
+        for page in user_pages()
+        for each in examples(page)
+        if each.language == "sh" and each.exit == 0
+    ]
+    return [
+        parse(found)
+        for line in lines
+        for found in re.findall(rf"(?<![\w/.]){PROGRAM} [^|;&()]*", re.sub(r"'[^']*'", "X", line))
+    ]
+
+
+def named_in(text: str) -> Iterator[str]:
+    """The commands in backticks. Those of kvctl may lack its name, or be typed into the console."""
+    for span in re.findall(r"`([^`]+)`", FENCE.sub("", text)):
+        first, *rest = span.removeprefix(":").split() or [""]
+        if re.fullmatch(PROGRAM, first) and rest:
+            yield " ".join([first, *rest])
+        elif first and first in commands() and rest:
+            yield " ".join(["kvctl", first, *rest])
+
+
+def not_run(text: str, run: list[Command]) -> list[str]:
+    """The commands that a text names, and that nothing runs."""
+    return [
+        line
+        for line in named_in(text)
+        if line not in RUN_BY_OTHER_TESTS and not any(each.covers(parse(line)) for each in run)
+    ]
+
+
+def test_every_command_in_a_sentence_or_table_is_run() -> None:
+    """Add an example with its flags, where it helps a reader."""
+    run = run_by_examples()
+    every = (*user_pages(), *ON_HOSTS, "CHANGELOG.md")
+    assert [f"{page}: {line}" for page in every for line in not_run(read(page), run)] == []
+
+
+def test_every_command_of_kvctl_is_in_an_example() -> None:
+    """The tables of docs/cli.md name them all."""
+    run = run_by_examples()
+    wanted = [parse(f"kvctl {name}") for name in commands()]
+    assert [named.name for named in wanted if not any(each.covers(named) for each in run)] == []
+
+
+@pytest.mark.parametrize(
+    ("named", "is_run"),
+    [
+        ("kvctl get KEY -r 1", True),
+        ("kvctl fault", True),
+        ("kvctl get KEY -r 1 --raw", False),
+        ("get --siblings", False),
+        (":fault kill n3", False),
+        ("kvctl fault wipes", False),
+        ("kvctl down", False),
+        ("kvctl demo hints", False),
+        ("kvnode start", False),
+        ("redis-cli -c", False),
+    ],
+)
+def test_only_the_same_command_with_all_named_flags_counts(named: str, *, is_run: bool) -> None:
+    """Neither flags of several examples, nor a dry run, nor another story."""
+    lines = "get k -r all", "get k --raw", "fault wipe n1", "down --dry-run", "demo quorum"
+    run = [*(parse(f"kvctl {line}") for line in lines), parse("kvnode run"), parse("redis-cli x")]
+    assert (not not_run(f"Use `{named}`.", run)) == is_run
+
+
+def test_the_other_tests_exist_and_name_their_command() -> None:
+    """So that the list of exceptions does not outlive them."""
+    for line, test in RUN_BY_OTHER_TESTS.items():
+        file, name = test.split("::")
+        assert f"def {name}(" in read(file) and line.split()[-1] in read(file), test
+
+
+def test_every_target_that_a_page_names_is_in_the_makefile() -> None:
+    """These are suites and benchmarks, which no test can run inside itself."""
+    rules = re.findall(r"(?m)^([a-z][a-z -]*):", read("Makefile"))
+    text = "".join(map(read, (*user_pages(), *ON_HOSTS)))
+    assert set(re.findall(r"`make\s([a-z-]+)", text)) - set(" ".join(rules).split()) == set()
+
+
+def test_no_command_hides_from_the_tests_of_examples() -> None:
+    """A block of commands is fenced as `sh`, in a section that a test follows."""
+    hidden = []
+    for page in (*user_pages(), *ON_HOSTS):
+        indented = re.findall(r"(?m)^(?:    \S| +```|~~~).*", FENCE.sub("", read(page)))
+        hidden += [f"{page}: {line}" for line in indented]
+        for language, block in FENCE.findall(read(page)):
+            assert language in ("sh", "python", "toml", "text"), f"{page}: {block}"
+            assert language != "python" or page not in ON_HOSTS, f"{page}: {block}"
+            if language == "text":
+                lines = re.findall(rf"(?m)^\s*(?:\$ |(?:{PROGRAM}|make) [a-z-]).*", block)
+                hidden += [f"{page}: {line}" for line in lines]
+    for page, known in BLOCKS_ON_HOSTS.items():
+        sections = re.split(r"(?m)^##+ ", read(page))
+        assert {text.partition("\n")[0] for text in sections if "```sh" in text} == known, page
+    assert not hidden, hidden
