@@ -19,7 +19,7 @@ SCRIPT_REPLY_BYTES_MAX, SCRIPT_REPLY_ITEMS_MAX = 8 * 1024 * 1024, 100_000
 """The strings of a script's reply together, and its elements. A larger reply is an error."""
 
 SCRIPT_DEPTH_MAX = 100
-"""How deep the tables of a reply, or of `cjson`, may be nested. Deeper ones are an error."""
+"""How deep the tables of a reply, `cjson` or `cmsgpack` may be nested. Deeper ones are an error."""
 
 SCRIPTS_KEPT, SCRIPTS_KEPT_BYTES = 2_000, 8 * 1024 * 1024
 """Scripts that a node knows by their SHA-1. Those that were not used for longest become NOSCRIPT."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import hiredis
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -121,7 +122,7 @@ def test_time_is_that_of_the_node(ask) -> None:
 GLOBALS = """
     _G _VERSION ARGV KEYS assert bit cjson collectgarbage coroutine error gcinfo getmetatable ipairs
     loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string table
-    tonumber tostring type unpack xpcall
+    tonumber tostring type unpack xpcall cmsgpack struct
 """
 
 
@@ -144,6 +145,8 @@ def test_the_documented_globals_are_there_and_none_is_an_object_of_python(ask) -
     for call in (
         "cjson.encode()",
         "bit.bor({})",
+        "cmsgpack.unpack({})",
+        "struct.pack('i', 0 / 0)",
         "redis.sha1hex(1, 2)",
         "cjson.encode_max_depth({})",
     ):
@@ -210,6 +213,17 @@ def test_json_survives_a_script(document, escaped) -> None:
     )
 
 
+@given(documents.filter(lambda document: "None" not in repr(document)))
+def test_messagepack_survives_a_script(document) -> None:
+    """Lua has no nil in a table, and one empty table."""
+    script = "return cjson.encode(cmsgpack.unpack(cmsgpack.pack(cmsgpack.unpack(ARGV[1]))))"
+    assert json.loads(Session()("EVAL", script, 0, msgspec.msgpack.encode(document))) == document
+
+
+def test_messagepack_that_is_nested_too_deeply_is_an_error(ask) -> None:
+    assert "too many nested" in ask("EVAL", "return cmsgpack.unpack(ARGV[1])", 0, b"\x91" * 5_000)
+
+
 def test_any_text_is_json_or_an_error_and_any_call_has_a_reply() -> None:
     fuzz(2_000, seed=1)
 
@@ -258,6 +272,22 @@ return cjson.decode('{"a": [1.5, "\\u00e9", null]}').a[2]
 return {cjson.decode('[null]')[1] == cjson.null, (pcall(cjson.decode, '{')), (pcall(cjson.encode, type))}
 return {bit.band(-1, 255), bit.lshift(1, 31), bit.rshift(-1, 28), bit.arshift(-256, 4), bit.tohex(255, -4)}
 return {bit.rol(0x80000001, 1), bit.ror(3, 1), bit.bswap(1), bit.bnot(0), bit.bxor(5, 1), bit.tobit(2^32 + 1)}
+return cmsgpack.pack(0, 127, 128, -32, -33, 65536, -2^31 - 1, 2^53, 2^63, 0.5, 0.1, 1e300, 1 / 0, true, nil, type)
+return cmsgpack.pack('\255', ('x'):rep(32), ('x'):rep(256), {}, {1, {2}}, {[2] = 1}, {a = false}, {[true] = 1})
+local t = {} for i = 1, 16 do t[i] = i end t[1] = t return cmsgpack.pack(t)
+return {cmsgpack.unpack(cmsgpack.pack(-1, -200, 2^40, '\255\0', {1, {'a'}}, true, ('x'):rep(300)))}
+local t = cmsgpack.unpack(cmsgpack.pack({a = 0.1, __b__ = {c = 2}})) return {tostring(t.a), t.__b__.c}
+return {select('#', cmsgpack.unpack('\192\1\192')), select('#', cmsgpack.unpack('')), #cmsgpack.unpack('\146\1\2')}
+return {{cmsgpack.unpack_one('\1\2\3')}, {cmsgpack.unpack_one('\1\2\3', 2)}, {cmsgpack.unpack_limit('\1\2\3', 2)}}
+return {(pcall(cmsgpack.pack)), (pcall(cmsgpack.unpack, '\146\1')), (pcall(cmsgpack.unpack, '\196\0'))}
+return {(pcall(cmsgpack.unpack, '\129\192\1')), (pcall(cmsgpack.unpack_one, '\1', 2))}
+return struct.pack('Bc0Lc0 >hi3I16 <fd sxc2', 2, 'id', '5', 12345, -2, -3.9, -1, 0.1, 0.1, 'a', 'xyz')
+return {struct.unpack('Bc0I', struct.pack('Bc0I', 2, 'id', 7))}
+return {struct.unpack('>bHi3 s x c2 <l d', struct.pack('x >bHi3 s x c2 <l d', -1, -1, -5, 'a', 'bc', -2^40, 3), 2)}
+return {struct.pack('!4 b d b h', 1, 2, 3, 4), struct.size('!b d b i3 c3 T'), struct.unpack('!2 b h', 'abcd')}
+return {(pcall(struct.unpack, 'I', 'abc')), (pcall(struct.unpack, 's', 'a')), (pcall(struct.unpack, 'c0', 'a'))}
+return {(pcall(struct.pack, 'q', 1)), (pcall(struct.pack, 'c2', 'a')), (pcall(struct.pack, 'ii', 1))}
+return {(pcall(struct.size, 's')), (pcall(struct.size, '!3')), (pcall(struct.size, 'i33'))}
 """.strip().splitlines()
 
 

@@ -5,4 +5,5 @@ child.py         the child's program, and the limits that the system enforces
 interpreter.py   a job's steps, each script in the sandbox
 sandbox.lua      the globals that a script can reach
 values.py        between Lua's values and replies; `cjson` and `bit`
+binary.py        `cmsgpack` and `struct`
 """

@@ -23,6 +23,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.scripts.calls import ScriptKeys
 from kvnode.fronts.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of
 from kvnode.protocol.transactions import SCRIPT, KeyStep
+from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
 from kvnode.shell.lua.values import BIT, Cjson, LuaMisuse, ReplyReader, line_of, text_of, to_lua
 
 NO_COMMAND = b"ERR Please specify at least one argument for this redis lib call"
@@ -107,6 +108,8 @@ class Interpreter:
             for name, functions in (
                 (b"redis", redis),
                 (b"cjson", self._cjson.functions()),
+                (b"cmsgpack", Cmsgpack(lua).functions()),
+                (b"struct", LuaStruct(lua).functions()),
                 (b"bit", BIT),
             )
         }

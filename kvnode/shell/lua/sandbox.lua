@@ -7,7 +7,7 @@ local py_call, py_call_packed, py_libraries, seed = ...
 
 local error, pcall, xpcall, type, pairs, tostring = error, pcall, xpcall, type, pairs, tostring
 local rawget, rawset, setmetatable, setfenv = rawget, rawset, setmetatable, setfenv
-local loadstring, collectgarbage, getinfo = loadstring, collectgarbage, debug.getinfo
+local loadstring, collectgarbage, getinfo, unpack = loadstring, collectgarbage, debug.getinfo, unpack
 local byte, find, gsub, insert = string.byte, string.find, string.gsub, table.insert
 
 local READ_ONLY = "Attempt to modify a readonly table"
@@ -33,9 +33,11 @@ end
 
 local function library(functions, fields)
   for name, py_function in pairs(functions) do
+    local several = find(name, "^unpack")  -- these return a table of their results
     fields[name] = function(...)
       local returned, value, problem = pcall(py_function, ...)
       if not returned or problem then error(problem or "bad argument to '" .. name .. "'", 2) end
+      if several then return unpack(value, 1, value.n) end
       return value
     end
   end
@@ -125,6 +127,8 @@ globals.string, globals.table = freeze(string), freeze(table)
 globals.math, globals.coroutine = freeze(math), freeze(coroutine)
 globals.redis = library(py_libraries.redis, redis)
 globals.cjson = library(py_libraries.cjson, {null = null})
+globals.cmsgpack = library(py_libraries.cmsgpack, {})
+globals.struct = library(py_libraries.struct, {})
 globals.bit = library(py_libraries.bit, {})
 getmetatable("").__metatable = NOTHING
 math.randomseed(seed)

@@ -1,4 +1,4 @@
-"""Random text to `cjson`, and random words to `redis.call`: each gets a reply, and leaves valid values.
+"""Random input to `cjson`, `cmsgpack`, `struct` and `redis.call`: each gets a reply, and leaves valid values.
 
 python -m tests.harness.fronts.scriptfuzz [ROUNDS] [SEED]
 """
@@ -17,6 +17,13 @@ from tests.harness.fronts.lua import evaluate
 
 JSON = rb'[ ] { } " : , 1e999 -1 \ud800 \u00e9 null "a"'.split() + [b"\xff", b"[" * 2_000]  # noqa: RUF005
 WORDS = b"a a a b b 0 1 1 2 -1 -9 1.5 inf (1 [a - + LEFT MIN COUNT LIMIT REV WEIGHTS NX".split()
+PACKED = b"\x00\x01\x7f\x81\x82\x91\x92\xa1\xc0\xc1\xc3\xca\xcb\xcf\xd0\xd9\xdc\xdd\xdf\xff"
+FORMAT = b"<>! xbBhHlLTiIcsfd0139q\xff"
+DECODERS = (
+    b"return cmsgpack.pack(cmsgpack.unpack(ARGV[1]))",
+    b"return struct.pack(ARGV[2], struct.unpack(ARGV[2], ARGV[1]))",
+    b"return struct.size(ARGV[2])",
+)
 SIGNS_OF_A_BUG = ("bad argument to", "not enough memory", "MB of memory")
 """What a script is told if a function of Python raises."""
 
@@ -28,6 +35,12 @@ def fuzz(rounds: int, seed: int) -> None:
         if draw.randrange(4):
             script = b"return redis.call(unpack(ARGV))"
             argv = [draw.choice(names), *draw.choices(WORDS, k=draw.randint(0, 5))]
+        elif draw.randrange(2):
+            script = draw.choice(DECODERS)
+            argv = [
+                bytes(draw.choices(of, k=draw.randint(0, n)))
+                for of, n in ((PACKED, 20), (FORMAT, 5))
+            ]
         else:
             script = b"return cjson.encode(cjson.decode(ARGV[1]))"
             argv = [b"".join(draw.choices(JSON, k=draw.randint(0, 6)))]
