@@ -90,6 +90,9 @@ PATTERNS_KEPT = 64
 WALK_KEYS = 1_000
 """Keys that KEYS and DBSIZE ask the node for at a time."""
 
+CACHEDUMP_BYTES_MAX = 2 * 1024 * 1024
+"""Longest reply to `stats cachedump`, as in memcached. Further keys are left out."""
+
 CENSUS_PAGES, CENSUS_REST = 10, 10
 """Pages of `WALK_KEYS` that a plain INFO counts, and how many times as long the node then rests."""
 

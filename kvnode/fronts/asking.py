@@ -66,8 +66,8 @@ class Walk(NamedTuple):
     """Give the keys in random order."""
     ends_alive: bool = False
     """End the page with a key that has a value, if there is one: a tombstone may soon be gone."""
-    expiries: bool = False
-    """Give each key as a pair, with the time at which it expires."""
+    details: bool = False
+    """Give each key with the time at which it expires, and the size of its value."""
 
 
 class Ask(NamedTuple):

@@ -40,7 +40,7 @@ class Count(Struct):
         """A page of keys, each with its expiry."""
         for row in found:
             match row:
-                case (bytes(key), int(expires_at)):
+                case (bytes(key), int(expires_at), _):
                     size = self.sizes.setdefault(split_key(key)[0], DatabaseSize())
                     size.keys += 1
                     size.expiring += expires_at > 0
@@ -94,7 +94,7 @@ class Census:
             self._rest = now, now if small else now + config.CENSUS_REST * (now - since)
             return ask
 
-        return Then(Walk(STORED, count.after, most=config.WALK_KEYS, expiries=True), take)
+        return Then(Walk(STORED, count.after, most=config.WALK_KEYS, details=True), take)
 
     def rows(self) -> dict[str, str]:
         """The lines of the section."""

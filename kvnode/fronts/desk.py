@@ -52,8 +52,13 @@ Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 ToNode: TypeAlias = m.Get | m.Put | m.Transact | m.Scan | m.Explain
 
 
+LOOKUPS = {name for name in READS if name.isupper() and name != b"OBJECT"}
+LOOKUPS |= {b"GETEX", b"GETDEL", b"GETSET"}
+"""The Redis commands that count as a hit or a miss."""
+
+
 class Lookups(Struct):
-    """How many keys of GET and MGET had a value, and how many had none."""
+    """How many reads of a key found something, and how many did not."""
 
     hits: int = 0
     misses: int = 0
@@ -61,11 +66,19 @@ class Lookups(Struct):
     def count(self, runs: Sequence[Run], replies: Reply) -> None:
         """Count the replies to runs that were asked together."""
         if type(replies) is tuple:
-            found = [
-                type(r) for run, r in zip(runs, replies, strict=False) if run.function == b"GET"
-            ]
-            self.hits += found.count(bytes)
-            self.misses += found.count(type(None))
+            for run, reply in zip(runs, replies, strict=False):
+                if run.function in LOOKUPS:
+                    self.count_one(run, reply)
+
+    def count_one(self, run: Run, reply: Reply) -> None:
+        """Count one of `LOOKUPS`. It has missed if it answers as it would without the key."""
+        if type(reply) is Problem:
+            return
+        absent = None if run.function == b"GET" else apply(run.function, run.args, EMPTY, 0).reply
+        if reply == absent:
+            self.misses += 1
+        else:
+            self.hits += 1
 
 
 class Errand(Struct, frozen=True, gc=False):
@@ -143,9 +156,8 @@ class Desk:
             reply = as_newest(question, message.record, wall)
         if type(question) is Together:
             self._lookups.count(question.runs, reply)
-        elif type(question) is Run and question.function == b"GET":
-            self._lookups.hits += type(reply) is bytes
-            self._lookups.misses += reply is None
+        elif type(question) is Run and question.function in LOOKUPS:
+            self._lookups.count_one(question, reply)
         return reply
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
@@ -326,7 +338,8 @@ class Desk:
             kind = apply(b"TYPE", (), content, wall).reply if walk.kind else None
             wanted = not walk.kind or getattr(kind, "text", "").encode() == walk.kind
             if wanted and content.value is not None and matches(walk.pattern, row.key):
-                found.append((row.key, content.expires_at) if walk.expiries else row.key)
+                details = row.key, content.expires_at, len(content.value)
+                found.append(details if walk.details else row.key)
         if walk.shuffled:
             self._rng.shuffle(found)
         return (last if told.more else b"", tuple(found))

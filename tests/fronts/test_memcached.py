@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.core.functions import Content, Pairs, Problem
+from kvnode.core.functions import Content, Pairs, Problem, apply
 from kvnode.core.functions.content import too_large
 from kvnode.core.functions.memcached import LEASED, STALE
 from kvnode.core.functions.stored import content_of, meta_of
@@ -245,3 +245,24 @@ def test_stats_count_what_all_clients_of_a_node_were_answered() -> None:
     assert send(b"stats detail dump\r\n") == b"PREFIX a get 3 hit 2 set 2 del 0\r\nEND\r\n"
     assert send(b"stats reset\r\nstats slabs\r\nstats x\r\n") == b"RESET\r\nEND\r\nERROR\r\n"
     assert counted() == {}
+
+
+def test_cachedump_lists_the_keys_that_a_client_can_ask_for(monkeypatch) -> None:
+    """Page by page, up to its limits, and without those that only a Redis client can use."""
+    monkeypatch.setattr(config, "WALK_KEYS", 2)
+    node = OneDict()
+
+    def send(data: bytes) -> bytes:
+        return node.serve(MemcachedConnection(1), data)
+
+    send(b"set a 0 0 2\r\nxy\r\nset z 0 60 1\r\nx\r\n")
+    node.contents |= {key: Content(b"v") for key in (b"b c", b"d\r\nEND", b"e" * 251)}
+    node.contents[b"hash"] = apply(b"HSET", (b"f", b"v"), Content(None), 0).content
+    first, second = b"ITEM a [2 b; 0 s]\r\n", b"ITEM z [1 b; 1800000060 s]\r\n"
+    assert send(b"stats cachedump 1 0\r\n") == first + second + b"END\r\n"
+    assert send(b"stats cachedump 1 1\r\n") == first + b"END\r\n"
+    assert send(b"stats cachedump 0 0\r\nstats cachedump 63 0\r\n") == b"END\r\n" * 2
+    for words in (b"64 0", b"1", b"x 0"):
+        assert send(b"stats cachedump %b\r\n" % words).startswith(b"CLIENT_ERROR")
+    monkeypatch.setattr(config, "CACHEDUMP_BYTES_MAX", len(first + second) - 1)
+    assert send(b"stats cachedump 1 0\r\n") == first + b"END\r\n"

@@ -424,7 +424,7 @@ def test_a_plain_info_counts_many_keys_in_parts_and_rests_between_them() -> None
                 return read
             now[0] += 10
             last = int(question.after or 0) + 1
-            rows = (b"k", 0), (stored_key(2, b"k"), 5_000)
+            rows = (b"k", 0, 1), (stored_key(2, b"k"), 5_000, 1)
             connection.answer(number, (b"%d" % last if last < pages else b"", rows))
         raise AssertionError
 

@@ -124,8 +124,11 @@ def test_info_counts_what_there_is(doors: dict[str, int]) -> None:
         assert 90_000_000 < size["avg_ttl"] <= 100_001_000
         client.config_resetstat()
         assert (client.get("a"), client.mget("a", "x", "y")) == (b"1", [b"1", None, None])
+        client.hset("h", "f", "v")
+        assert (client.hget("h", "f"), client.hgetall("x"), client.ttl("x")) == (b"v", {}, -2)
+        assert client.exists("h", "x") == 1
         stats = client.info("stats")
-        assert (stats["keyspace_hits"], stats["keyspace_misses"]) == (2, 2)
+        assert (stats["keyspace_hits"], stats["keyspace_misses"]) == (4, 5)
         assert (client.memory_usage("c"), client.client_info()["db"]) == (2, 9)
 
 

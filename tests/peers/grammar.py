@@ -42,6 +42,10 @@ POOLS = {
     "score": _words("0 1 1 2 -1 1.5 -0.25 3e2 inf -inf +inf nan x 0x10"),
     "bound": _words("-inf +inf -inf +inf 0 1 (1 2 (2 1.5 (-inf x (x nan"),
     "lex": _words("- + - + [a (a [c (c [ ( x"),
+    "field": _words("u1 u4 u8 u63 i1 i5 i8 i16 i64 u64 i0 x"),
+    "bit": _words("0 0 1 7 13 #0 #1 #3 -1 #x"),
+    "amount": _words("0 1 -1 7 200 -200 70000 4611686018427387904 x"),
+    "over": _words("WRAP SAT sat FAIL FAIL x"),
     "end": _words("LEFT RIGHT left right up"),
 }
 GRAMMAR = """
@@ -52,6 +56,8 @@ GETEX k [EX s|PX s|EXAT at|PXAT atms|PERSIST]; INCRBY k int; DECRBY k int; INCRB
 MGET k [k] [k]; MSET k text [k text] [k text]; MSETNX k text [k text]
 LCS k k [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN] [MINMATCHLEN n]
 SETBIT k n (0|1|n); GETBIT k n; BITCOUNT k [n n|n n BIT|n n byte]; BITPOS k (0|1|n) [n|n n|n n BIT]
+BITFIELD k [OVERFLOW over] (GET field bit|SET field bit amount|INCRBY field bit amount) [INCRBY field bit n]
+BITFIELD_RO k [GET field bit] [GET field bit|SET field bit n]
 
 DEL k [k] [k]; UNLINK k [k]; EXISTS k [k] [k]; TOUCH k [k]; TYPE k; RENAME k k; RENAMENX k k
 COPY k k [DB db] [REPLACE]; MOVE k db; SELECT db; KEYS glob; DBSIZE; FLUSHDB [SYNC|ASYNC]

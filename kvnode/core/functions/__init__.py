@@ -8,7 +8,7 @@ comes back decided by consensus. docs/redis.md and docs/memcached.md have the me
 
     content.py    `Content`, `Outcome` and `Reply`, and the frame around every function. Read this first
     strings.py    GET, SET, APPEND, INCR and their relatives
-    bits.py       SETBIT, GETBIT, BITCOUNT, BITPOS
+    bits.py       SETBIT, GETBIT, BITCOUNT, BITPOS, BITFIELD
     expiry.py     EXPIRE, TTL, PERSIST, and the options that set a time to live
     keys.py       DEL, EXISTS, TYPE, OBJECT
     hashes.py     HSET, HGET and their relatives: a hash is one value

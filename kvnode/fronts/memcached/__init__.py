@@ -6,4 +6,5 @@ meta.py         the meta commands
 packets.py      the binary protocol: bytes to packets, and back
 binary.py       the commands of the binary protocol
 tally.py        what memcached clients have done, for `stats`
+dump.py         `stats cachedump`: the list of keys
 """

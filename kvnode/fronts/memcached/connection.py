@@ -30,6 +30,7 @@ from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.databases import in_database
 from kvnode.fronts.memcached import binary
 from kvnode.fronts.memcached.binary import ON_KEYS, OPCODES, Opcode
+from kvnode.fronts.memcached.dump import cachedump
 from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
 from kvnode.fronts.memcached.tally import Tally
@@ -96,7 +97,9 @@ class MemcachedConnection(Connection):
 
     def _accept_line(self, line: CommandLine) -> None:
         """The only way in for lines: `guarded.py` checks them here."""
-        if line.words[:1] == [b"stats"]:
+        if line.words[:2] == [b"stats", b"cachedump"]:
+            self._pipeline.add(cachedump(line.words[2:]), show)
+        elif line.words[:1] == [b"stats"]:
             self._pipeline.add(self._stats(tuple(line.words[1:])), show)
         elif line.words[:1] == [b"flush_all"]:
             self._pipeline.add(*_read(line))

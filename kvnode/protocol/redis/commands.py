@@ -69,6 +69,8 @@ setbit        4 write          1  1 1 bitmap      Sets a bit and returns the old
 getbit        3 readonly,fast  1  1 1 bitmap      One bit of a value
 bitcount     -2 readonly       1  1 1 bitmap      Counts the bits that are set
 bitpos       -3 readonly       1  1 1 bitmap      Finds the first bit that is 0 or 1
+bitfield     -2 write          1  1 1 bitmap      Reads and changes integers of any width in a value
+bitfield_ro  -2 readonly,fast  1  1 1 bitmap      Reads integers of any width in a value
 del          -2 write          1 -1 1 generic     Deletes keys
 unlink       -2 write,fast     1 -1 1 generic     Deletes keys
 exists       -2 readonly,fast  1 -1 1 generic     Counts the keys that have a value

@@ -75,6 +75,12 @@ REPLIES = [
     ("INCRBYFLOAT 0.2", Content(b"0.1"), Outcome(b"0.3", Content(b"0.3"))),
     ("INCRBYFLOAT 1e-17", Content(b"1"), Outcome(b"1.00000000000000001", Content(b"1.00000000000000001"))),
     ("INCRBYFLOAT 200", Content(b"5.0e3"), Outcome(b"5200", Content(b"5200"))),
+    # A field of bits wraps, stops at its end or stays, and the value grows in any case.
+    ("BITFIELD INCRBY u4 #1 17 GET i4 4", Content(b"\x17"), Outcome((8, -8), Content(b"\x18"))),
+    ("BITFIELD OVERFLOW SAT SET i8 4 -200", Content(b"\xff"), Outcome((-16,), Content(b"\xf8\0"))),
+    ("BITFIELD OVERFLOW FAIL INCRBY u1 8 2", Content(b"a"), Outcome((None,), Content(b"a\0"))),
+    ("BITFIELD GET u8 100", Content(None), Outcome((0,))),
+    ("BITFIELD_RO SET u8 0 1", GONE, Outcome(Problem("ERR BITFIELD_RO only supports the GET subcommand"))),
     # Limits.
     ("SETRANGE 999999999 x", Content(b"a"), Outcome(TOO_LARGE)),
     ("SETBIT 8000000 1", Content(b"a"), Outcome(Problem("ERR bit offset is not an integer or out of range"))),
@@ -179,6 +185,7 @@ def test_every_other_function_can_write() -> None:
         "- +",
         "AFTER f 1",
         "N30",
+        "SET u8 0 1",
     ]
     wrote = {
         name

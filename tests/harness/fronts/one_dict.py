@@ -56,6 +56,9 @@ class OneDict:
         keys = [key for key in stored if key > after and self._held(stored[key])]
         page = keys[: walk.most]
         found = [k for k in page if matches(walk.pattern, k) and self._is(stored[k], walk.kind)]
+        if walk.details:
+            held = {key: self.contents[stored[key]] for key in found}
+            found = [(key, each.expires_at, len(each.value)) for key, each in held.items()]
         return page[-1] if len(keys) > len(page) else b"", tuple(found)
 
     def _write(self, changes):
