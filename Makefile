@@ -63,7 +63,7 @@ test-kube: setup
 		kubernetes-server kubernetes-client etcd docker-compose python=3.13
 	KUBE_TOOLS='$(KUBE_TOOLS)' $(PYTEST) --timeout 900 -rfsP tests/kube
 
-# Locks, limiters, caches and sessions of others, also with a node killed. Needs npm; PHP and Ruby if they are there.
+# Locks, limiters, caches and sessions of others, also with a node killed. Needs npm; PHP, Ruby and redis_exporter if they are there.
 APPS := $(CURDIR)/.venv/apps
 test-apps: setup
 	$(MAKE) -j 2 .venv/apps/python.done .venv/apps/node.done

@@ -36,5 +36,14 @@ function client($door, $port, $key) {
     equal($redis->zRange("{$key}z", 0, -1, true), ["ann" => 1.5]);
 }
 
+function allKeys($door, $port, $key) {
+    $memcached = new Memcached();
+    $memcached->addServer("127.0.0.1", (int) $port);
+    equal($memcached->setMulti(["{$key}a" => 1, "{$key}b" => 2]), true);
+    middle();
+    equal($memcached->delete("{$key}a"), true);
+    equal(array_values(preg_grep("/^$key/", $memcached->getAllKeys())), ["{$key}b"]);
+}
+
 $name($door, $port, $key);
 fwrite(STDOUT, "done\n");

@@ -12,6 +12,8 @@ PINNED = {
     "js": json.loads((HERE / "package.json").read_text())["dependencies"],
 }
 LANGUAGES = {"py": "Python", "js": "Node.js", "php": "PHP", "rb": "Ruby"}
+WRITTEN_IN = {"redis_exporter": "Go"}
+"""Programs that a function of another language starts."""
 
 
 class Program(NamedTuple):
@@ -28,9 +30,12 @@ class Program(NamedTuple):
     @property
     def row(self) -> str:
         """Its row in the docs."""
-        pinned = PINNED.get(self.language)
-        names = [f"{name} {pinned[name]}" if pinned else name for name in self.packages.split()]
-        return f"| {self.kind} | {', '.join(names)} | {LANGUAGES[self.language]} | {self.uses} |"
+        pinned = PINNED.get(self.language, {})
+        names = [
+            f"{name} {pinned[name]}" if name in pinned else name for name in self.packages.split()
+        ]
+        language = WRITTEN_IN.get(self.packages, LANGUAGES[self.language])
+        return f"| {self.kind} | {', '.join(names)} | {language} | {self.uses} |"
 
 
 TABLE = """
@@ -69,6 +74,9 @@ client   js  memjs            memcached memjs                 memcached's binary
 client   php client           redis     phpredis              `multi`, `eval`, sorted sets
 client   rb  client           redis     redis-rb              `multi`, `eval`, sorted sets
 client   rb  client           memcached Dalli                 binary protocol, with `get_multi` and `cas`
+client   php allKeys          memcached php-memcached         `getAllKeys`
+results  py  celery_results   memcached celery                the result backend on memcached, with a chord
+metrics  py  exporter         redis     redis_exporter        hits, misses and the keys of a database
 """
 PROGRAMS = [
     Program(*(word.replace("+", " ") for word in line.split(maxsplit=5)))

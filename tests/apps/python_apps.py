@@ -5,13 +5,19 @@ Limits are for a day or longer and locks for minutes, so that no stall of the ma
 
 from __future__ import annotations
 
+import shutil
+import subprocess
 import time
+import urllib.request
 from collections.abc import Callable
 from datetime import timedelta
 from typing import NamedTuple
 
 import pytest
 import redis
+
+from tests.conftest import eventually
+from tools.live.procs import free_ports
 
 PAGE = "x" * 20_000
 """Larger than a pair may be by default."""
@@ -301,3 +307,64 @@ def text_client(site: Site) -> None:
     import memcache
 
     memcached_client(site, memcache.Client([site.address], socket_timeout=60))
+
+
+# ---- results and metrics -----------------------------------------------------------------------
+
+
+def celery_results(site: Site) -> None:
+    """The broker is in memory, and the worker a thread."""
+    from celery import Celery, chord
+    from celery.contrib.testing.worker import start_worker
+
+    app = Celery(site.key, broker="memory://", backend=f"cache+{site.url}/")
+    app.conf.broker_transport_options = {"polling_interval": 0.01}
+    app.conf.worker_prefetch_multiplier = 0  # at its limit, the worker would pause for 2 s
+
+    @app.task(name="total", shared=False)
+    def total(numbers: list[int]) -> int:
+        return sum(numbers)
+
+    with start_worker(app, perform_ping_check=False, shutdown_timeout=60):
+        first = total.delay([1, 2])
+        assert first.get(60, interval=0.01) == 3
+        site.middle()
+        assert app.AsyncResult(first.id).result == 3
+        assert chord(total.s([n, n]) for n in range(4))(total.s()).get(60, interval=0.01) == 12
+        first.forget()
+        assert app.AsyncResult(first.id).state == "PENDING"
+
+
+def exporter(site: Site) -> None:
+    if (program := shutil.which("prometheus-redis-exporter")) is None:
+        pytest.skip("prometheus-redis-exporter is not installed")
+    address = f"{site.host}:{free_ports(1)[0]}"
+    client = redis.Redis(site.host, site.port, db=7)
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def scrape() -> dict[str, str]:
+        try:
+            with opener.open(f"http://{address}/metrics", timeout=60) as page:
+                return dict(line.rsplit(" ", 1) for line in page.read().decode().splitlines())
+        except OSError:
+            return {}
+
+    def check(*wanted: int) -> None:
+        """The keys are counted now and then, so their figures may lag."""
+        names = ["up", "keyspace_hits_total", "keyspace_misses_total"]
+        names += ['db_keys{db="db7"}', 'db_keys_expiring{db="db7"}']
+        figures = {f"redis_{name}": str(n) for name, n in zip(names, wanted, strict=True)}
+        assert eventually(lambda: figures.items() <= scrape().items()), (figures, scrape())
+
+    words = [program, "-redis.addr", site.url, "-web.listen-address", address]
+    with subprocess.Popen(words) as process:
+        try:
+            assert client.flushdb() and client.config_resetstat()
+            assert client.set("a", 1) and client.set("b", 2, ex=86_400) and client.hset("h", "f", 3)
+            assert client.mget("a", "b", "none") == [b"1", b"2", None]
+            check(1, 2, 1, 3, 1)
+            site.middle()
+            assert (client.delete("b"), client.get("b"), client.hget("h", "f")) == (1, None, b"3")
+            check(1, 3, 2, 2, 0)
+        finally:
+            process.kill()
