@@ -46,6 +46,7 @@ DECLARED = {
     "a setting that cannot be set": r"SET failed|for CONFIG SET",
     "a figure that INFO does not have": r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat",
     "what a script cannot use": r"not allowed from script|undeclared key",
+    "the time of a script": r"cmsgpack pack/unpack smoke.*processor time",
     "the size of a pair": r"max_pair_bytes",
 }
 """The kinds of failures that docs/redis.md declares -> what their names and messages match."""
