@@ -95,6 +95,7 @@ class Reader:
             if name := re.match(r"# (\S+\.toml)\n", text):
                 Path(name[1]).write_text(text)
         else:
+            text = PATIENT.sub("kvctl --timeout 20s ", text)
             self._check(text, example.exit, shows or re.escape(example.prints))
 
     def close(self) -> None:
@@ -118,7 +119,6 @@ class Reader:
             text,
         )
         text += "".join(more for command, more in SHORTER.items() if text.startswith(command))
-        text = PATIENT.sub("kvctl --timeout 20s ", text)
         return text.replace("/tmp/", f"{Path.cwd()}/")
 
     def _check(self, line: str, code: int, shows: str) -> None:
