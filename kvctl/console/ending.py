@@ -32,11 +32,29 @@ def run_console(app: Console) -> int:
     """Run the console until the user leaves it or a signal ends it. Returns the exit code. Raises
     the exception that ended the console, if one did.
     """
-    with _ended_by_signals(app):
+    with _ended_by_signals(app), _input_ended(app):
         app.run()
     if app.crash is not None:
         raise app.crash
     return app.return_code or 0
+
+
+@contextlib.contextmanager
+def _input_ended(app: Console) -> Iterator[None]:
+    """Leave no thread behind that reads the terminal.
+
+    Textual starts one at every SIGCONT, which a terminal also sends when it is closed. If the
+    console has closed by then, nothing stops that thread, and the process never ends.
+    """
+    before = {number: signal.getsignal(number) for number in (signal.SIGCONT, signal.SIGTSTP)}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        stop = getattr(app._driver, "exit_event", None)
+        if stop is not None:
+            stop.set()
 
 
 @contextlib.contextmanager

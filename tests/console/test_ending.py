@@ -9,12 +9,14 @@ import signal
 import subprocess
 import sys
 import termios
+import threading
 import time
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
-from kvctl.console.ending import GRACE_S, SIGNALS
+from kvctl.console.ending import GRACE_S, SIGNALS, run_console
 from tests.harness.kvctl.pilot import STORY
 
 START_S = 60.0
@@ -181,3 +183,14 @@ def test_ctrl_z_gives_the_shell_back_and_fg_returns_to_the_console(shells: list[
     shell.process.send_signal(signal.SIGCONT)
     shell.read_until(b"overview", START_S)
     assert b"\x1b[?1049h" in shell.seen
+
+
+def test_no_reader_of_the_terminal_outlives_the_console() -> None:
+    """A terminal that is closed while the console quits sends SIGCONT, at which Textual reads again."""
+    driver = SimpleNamespace(exit_event=threading.Event())
+    before = signal.getsignal(signal.SIGCONT)
+    app = SimpleNamespace(_driver=driver, crash=None, return_code=0)
+    app.run = lambda: signal.signal(signal.SIGCONT, lambda *_: driver.exit_event.clear())
+    assert run_console(app) == 0
+    assert signal.getsignal(signal.SIGCONT) is before
+    assert driver.exit_event.is_set()
