@@ -161,6 +161,11 @@ def version_text(version: Version) -> str:
     )
 
 
+def digest_text(digest: bytes) -> str:
+    """The end of a digest. Its beginning is the same for all single versions of one actor."""
+    return digest.hex()[-12:] or "-"
+
+
 def _short(text: str, most: int = 60) -> str:
     return text if len(text) <= most else text[: most - 1] + "…"
 
@@ -185,7 +190,7 @@ def _picture(
     for replica in told.replicas:
         yield (
             f"{show(replica.node)}  {show(state_of(replica, records[replica.node], wall_ms))}  digest "
-            f"{replica.digest.hex()[:12] or '-'}"
+            f"{digest_text(replica.digest)}"
         )
         yield from _versions(records[replica.node] or (), names, wall_ms)
         yield from register_lines(replica.register, ballots)
@@ -194,7 +199,7 @@ def _picture(
     for holder, owner in hints_of(told):
         yield (
             f"{show(holder.node)}  keeps a hint for {show(owner)}  digest "
-            f"{holder.digest.hex()[:12] or '-'}"
+            f"{digest_text(holder.digest)}"
         )
         if holder.node not in records:
             yield from _versions(record_of(holder) or (), names, wall_ms)

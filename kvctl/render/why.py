@@ -342,13 +342,17 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
         text = f"A read with R=1 {_returning(*by_r[0])}."
     else:
         text = "A read fails, even with R=1: no copy can be reached."
+    owners = set(sides[0].owners)
+
+    def source(nodes: tuple[NodeId, ...], results: int) -> str:
+        """Who gives a result: if there are others, or if only the hints of one side make it up."""
+        by_hints = len(sides) > 1 and not owners.issuperset(nodes)
+        return f" from {'+'.join(map(show, nodes))}" if results > 1 or by_hints else ""
+
     evidence = [
         f"R={r}: "
         + (
-            ", or ".join(
-                result + (f" from {'+'.join(map(show, nodes))}" if len(results) > 1 else "")
-                for result, nodes in results.items()
-            )
+            ", or ".join(result + source(nodes, len(results)) for result, nodes in results.items())
             or f"fails: no node reaches {r} {'copies' if r > 1 else 'copy'}"
         )
         for r, results in enumerate(by_r, 1)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kvctl.render.dots import DotNames
 from kvctl.render.explain import explain_view
 from kvctl.render.why import why_view
-from kvnode.core.values.versions import join, live, merge
+from kvnode.core.values.versions import digest_of, join, live, merge
 from kvnode.protocol.messages import Explained, RegisterState, ReplicaState
 from kvnode.protocol.types import Ballot, NodeId, Record, Version, encode_record
 from tests.harness.kvctl.reports import N1, N2, N3, WALL
@@ -76,6 +76,28 @@ def test_no_read_is_foretold_that_needs_both_sides_of_a_split() -> None:
     assert 'R=1: "milk" from n3, or "eggs" from n1' in text
     assert 'R=2: "eggs"\n' in text
     assert "R=3: fails: no node reaches 3 copies" in text
+
+
+def test_a_read_that_only_the_hints_of_one_side_make_up_names_them() -> None:
+    """Without the names it would seem that a read of all owners is stale."""
+    hints = tuple(
+        ReplicaState(node, "present", encode_record((MILK,)), b"d", hints=(owner,))
+        for node, owner in ((N4, N1), (NodeId("n5"), N2))
+    )
+    text = why(side((EGGS,), (EGGS,), None), side(None, None, (MILK,), hints=hints))
+    assert 'R=3: "milk" from n3+n4+n5' in text
+
+
+def test_two_writes_of_one_actor_show_different_digests() -> None:
+    """The digest of a single version begins with its actor."""
+    told = side((EGGS,), (EGGS,), (MILK,))
+    replicas = tuple(
+        replace(replica, digest=digest_of((version,)))
+        for replica, version in zip(told.replicas, (EGGS, EGGS, MILK), strict=True)
+    )
+    text = explain_view(b"k", replace(told, replicas=replicas), 16, WALL).text or ""
+    first, second, third = re.findall(r"digest (\w+)", text)
+    assert first == second != third
 
 
 def test_hints_answer_a_read_whose_owners_are_gone() -> None:
