@@ -187,7 +187,7 @@ class Runner:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
             start_new_session=True,
-            env=os.environ | {"NO_COLOR": "1"},
+            env=os.environ | {"NO_COLOR": "1", "COLUMNS": ""},  # a dialog is not that wide
         )
         self._running.add(process)
         try:

@@ -138,6 +138,8 @@ class LabConsole(Console):
     def _open(self, screen: str) -> None:
         while len(self.screen_stack) > 1:
             self.pop_screen()
+        if isinstance(self.screen, Page):
+            self.screen.reset()
         self.command(screen)
 
     def _show_output(self, line: str, output: list[str]) -> None:

@@ -242,6 +242,11 @@ class Page(Screen[None]):
         for table in self.query(KeyTable):
             table.filter(text)
 
+    def reset(self) -> None:
+        """Remove the filter, as for a page that has just been opened."""
+        if any(table.filter_text for table in self.query(KeyTable)):
+            self.filter("")
+
     def end_prompt(self) -> bool:
         """Close the prompt, or else remove the filter. Returns False when there was neither."""
         prompt = self.query_one(Prompt)

@@ -298,7 +298,7 @@ class Lesson:
             self.score.wrong += 1
             self._note("wrong", f"Not quite: it was {offered[happened]}")
         if step.choices[happened].then.parts:
-            return self._note("say", _reflowed(step.choices[happened].then.filled(lookup)))
+            return self._note("say", _prose(step.choices[happened].then, lookup))
         if any(choice.then.parts for choice in step.choices):
             return self._problem(
                 "The lab did not expect this. If you changed the cluster on the way, that may be "
@@ -327,7 +327,7 @@ class Lesson:
         return FACTS[ref.name].phrase.format(*(self._names.get(arg, arg) for arg in ref.args))
 
     def _text(self, template: Template) -> str:
-        return _reflowed(template.filled(self._lookup()))
+        return _prose(template, self._lookup())
 
     def _note(self, kind: NoteKind, text: str) -> None:
         if text:
@@ -351,6 +351,17 @@ class Lesson:
                 secret=self._secret,
             )
         )
+
+
+def _prose(template: Template, lookup: Lookup) -> str:
+    """A text for the learner. Its counts have separators of thousands."""
+
+    def shown(ref: Reference) -> str:
+        value = lookup(ref)
+        counts = bool(ref.args) and ref.name in ("keys", "hints", "repair")
+        return f"{int(value):,}" if counts and value.isdecimal() else value
+
+    return _reflowed(template.filled(shown))
 
 
 def _reflowed(text: str) -> str:

@@ -215,13 +215,16 @@ def tree_lines(
     layout = TreeLayout(pitch, middle, max(0, spare - middle) // 2)
     crossings = _crossings(path.keys)
     spare_rows = height - 2 - 2 * len(path.levels) - len(crossings)
+    flat = spare_rows < 0
+    if flat:  # one row for the roots and for each level, and the keys that fit
+        crossings = crossings[: max(1, height - 1 - len(path.levels))]
     digits = pitch == 3 and spare_rows >= len(path.levels)
     boxed = spare_rows - digits * len(path.levels) >= 2
     stems = spare_rows - digits * len(path.levels) - 2 >= len(path.levels)
-    lines = _root_lines(trace, path, layout, boxed=boxed)
+    lines = _root_lines(trace, path, layout, boxed=boxed, flat=flat)
     at = layout.centre
     for level in path.levels[:step]:
-        lines += _level_lines(level, layout, at, digits=digits)
+        lines += _level_lines(level, layout, at, digits=digits)[flat:]
         if level.followed is not None:
             at = layout.columns(len(level.ours))[level.followed]
             stem = [(" " * at, "plain"), ("┃", "warn")]
@@ -233,7 +236,7 @@ def tree_lines(
 
 
 def _root_lines(
-    trace: ExchangeTrace, path: TreePath, layout: TreeLayout, *, boxed: bool
+    trace: ExchangeTrace, path: TreePath, layout: TreeLayout, *, boxed: bool, flat: bool
 ) -> list[TonedLine]:
     roots = [trace.root, trace.root]
     if path.levels:
@@ -243,6 +246,11 @@ def _root_lines(
     texts = [f"{root.hex()[:7] if any(root) else 'no keys':^7}" for root in roots]
     names = [layout.centred(show(node), "head") for node in (trace.node, trace.peer)]
     verdict = ("roots differ" if path.levels else "roots equal", tone)
+    if flat:
+        nodes = (trace.node, trace.peer)
+        named = (f"{_cut(show(n), layout.tree - 8)} {t}" for n, t in zip(nodes, texts, strict=True))
+        left, right = (layout.centred(text, tone) for text in named)
+        return [layout.row(left, verdict, right)]
     left, right = (layout.centred(f"┃ {text} ┃", tone) for text in texts)
     lines = [layout.row(names[0], ("", "plain"), names[1]), layout.row(left, verdict, right)]
     if boxed:

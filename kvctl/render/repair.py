@@ -166,7 +166,8 @@ def partition_view(
         data["exchange"] = trace_json(trace, keys)
         which = "exchange that repaired a key" if trace.keys_repaired else "exchange"
         title = f"the last {which}, at {utc(trace.ended_ms)}:"
-        below = (*below, "", title, "", *trace_text(trace, keys, width))
+        drawn = trace_text(trace, keys, width - 4)  # it fits into a dialog of the console, too
+        below = (*below, "", title, "", *drawn)
     rows = tuple((show(owner), root or "-") for owner, root in roots.items())
     return View(
         "explain.partition", data, Table(("NODE", "ROOT"), rows, below=below), data["owners"]

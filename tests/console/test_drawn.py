@@ -15,10 +15,12 @@ from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
-from kvctl.console.text.exchanges import progress_line
+from kvctl.console.text.exchanges import exchange_lines, progress_line
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
-from kvctl.console.text.ringscene import RingScene
+from kvctl.console.text.ringscene import RingScene, way_line
+from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.tones import COLOURS, Line, text_of, tone_of, width_of
+from kvctl.render.merkle import paths_of
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.reports import ExchangeTrace
 from kvnode.protocol.requests import Change, ChangeKind, Plan
@@ -111,6 +113,47 @@ def test_a_split_has_a_ring_for_each_side_with_its_own_nodes() -> None:
         assert {f"n{i}" for i in range(1, 6) if f" n{i} " in half} == set(side.nodes)
 
 
+def test_a_split_on_one_ring_names_the_side_of_each_node() -> None:
+    """As on the overview, and beside a lesson on a small terminal."""
+    picture = text(ring_lines(scene_of(SPLIT, key=b"price"), RingStyle(36, 17)))
+    for number, side in enumerate(view_of(SPLIT).quorums.sides, 1):
+        assert picture.count(f"side {number}") == len(side.nodes)
+
+
+def test_the_cut_of_a_split_does_not_cross_the_name_of_a_key() -> None:
+    """Wherever on the rings the key is."""
+    for key in (f"price{i}" for i in range(12)):
+        picture = text(ring_lines(scene_of(SPLIT, key=key.encode()), RingStyle(73, 29)))
+        assert picture.count(f" {key} ") == 2
+
+
+def test_a_node_keeps_its_colour_when_another_leaves() -> None:
+    """Otherwise every arc seems to have moved. Names with the same number still differ."""
+    view = cluster_of(4, 16)
+    assert view.ring is not None
+
+    def colours(*names: str) -> list[str]:
+        members = tuple(Member(NodeId(name), "h:1", name) for name in names)
+        return list(map(RingScene(view, replace(view.ring, members=members)).colour, names))
+
+    assert colours("n1", "n3", "n4", "n5") == [COLOURS[i] for i in (0, 2, 3, 4)]
+    assert colours("a1", "b1", "n13", "c") == list(COLOURS[:4])
+
+
+def test_a_fallback_names_its_owner_only_if_one_is_out() -> None:
+    """With two out, the coordinator decides who keeps which hint."""
+    for down, words in ((1, ["for n1"]), (2, ["stands in"] * 2)):
+        scene = scene_of(cluster_of(5, 16, down), partition=0)
+        assert [stop.words for stop in scene.way(scene.live) if stop.role == "stands in"] == words
+
+
+def test_a_narrow_line_keeps_the_owners_of_a_key() -> None:
+    """The slot and the partition give way."""
+    scene = scene_of(cluster_of(5, 16), key=b"price")
+    assert text([way_line(scene, 80)]).startswith("price → slot 5403 → partition 5 → owners n1")
+    assert text([way_line(scene, 24)]) == "price → owners n1 n2 n3"
+
+
 def test_hints_move_only_while_they_are_delivered() -> None:
     """For a dead node they wait."""
     for moment, pictures in ((KILLED, 1), (DRAINING, 3)):
@@ -166,6 +209,14 @@ async def test_a_key_is_marked_while_it_is_typed_and_the_grid_is_one_key_away(
         assert "n2 against the rest" in screen_text(app)
 
 
+@awaited
+async def test_the_grid_opens_with_its_cursor_in_sight() -> None:
+    """The key `cart` is in the last row, for which 24 lines have no room."""
+    async with opened(CALM, (80, 24)) as (app, pilot):
+        await pilot.press("2", "slash", *"cart", "enter", "v")
+        await until(pilot, lambda: "◂" in screen_text(app))
+
+
 class Planner(Asker):
     """A cluster with a staged plan."""
 
@@ -191,7 +242,7 @@ async def test_a_join_shows_what_will_move_and_then_what_is_left() -> None:
     app = Console(feed, runner=Noted(), asker=Planner(plan))
     async with app.run_test(size=(120, 36)) as pilot:
         await pilot.press("2")
-        await until(pilot, lambda: "a commit moves 3 partitions" in screen_text(app))
+        await until(pilot, lambda: "to move: 3 partitions" in screen_text(app))
         assert "n5 staged" in screen_text(app) and "takes 3" in screen_text(app)
         owners = tuple(moves[0].owners if p == 1 else o for p, o in enumerate(ring.owners))
         sample = replace(view.sample, reports=(*view.sample.reports, report(n5, peers=())))
@@ -199,6 +250,42 @@ async def test_a_join_shows_what_will_move_and_then_what_is_left() -> None:
         await settled(pilot)
         assert "moving 2 partitions" in screen_text(app)
     assert arc_tones(ring_lines(scene_of(feed.view), BIG), 16)[1] == f"{COLOURS[4]}/100"
+
+
+@awaited
+async def test_the_ring_asks_for_the_plan_when_it_is_opened_or_reset(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It does not wait for its timer. A reset, as by the next step of a lab, removes the marks."""
+    monkeypatch.setattr("kvctl.console.screens.ring.PLAN_S", 3_600)
+    view = cluster_of(4, 16)
+    assert view.ring is not None
+    after = replace(view.ring, epoch=2, moves=(Move(1, (0, 2, 3)),))
+    plan = Plan("p", 1, (Change(ChangeKind.LEAVE, N2),), after, 1)
+    planner = Planner(plan)
+    app = Console(Still(view), runner=Noted(), asker=planner)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await pilot.press("2", "right")
+        await until(pilot, lambda: "to move" in screen_text(app))
+        planner.plan = replace(plan, changes=())
+        app.screen.reset()
+        await until(pilot, lambda: "to move" not in screen_text(app))
+        assert "owner 1" not in screen_text(app)
+        await pilot.press("3")
+        planner.plan = plan
+        await pilot.press("2")
+        await until(pilot, lambda: "to move" in screen_text(app))
+
+
+@awaited
+async def test_a_dialog_wraps_sentences_and_leaves_tables_alone() -> None:
+    """The output of a command is made for a wider terminal than this."""
+    lines = [("  " + "word " * 18 + "last",), ("KEY  " + "x" * 90,)]
+    async with opened(CALM, (80, 24)) as (app, pilot):
+        await app.push_screen(TextDialog("Output", lines))
+        await settled(pilot)
+        assert "│   word word word word last " in screen_text(app)
+        assert "xxx…" in screen_text(app)
 
 
 @cache
@@ -243,6 +330,18 @@ async def test_an_exchange_is_stepped_through_and_stays_while_others_end(
         assert app.screen.subject().line == f"kvctl explain --partition {milk.partition}"
         await pilot.press("v")
         assert "Running exchanges" in screen_text(app)
+
+
+def test_six_rows_hold_every_level_of_an_exchange_and_its_key() -> None:
+    """That is the room above a lesson at 80x24."""
+    milk, _ = repaired()
+    path = paths_of(milk)[0]
+    (seen,) = with_trace(cluster_of(3, 16), milk).traces
+    rows = text(exchange_lines(seen, path, None, 76, 6)).split("\n")
+    assert len(rows) == 6
+    assert sum("●" in row for row in rows) == len(path.levels)
+    assert all(part in "".join(rows) for part in ("roots differ", " milk ", "hashes compared"))
+    assert "Step 1 of" in text(exchange_lines(seen, path, 0, 76, 6))
 
 
 def test_the_bar_measures_the_repair_against_its_peak() -> None:

@@ -35,7 +35,7 @@ from kvctl.operate.replicas import explain_sides
 from kvctl.output import show, utc
 from kvctl.render.collections import as_json, readable
 from kvctl.render.dots import DotNames, dots_in, seen_by
-from kvctl.render.explain import dot_names, explain_view, record_of, replaced, state_of
+from kvctl.render.explain import digest_text, dot_names, explain_view, record_of, replaced, state_of
 from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines
 from kvctl.render.why import GRAPH, READS, VALUE, Reason, combined, reason_lines, reasons
 from kvnode.protocol import requests as m
@@ -134,7 +134,8 @@ class KeyPage(QuestionPage[KeyDetails]):
             pane.show([((self.answer, "dim"),)])
         else:
             pane.border_subtitle = f"asked {clock(self.answered_ms)}"
-            pane.show(key_lines(self.key, self.answer, self.size.width - 5))
+            low = self.has_class("-low")
+            pane.show(key_lines(self.key, self.answer, self.size.width - 5, low=low))
 
     def subject(self) -> Action:
         """Return the command that explains this key."""
@@ -195,12 +196,14 @@ class KeyPage(QuestionPage[KeyDetails]):
 # ---- drawing ---------------------------------------------------------------------------------
 
 
-def key_lines(key: bytes, details: KeyDetails, width: int) -> list[Line]:
-    """Describe the key: its place in the ring, its replicas, its hints, and what a read returns."""
+def key_lines(key: bytes, details: KeyDetails, width: int, *, low: bool = False) -> list[Line]:
+    """Describe the key: its place in the ring, its replicas, its hints, and what a read returns.
+    On a `low` page the graph of its versions comes first.
+    """
     explained = details.explained
     across = max(10, width - 8)
     at = min(explained.slot * across // SLOTS, across - 1)
-    lines: list[Line] = [
+    place: list[Line] = [
         (
             ("slot ", "dim"),
             f"{explained.slot} of {SLOTS}",
@@ -221,7 +224,8 @@ def key_lines(key: bytes, details: KeyDetails, width: int) -> list[Line]:
         (),
     ]
     why = reasons(key, details.sides or (explained,), details.wall_ms)
-    lines += why_lines([r for r in why if r.topic in (VALUE, GRAPH)], width)
+    value, graph = (why_lines([r for r in why if r.topic == t], width) for t in (VALUE, GRAPH))
+    lines = [*graph, *value, *place] if low else [*place, *value, *graph]
     lines += [sameness(explained), ()]
     names = ballot_names(explained), dot_names(explained)
     each = max(24, min(COLUMN, (width - 2) // max(1, len(explained.replicas))))
@@ -278,7 +282,7 @@ def replica_lines(
     state = state_of(replica, record, wall_ms)
     lines: list[Line] = [
         ((fit(show(replica.node), width), "head"),),
-        ((state, STATE_TONES.get(state, "bad")), (f"  {replica.digest.hex()[:12] or '-'}", "dim")),
+        ((state, STATE_TONES.get(state, "bad")), (f"  {digest_text(replica.digest)}", "dim")),
     ]
     over = replaced(record or ())
     for version in record or ():

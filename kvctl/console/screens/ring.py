@@ -14,7 +14,9 @@ from typing import ClassVar
 from textual import work
 from textual.binding import BindingType
 from textual.containers import Horizontal
+from textual.events import ScreenResume
 from textual.widget import Widget
+from textual.widgets import Input
 
 from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
@@ -62,6 +64,7 @@ INVITE: Line = (
     *(("←→ ", "head"), "partitions   "),
     *(("↑↓ ", "head"), "one node's arcs"),
 )
+INVITE_CELLS = 1 + sum(len(text_of(cell)) for cell in INVITE)
 FIND = Key(
     id="ring_key",
     keys="slash",
@@ -109,6 +112,7 @@ class RingScreen(Page):
         self.query_one("#grid").border_title = "Ring"
         self.query_one("#about").border_title = "Partition"
         self.query_one(Cells).can_focus = False
+        self.query_one(RingDrawing).can_focus = self._side is not None  # for Tab in a lesson
         self._only = self._node = ""
         self._key = b""
         self._marked = False
@@ -116,8 +120,17 @@ class RingScreen(Page):
         self._plan: Plan | None = None
         self._asking = False
         super().on_mount()
-        self._ask_plan()
         self.set_interval(PLAN_S, self._ask_plan)
+
+    def on_screen_resume(self, event: ScreenResume) -> None:
+        """Look for a plan that was staged while another page was on top."""
+        self._ask_plan()
+
+    def reset(self) -> None:
+        """Remove the marks, and look for a plan at once."""
+        self._only, self._key, self._marked, self._node = "", b"", False, ""
+        self._ask_plan()
+        self.renew()
 
     def filter_hint(self) -> str:
         """Return what the prompt asks for in this view."""
@@ -153,7 +166,10 @@ class RingScreen(Page):
         marked = scene.partition is not None
         way.entitle("Key" if self._key else "Partition" if marked else "How to read it")
         way.show(panel_lines(scene, way.size.width))
-        self.query_one("#way-line", Text).show([(" ", *(way_line(scene) if marked else INVITE))])
+        in_lesson = self._side is not None and self._side.has_focus  # which takes ↑ and ↓
+        invite = INVITE[:4] if in_lesson or self.size.width < INVITE_CELLS else INVITE
+        line = way_line(scene, self.size.width - 1) if marked else invite
+        self.query_one("#way-line", Text).show([(" ", *line)])
 
     def _show_grid(self, view: ClusterView) -> None:
         grid, ring = self.query_one(Cells), view.ring
@@ -180,12 +196,15 @@ class RingScreen(Page):
         with suppress(KvError):  # the status lines say when nobody answers
             plan = await self.board.asker.ask(lambda client: client.admin.plan())
         self._asking = False
-        self._plan = plan if plan is not None and plan.changes and not plan.problem else None
+        plan = plan if plan is not None and plan.changes and not plan.problem else None
+        if plan != self._plan:
+            self._plan = plan
+            self.renew()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for the keys of the circle while the grid is shown, or a line is typed."""
         if action in ("find", "turn", "choose", "open"):
-            return self.drawn and self.focused is None
+            return self.drawn and not isinstance(self.focused, Input)
         return super().check_action(action, parameters)
 
     def action_view(self) -> None:
@@ -195,6 +214,7 @@ class RingScreen(Page):
         self.take_focus()
         self.refresh_bindings()
         self.renew()
+        self.call_after_refresh(self.query_one(Cells).show_cursor)
 
     def action_find(self) -> None:
         """Ask for a key."""
@@ -270,8 +290,7 @@ class RingScreen(Page):
         if super().end_prompt():
             return True
         had = bool(self._only or self._key or self._marked or self._node)
-        self._only, self._key, self._marked, self._node = "", b"", False, ""
-        self.renew()
+        self.reset()
         return had
 
     def subject(self) -> Action:

@@ -15,6 +15,8 @@ from kvctl.console.widgets.tones import Line
 from kvctl.output import show
 from kvctl.render.merkle import TreePath, cost_text, counted, step_text, tree_lines
 
+LOW_ROWS = 8
+"""With fewer rows the caption is the step or the cost, not both."""
 NO_TRACE = (
     "No exchange has ended yet. Owners compare the hash trees of their partitions in the background, "
     "and r compares all of them now."
@@ -58,9 +60,13 @@ def exchange_lines(
     number = "" if step is None else f"Step {at + 1} of {path.steps}. "
     said = wrap(number + step_text(seen.trace, path, at), max(20, width))
     caption: list[Line] = [((part.center(width), "plain"),) for part in said]
-    caption.append(((cost_text(seen.trace, seen.keys).center(width), "head"),))
+    cost = cost_text(seen.trace, seen.keys)
+    cost = cost if len(cost) <= width else cost.rpartition(", ")[0]
+    caption.append(((cost.center(width), "head"),))
     # The same room in each step, so that the trees do not change their shape while they grow.
     room = height - (2 if width > 100 else 3)
+    if height < LOW_ROWS:
+        caption, room = caption[-1:] if step is None else caption[:-1], height - 1
     whole = len(tree_lines(seen.trace, path, width, room))
     above: list[Line] = [()] * (max(0, room - whole) // 2)
     lines = [*above, *tree_lines(seen.trace, path, width, room, step)][: height - len(caption)]

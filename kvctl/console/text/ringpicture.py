@@ -8,7 +8,8 @@ letters and shapes say the same. Never: gives the place of a node a meaning: it 
     band      the arcs; dark where the first owner is out of reach
     inside    the nodes, the way of a key, hints on their way, dots for lost quorums
 
-While the network is split, each side has a ring of its own, as that side sees it.
+While the network is split, each side has a ring of its own, as that side sees it. Where there is
+room for one ring only, each node has the number of its side.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from typing import NamedTuple
 
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.text.figures import count
-from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, STANDS_IN, RingScene, Stop
+from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, RingScene, Stop
 from kvctl.console.widgets.tones import Line, fit, width_of
 from kvctl.facts.health import UP, reached, set_bits
 from kvctl.output import show
@@ -97,10 +98,12 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         _band(canvas, scene, circle, colour=style.colour)
         _lost_quorums(canvas, scene, circle, by_side=len(circles) > 1)
         _hints(canvas, scene, circle, style.phase)
-        _way(canvas, scene, circle, way)
+        _way(canvas, scene, circle, way, style.width // len(circles))
         _badges(canvas, scene, circle, style, notes=None if cards else way)
         if cards:
             _cards(canvas, scene, circle, way)
+        elif len(circles) == 1:
+            _side_numbers(canvas, scene, circle)
     if len(circles) > 1:
         _sides(canvas, scene, circles)
     return canvas.lines()
@@ -237,12 +240,14 @@ def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None
             for bead in range(beads):
                 x, y = between(start, end, (bead + phase % PHASES / PHASES) / beads)
                 canvas.text(int(x), int(y // 2), "●", scene.colour(owner))
-        elif scene.partition is None:
+        elif scene.partition is None and not scene.view.quorums.split:
             canvas.line(start, end, "warn/80", every=2)
 
 
-def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) -> None:
-    """Mark the key, and join its place to the nodes that a write goes to."""
+def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop], width: int) -> None:
+    """Mark the key, and join its place to the nodes that a write goes to. The name of the key stays
+    within the `width` that this ring has.
+    """
     if scene.partition is None:
         return
     turn = hash_slot(scene.key) / SLOTS if scene.key else (scene.partition + 0.5) / scene.ring.q
@@ -264,6 +269,8 @@ def _way(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) 
     name = _short(show(scene.key), 14) if scene.key else f"p{scene.partition}"
     x, y = circle.at(turn, circle.radius + 1)
     x += math.sin(turn * math.tau) * (width_of(name) / 2 + 1)
+    leeway = max(0, (width - width_of(name)) // 2 - 3)
+    x = min(max(x, circle.x - leeway), circle.x + leeway) if width < canvas.width else x
     canvas.label((x, min(max(y, 0), 2 * canvas.height - 1)), f" {name} ", "ground on plain")
 
 
@@ -295,6 +302,15 @@ def _badges(
         canvas.label((circle.x, circle.y), f"{rest} more up", "dim", below)
 
 
+def _side_numbers(canvas: Canvas, scene: RingScene, circle: Circle) -> None:
+    """Say above each node on which side of a split it is."""
+    for node in circle.nodes:
+        row = scene.rows.get(node)
+        if row is not None and row.side is not None:
+            text = f"side {row.side}" if len(circle.nodes) < circle.inner * 0.6 else str(row.side)
+            canvas.label(circle.place_of(node), text, "warn" if row.side % 2 else "accent", -1)
+
+
 def _cards(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) -> None:
     """Describe each node beside the ring, in its direction."""
     stops = {stop.node: stop for stop in way}
@@ -322,7 +338,7 @@ def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str
     mark = "●" if node in scene.live else "+" if row is None else "×"
     lines = [[(f"{mark} {name} ", scene.colour(node)), (state, tone)]]
     if stop is not None:
-        words = f"hint {stop.words}" if stop.role == STANDS_IN else stop.words
+        words = stop.phrase("hint")
         lines.append(
             [("◆ " + _short(words, CARD - 3), "dim" if stop.role == FALLBACK else "bright")]
         )
@@ -336,7 +352,8 @@ def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str
     if gains:
         lines.append([(f"  takes {count(gains)}", "accent")])
     if row is not None and row.current is not None:
-        lines.append([(f"  {count(row.current.keys)} keys", "dim")])
+        keys = row.current.keys
+        lines.append([(f"  {count(keys)} key{'s' * (keys != 1)}", "dim")])
     return lines
 
 

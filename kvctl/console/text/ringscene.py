@@ -6,6 +6,7 @@ anything is drawn: that is `ringpicture.py`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from functools import cached_property
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from typing import NamedTuple
 from kvctl.console.model.view import ClusterView
 from kvctl.console.text import cells
 from kvctl.console.text.figures import count
-from kvctl.console.widgets.tones import COLOURS, Line, fit
+from kvctl.console.widgets.tones import COLOURS, Line, fit, text_of, width_of
 from kvctl.facts.health import DOWN, UP
 from kvctl.facts.shape import transfers
 from kvctl.output import show
@@ -36,6 +37,11 @@ class Stop(NamedTuple):
     role: str
     """`owner`; `out` for an owner out of reach; `stands in` for it; `fallback` if not needed."""
     words: str
+
+    def phrase(self, hint: str) -> str:
+        """Its words; after `hint` where they name the owner that it stands in for."""
+        named = self.role == STANDS_IN and self.words != STANDS_IN
+        return f"{hint} {self.words}" if named else self.words
 
 
 class RingScene:
@@ -84,11 +90,20 @@ class RingScene:
         first = list(dict.fromkeys((self.selected, *way, *troubled)))[:NAMED_MAX]
         return sorted(first, key=self.index.__getitem__)
 
+    @cached_property
+    def _colours(self) -> dict[str, str]:
+        """Node -> its colour. Numbered names decide it, so that it stays when another node leaves."""
+        numbers = [re.search(r"[0-9]{1,9}$", node) for node in self.nodes]
+        places = [(int(number[0]) - 1) % DOZEN for number in numbers if number]
+        if len(set(places)) < len(self.nodes):
+            return dict(zip(self.nodes, COLOURS, strict=False))
+        return {node: COLOURS[place] for node, place in zip(self.nodes, places, strict=True)}
+
     def colour(self, node: str) -> str:
         """The tone of a node."""
         if self.large:
             return COLOURS[0] if node == self.selected else "dim"
-        return COLOURS[self.index.get(node, 0)]
+        return self._colours.get(node, COLOURS[0])
 
     def letter(self, node: str) -> str:
         """The letter that stands for a node where there is no colour."""
@@ -130,7 +145,9 @@ class RingScene:
         holders = (*owners, *(node for node in gained if node is not None))
         spare = [node for node in ring.fallbacks(self.partition, holders) if node in reach]
         out = [node for node in owners if node not in reach]
-        stops += [Stop(n, STANDS_IN, f"for {show(o)}") for n, o in zip(spare, out, strict=False)]
+        # With several owners out, it depends on the coordinator who keeps the hint for whom.
+        words = f"for {show(out[0])}" if len(out) == 1 else STANDS_IN
+        stops += [Stop(node, STANDS_IN, words) for node in spare[: len(out)]]
         return stops + [
             Stop(node, FALLBACK, FALLBACK) for node in spare[len(out) :][:FALLBACKS_MAX]
         ]
@@ -153,7 +170,7 @@ def way_lines(scene: RingScene) -> list[Line]:
         (("  ↓ its preference list", "dim"),),
     ]
     for stop in scene.way(scene.live):
-        words = f"keeps a hint {stop.words}" if stop.role == STANDS_IN else stop.words
+        words = stop.phrase("keeps a hint")
         state, tone = scene.state(stop.node)
         lines.append(
             (
@@ -165,21 +182,31 @@ def way_lines(scene: RingScene) -> list[Line]:
     return lines
 
 
-def way_line(scene: RingScene) -> Line:
-    """The same as `way_lines`, in one line."""
+def way_line(scene: RingScene, width: int) -> Line:
+    """The same as `way_lines`, in one line. Where it is narrow, the owners are kept longest."""
     stops = scene.way(scene.live)
     owners = " ".join(show(s.node) for s in stops if s.role in (OWNER, OUT))
     spare = " ".join(show(s.node) for s in stops if s.role in (STANDS_IN, FALLBACK))
-    key = ((show(scene.key), "head"), f" → slot {hash_slot(scene.key)} → ") if scene.key else ()
-    rest = f", then {spare}" if spare else ""
-    return (*key, f"partition {scene.partition} → owners {owners}", (rest, "dim"))
+    key: Line = ((show(scene.key), "head"), " → ") if scene.key else ()
+    slot = f"slot {hash_slot(scene.key)} → " if scene.key else ""
+    partition, nodes = f"partition {scene.partition} → ", f"owners {owners}"
+    rest = (f", then {spare}" if spare else "", "dim")
+    forms: list[Line] = [
+        (*key, slot, partition, nodes, rest),
+        (*key, partition, nodes, rest),
+        (*(key or (partition,)), nodes, rest),
+        (*(key or (partition,)), nodes),
+    ]
+    return next((f for f in forms if width_of("".join(map(text_of, f))) <= width), forms[-1])
 
 
 def title_of(scene: RingScene) -> str:
     """The title of the drawn ring: whose arcs stand out, what moves, and what is lost."""
     parts = [f"{show(scene.selected)} against the rest" if scene.selected else "Ring"]
+    if scene.view.quorums.split:
+        parts.append(f"{len(scene.view.quorums.sides)} sides")
     if scene.takers:
-        verb = "a commit moves" if scene.staged else "moving"
+        verb = "to move:" if scene.staged else "moving"
         parts.append(f"{verb} {count(len(scene.takers))} partitions")
     if scene.view.quorums.lost:
         parts.append(f"{count(scene.view.quorums.lost)} without a quorum")
@@ -206,7 +233,7 @@ def legend_lines(scene: RingScene) -> list[Line]:
         )
     reachable = {held.hints.reachable for held in view.hints if held.hints.count}
     marks += [("⠂⠂", "warn", "hints wait for an owner")] * (
-        False in reachable and not view.quorums.split
+        False in reachable and not view.quorums.split and scene.partition is None
     )
     marks += [("●●", "plain", "hints on their way")] * (True in reachable)
     return [((mark, tone), (f" {words}", "dim")) for mark, tone, words in marks]

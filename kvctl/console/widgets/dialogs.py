@@ -21,7 +21,7 @@ from textual.widgets import Button, Input, Label, Static
 
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.widgets.pane import Pane
-from kvctl.console.widgets.tones import TONE_CLASSES, Line, clean
+from kvctl.console.widgets.tones import TONE_CLASSES, Line, clean, folded
 
 Answer = TypeVar("Answer")
 NAME = 8
@@ -208,6 +208,10 @@ class Confirm(Dialog[bool]):
         self.dismiss(False)
 
 
+WIDE_CELLS = 110
+"""The width of a wide dialog in the style sheet."""
+
+
 class TextDialog(ModalScreen[None]):
     """Shows a text to read."""
 
@@ -227,10 +231,16 @@ class TextDialog(ModalScreen[None]):
         """Fit the dialog to the text."""
         self.query_one("#dialog").border_title = Content(clean(self._title))
         self.query_one("#dialog").border_subtitle = "esc"
+        self.on_resize()
+        self.query_one(Pane).focus()
+
+    def on_resize(self) -> None:
+        """Wrap the sentences to the room that there is."""
+        width = min(self.app.size.width, WIDE_CELLS) - 5  # the frame, the padding, a scroll bar
+        lines = [part for line in self._lines for part in folded(line, width)]
         pane = self.query_one(Pane)
-        pane.show(self._lines)
-        pane.styles.height = min(len(self._lines), max(4, self.app.size.height - 4))
-        pane.focus()
+        pane.show(lines)
+        pane.styles.height = min(len(lines), max(4, self.app.size.height - 4))
 
     def action_close(self) -> None:
         """Close the dialog."""

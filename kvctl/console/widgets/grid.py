@@ -102,7 +102,7 @@ class Cells(Toned, ScrollView, can_focus=True):
         """Which partitions are visible, if not all are."""
         top, rows = round(self.scroll_y), self.scrollable_content_region.height
         last = min((top + rows) * self.across, len(self._cells)) - 1
-        if not self._cells or (not top and last == len(self._cells) - 1):
+        if not self._cells or not rows or (not top and last == len(self._cells) - 1):
             return ""
         below = "▼" if last < len(self._cells) - 1 else ""
         return f"{'▲' if top else ''}{below} {top * self.across}-{last} of "
@@ -126,8 +126,15 @@ class Cells(Toned, ScrollView, can_focus=True):
         self.virtual_size = Size(self.size.width, -(-len(self._cells) // self.across))
 
     def on_resize(self) -> None:
-        """Fit the rows to the new width."""
+        """Fit the rows to the new width, and keep the cursor in sight."""
         self._measure()
+        self.call_after_refresh(self.show_cursor)
+
+    def show_cursor(self) -> None:
+        """Scroll to the row of the cursor."""
+        self.scroll_to_region(
+            Region(0, self.cursor // self.across, 1, 1), animate=False, immediate=True
+        )
 
     def _line_at(self, y: int) -> Strip:
         width, across = self.scrollable_content_region.width, self.across
@@ -164,9 +171,7 @@ class Cells(Toned, ScrollView, can_focus=True):
     def action_to(self, partition: int) -> None:
         """Move the cursor to a partition; -1 is the last one."""
         self.cursor = partition if partition >= 0 else max(0, len(self._cells) - 1)
-        self.scroll_to_region(
-            Region(0, self.cursor // self.across, 1, 1), animate=False, immediate=True
-        )
+        self.show_cursor()
         self.refresh()
         self.post_message(self.PartitionHighlighted(self.cursor))
 

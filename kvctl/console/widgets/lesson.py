@@ -6,6 +6,7 @@ for the prompt that was on the screen. Never: waits for the lesson, which has a 
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Callable, Iterator
 from queue import Empty, SimpleQueue
@@ -31,6 +32,9 @@ RING_COLUMNS = 40
 """The ring needs rows more than columns: it stays beside the pane while each has so many."""
 OUTPUT_LINES = 4
 """How much of a command's output stands in the pane."""
+UNBROKEN = re.compile(r"\d (%|s\b)|R \+ W( > N)?")
+WIDE_GAP = re.compile(r"^(\S+(?: \S+)*) {16,}(\S+(?: \S+)*)$")
+"""A row of two columns that are far apart."""
 TONES = {
     "ask": "head", "command": "accent", "output": "dim", "right": "good", "wrong": "warn",
     "result": "accent", "problem": "bad",
@@ -224,7 +228,10 @@ class LessonPane(Pane):
 
 
 def _wrapped(text: str, width: int, indent: str = "") -> list[str]:
-    return wrap(clean(text), width, subsequent_indent=indent, break_on_hyphens=False)
+    """Wrap a text. A number stays with its unit, and `R + W > N` in one piece."""
+    glued = UNBROKEN.sub(lambda match: match[0].replace(" ", "\0"), clean(text))
+    rows = wrap(glued, width, subsequent_indent=indent, break_on_hyphens=False)
+    return [row.replace("\0", " ") for row in rows]
 
 
 def note_lines(note: Note, width: int, *, airy: bool) -> Iterator[Line]:
@@ -234,7 +241,8 @@ def note_lines(note: Note, width: int, *, airy: bool) -> Iterator[Line]:
         parts = [*parts[: OUTPUT_LINES - 1], f"... {len(parts) - OUTPUT_LINES + 1} more lines"]
     for at, part in enumerate(parts):
         if note.kind == "output":
-            rows = [clean(part)] if "  " in part.removeprefix("ok  ") else _wrapped(part, width - 2)
+            cells = clean(WIDE_GAP.sub(r"\1  \2", part) if len(part) > width - 2 else part)
+            rows = [cells] if "  " in part.removeprefix("ok  ") else _wrapped(part, width - 2)
             yield from (((f"  {row}", "dim" if len(parts) > 1 else "plain"),) for row in rows)
         elif note.kind == "command":
             yield from (((row, tone),) for row in _wrapped(f"$ {part}", width, "    "))

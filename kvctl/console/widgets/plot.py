@@ -203,7 +203,8 @@ class Plot(Toned):
         if share is not None:
             value = low * (top / low) ** share if self._picture.log else top * share
             text = self._form(value)
-            if 0 < share < 1 and text in (self._form(low), self._form(top)):
+            rounded = text.isdigit() and int(text) != value and not self._picture.log
+            if 0 < share < 1 and (rounded or text in (self._form(low), self._form(top))):
                 text = ""
         return [
             Segment(fit(text, AXIS - 1, right=True) + " ", self.tone(DIM)),
@@ -250,7 +251,7 @@ class Plot(Toned):
 
     def _times(self, across: int) -> list[Segment]:
         seconds = max(1, (self._picture.until_ms - self._picture.since_ms) // 1000)
-        left, middle = f"-{_ago(seconds)}", f"-{_ago(seconds // 2)}"
+        left, middle = f"-{_ago(seconds)}", f"-{_ago(seconds // 2)}" * (seconds > 1)
         text = left + middle.rjust(across // 2 - len(left)) + "now".rjust(across - across // 2)
         return [
             Segment(" " * AXIS + "└", self.tone(DIM)),

@@ -233,6 +233,20 @@ def wrapped(line: Line, width: int) -> list[Line]:
     return [((part, tone),) for part in wrap(text, max(8, width))] or [line]
 
 
+def folded(line: Line, width: int) -> list[Line]:
+    """Wrap the last cell of a line that is too long, below its beginning. Rows of tables and of
+    drawings, which have gaps of several blanks, stay as they are.
+    """
+    texts = [text_of(cell) for cell in line]
+    if width_of("".join(texts)) <= width or "  " in texts[-1].strip():
+        return [line]
+    words, tone = texts[-1].lstrip(), tone_of(line[-1])
+    blanks = " " * (len(texts[-1]) - len(words))
+    indent = " " * width_of("".join(texts[:-1])) + blanks
+    first, *rest = wrap(words, max(8, width - len(indent)), break_on_hyphens=False) or [""]
+    return [(*line[:-1], (blanks + first, tone)), *(((indent + part, tone),) for part in rest)]
+
+
 # ---- small pictures in text ------------------------------------------------------------------
 
 BARS = "▁▂▃▄▅▆▇█"

@@ -75,6 +75,26 @@ def test_the_cluster_decides_which_answer_is_right() -> None:
     assert "Two owners are left." not in text
 
 
+def test_a_count_has_separators_in_a_text_and_none_in_a_condition() -> None:
+    """20,000 keys are more than 1000."""
+    lab = parse("""
+about = "A count"
+[[step]]
+title = "Count"
+ask = "Are {keys all} keys many?"
+[[step.choice]]
+text = "Yes"
+when = "{keys all} > 1000"
+[[step.choice]]
+text = "No"
+when = "{keys all} <= 1000"
+""")
+    cluster, learner = Pretend(), Scripted(answering("a"))
+    cluster.facts["keys"] = "20000"
+    assert Lesson(lab, cluster, learner).run().right == 1
+    assert "Are 20,000 keys many?" in learner.transcript
+
+
 def test_an_outcome_that_no_choice_describes_is_not_scored() -> None:
     """The learner is told what was measured."""
     score, text = taken(Pretend(6), answering("a"))
