@@ -127,6 +127,12 @@ def test_the_cut_of_a_split_does_not_cross_the_name_of_a_key() -> None:
         assert picture.count(f" {key} ") == 2
 
 
+def test_no_description_of_a_node_covers_the_name_of_a_key() -> None:
+    """This key lies in the direction of n1."""
+    scene = scene_of(cluster_of(5, 64), key=b"{flight}:12A")
+    assert " {flight}:12A " in text(ring_lines(scene, RingStyle(91, 27)))
+
+
 def test_a_node_keeps_its_colour_when_another_leaves() -> None:
     """Otherwise every arc seems to have moved. Names with the same number still differ."""
     view = cluster_of(4, 16)

@@ -98,11 +98,11 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         _band(canvas, scene, circle, colour=style.colour)
         _lost_quorums(canvas, scene, circle, by_side=len(circles) > 1)
         _hints(canvas, scene, circle, style.phase)
+        if cards:  # first, so that they do not cover the name of the key
+            _cards(canvas, scene, circle, way)
         _way(canvas, scene, circle, way, style.width // len(circles))
         _badges(canvas, scene, circle, style, notes=None if cards else way)
-        if cards:
-            _cards(canvas, scene, circle, way)
-        elif len(circles) == 1:
+        if not cards and len(circles) == 1:
             _side_numbers(canvas, scene, circle)
     if len(circles) > 1:
         _sides(canvas, scene, circles)

@@ -131,10 +131,11 @@ class Cells(Toned, ScrollView, can_focus=True):
         self.call_after_refresh(self.show_cursor)
 
     def show_cursor(self) -> None:
-        """Scroll to the row of the cursor."""
+        """Scroll to the row of the cursor, and have the page say what is in sight."""
         self.scroll_to_region(
             Region(0, self.cursor // self.across, 1, 1), animate=False, immediate=True
         )
+        self.post_message(self.PartitionHighlighted(self.cursor))
 
     def _line_at(self, y: int) -> Strip:
         width, across = self.scrollable_content_region.width, self.across
@@ -173,7 +174,6 @@ class Cells(Toned, ScrollView, can_focus=True):
         self.cursor = partition if partition >= 0 else max(0, len(self._cells) - 1)
         self.show_cursor()
         self.refresh()
-        self.post_message(self.PartitionHighlighted(self.cursor))
 
     def action_open(self) -> None:
         """Open the partition under the cursor."""
