@@ -61,15 +61,13 @@ class Sweep(Generic[Row]):
         """A row was written. Call `on_tick` after the rows of one tick."""
         if due != NOT_DUE:
             self._due = min(self._due, due)
-            self._earned += config.SWEEP_ROWS_PER_WRITE * self._cost(row)
+            cost = 1 + self._size(row) // config.SWEEP_ROW_BYTES
+            self._earned += config.SWEEP_ROWS_PER_WRITE * cost
 
     def is_due(self, due: WallMillis) -> bool:
         """Whether a due time has come. Whoever acts on the row checks by the clock that counts."""
         local = self._local
         return due <= local.clock.wall or due <= local.clock.wall + local.median_ahead
-
-    def _cost(self, row: Row | None) -> int:
-        return 1 if row is None else 1 + self._size(row) // config.SWEEP_ROW_BYTES
 
     def on_tick(self, now: Millis) -> None:
         """Begin a pass if anything is due, and go on with it as far as the credit reaches."""
@@ -88,12 +86,13 @@ class Sweep(Generic[Row]):
             page = self._page(after, config.SWEEP_PAGE)
         except Unreadable:
             page = []  # the scrubber reaches the other rows by way of their leaves
+        visit, size = self._visit, self._size
         for key, row in page:
-            due = NOT_DUE if row is None else self._visit(key, row)
+            due = NOT_DUE if row is None else visit(key, row)
             if due is None:
                 return False
             self._after = key
-            self._credit -= self._cost(row)
+            self._credit -= 1 if row is None else 1 + size(row) // config.SWEEP_ROW_BYTES
             if due < self._due:
                 self._due = due
         if len(page) < config.SWEEP_PAGE:

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.values.store import GONE
-from kvnode.core.values.versions import ABSENT, Held
+from kvnode.core.values.versions import Held
 from kvnode.shell.disk.memtable import Emptied, Memtable
 
 Cached = bytes | tuple[bytes]
@@ -64,6 +64,31 @@ class HotCache:
         self.hits += 1
         return held
 
+    def register(self, key: bytes) -> bytes | None:
+        """The register of a key; None if it is not here. One of a flushed memtable stays there:
+        most are read only to be written.
+        """
+        if (held := self._young.get((key,))) is None:
+            for generation in self._older:
+                if (register := generation.registers.get(key)) is not None:
+                    self.hits += 1
+                    return register
+            held = self.get((key,))
+        else:
+            self.hits += 1
+        return None if held is None else held.blob
+
+    def take_register(self, key: bytes) -> bytes | None:
+        """Remove the register of a key that is being written, and return it."""
+        for generation in self._older:
+            if (register := generation.registers.pop(key, None)) is not None:
+                size = len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
+                generation.bytes -= size
+                self._room += size
+                return register
+        held = self.take((key,))
+        return None if held is None else held.blob
+
     def put(self, key: Cached, held: Held) -> None:
         """Keep a record that is not here yet."""
         assert key not in self._young
@@ -90,9 +115,6 @@ class HotCache:
     def _take_old(self, key: Cached) -> Held | None:
         for generation in self._older:
             held = generation.records.pop(key, None)  # type: ignore[arg-type]
-            if held is None and isinstance(key, tuple):
-                register = generation.registers.pop(key[0], None)
-                held = None if register is None else Held(register, ABSENT)
             if held is not None:
                 size = entry_bytes(key, held)
                 generation.bytes -= size
@@ -109,7 +131,7 @@ class HotCache:
         self._older.insert(0, Generation(flushed.records, flushed.registers, flushed.bytes))
         self._room -= flushed.bytes
         for key in flushed.rewritten:
-            self._take_old(key)
+            self.take_register(key[0]) if isinstance(key, tuple) else self._take_old(key)
         return self._evict()
 
     def _evict(self) -> list[Emptied]:

@@ -139,8 +139,10 @@ def encode_register_row(key: bytes, register: bytes) -> bytes:
 
 def decode_register_row(key: bytes, row: bytes) -> bytes:
     """The register in a row. Raises `Damaged`."""
-    register = row[_CRC.size :] if isinstance(row, bytes) else b""
-    if encode_register_row(key, register) != row:
+    register = row[_CRC.size :] if isinstance(row, bytes) else None
+    if register is None or not row.startswith(
+        _CRC.pack(zlib.crc32(register, zlib.crc32(key, _REGISTER_CRC)))
+    ):
         raise Damaged("the row fails its checksum")
     return register
 

@@ -158,7 +158,7 @@ class Layers:
         """These keys have neither a record nor a register, so their writes need not look."""
         self._absent = set(keys)
         for key in keys:
-            if self._register_leaves[leaf_of(key)] and self.cache.get((key,)) is None:
+            if self._register_leaves[leaf_of(key)] and self.cache.register(key) is None:
                 self.cache.put((key,), GONE)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
@@ -273,11 +273,11 @@ class Layers:
             return found
         if not (self._registers_kept and self._register_leaves[leaf_of(key)]):
             return b""
-        cached = self.cache.get((key,))
-        if cached is None:
-            cached = Held(self._flushed_register(key), ABSENT)
-            self.cache.put((key,), cached)
-        return cached.blob
+        found = self.cache.register(key)
+        if found is None:
+            found = self._flushed_register(key)
+            self.cache.put((key,), Held(found, ABSENT))
+        return found
 
     def _flushed_register(self, key: bytes) -> bytes:
         """The register of a key as the table has it. Raises `Unreadable`."""
@@ -324,7 +324,7 @@ class Layers:
         for key in sorted(rows.keys() | fresh.keys())[:limit]:
             register = fresh[key] if key in fresh else self.table.decode_register(key, rows[key])
             if register is None:
-                self.cache.take((key,))  # as in `registers_in`
+                self.cache.take_register(key)  # as in `registers_in`
             page.append((key, register))
         return page
 
@@ -342,7 +342,9 @@ class Layers:
             try:
                 register = self.register(key) if fresh else self._flushed_register(key)
             except Unreadable:
-                self.cache.take((key,))  # or it would hide the damage from whoever is to mend it
+                self.cache.take_register(
+                    key
+                )  # or it would hide the damage from whoever is to mend it
                 found.append((key, None))
                 continue
             if register:
@@ -397,9 +399,7 @@ class Layers:
             frozen.rewritten.append((key,))
         elif not self._register_leaves[leaf]:
             old = b""
-        elif (cached := self.cache.take((key,))) is not None:
-            old = cached.blob
-        else:
+        elif (old := self.cache.take_register(key)) is None:
             try:
                 old = self._flushed_register(key)
             except Unreadable:
