@@ -196,13 +196,12 @@ class SqliteEngine:
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
         self._flusher.served = True
-        layers = self._layers
-        found = list(map(layers.memtable.registers.get, keys))
+        found = list(map(self._layers.memtable.registers.get, keys))
         for place in [place for place, kept in enumerate(found) if kept is None]:
-            try:  # `suppress` costs more than the read
-                found[place] = layers.register(keys[place])
+            try:
+                found[place] = self._layers.register(keys[place])
             except Unreadable:
-                pass
+                found[place] = None
         return found
 
     def registers(
