@@ -113,6 +113,16 @@ SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
 SWEEP_NOTE_MS = 500
 """The sweep hears of a register this long after it was written, as it is by then."""
 
+DUE_SOON_MS = 60_000
+"""A register that is due within this time is remembered by its key, and needs no pass."""
+
+DUE_SOON_BYTES_MAX, DUE_SOON_ENTRY_BYTES = 16 * 1024 * 1024, 200
+"""Memory for those keys, and what each takes beside its bytes. Further ones are left to the sweep."""
+
+DUE_SOON_ROWS, DUE_SOON_WAIT_MS = 128, 5_000
+"""How many of them a tick visits beyond those that writes pay for; and how long their expiry or
+reaping may be late before they, too, are left to the sweep."""
+
 SWEEP_ROW_BYTES = 1_024
 """A row counts once more for each so many bytes."""
 

@@ -3,8 +3,8 @@
 Promises: a register is dropped only after its tombstone has outlived all earlier ballots, and every
 owner has then said that it holds exactly this tombstone. Each owner drops exactly that, and keeps its
 promises. What the tombstone covers outside the register stays deleted. Never: reaps while an owner is
-out of reach, or because of its age alone. Input: due registers (`state/sweep.py`), ReapRegister,
-RegisterReapAnswer, ticks.
+out of reach, or because of its age alone. Input: due registers (`state/duesoon.py`, `state/sweep.py`),
+ReapRegister, RegisterReapAnswer, ticks.
 
     a bare promise    its ballot is dead ─► each owner drops it by itself, and raises the floor
     an expired value  the first owner in reach has its deletion chosen
@@ -36,6 +36,7 @@ from itertools import islice
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.duesoon import DueSoon
 from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
@@ -82,6 +83,11 @@ def _dead_at(ballot: Ballot) -> WallMillis:
     return time_to_wall(ballot.time) + config.BALLOTS_DEAD_MS
 
 
+def _takes_ms(chore: Chore) -> int:
+    """After how long a chore is done, if nothing is in its way."""
+    return config.DUE_SOON_WAIT_MS + (config.BALLOTS_DEAD_MS if chore is Chore.REAP else 0)
+
+
 class RegisterBurial(Struct, gc=False):
     """A deleted register on its way out."""
 
@@ -115,7 +121,8 @@ class RegisterReaper:
         self._unsettled = unsettled
         self._outbox = local.outbox
         self._rids = local.questions.asker()
-        self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self.visit)
+        self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self._pass)
+        self._soon = DueSoon()
         self._expiring: dict[bytes, Millis] = {}
         """Key whose deletion was proposed -> when that round is over at the latest."""
         self._unnoted: deque[tuple[Millis, int]] = deque()
@@ -160,19 +167,58 @@ class RegisterReaper:
         """Act on a register of the store if it is due. Returns when it is, or was; None if it has
         to wait for the next tick.
         """
-        if kept[:1] == HOLE:
-            return NOT_DUE
-        register = decode_whole_register(kept)
-        due, chore = due_at(register, self._local.settings.grace_ms)
-        if chore is Chore.NONE or not self._sweep.is_due(due):
-            return due
+        due, chore = self._due_of(kept)
+        acts = chore is not Chore.NONE and self._sweep.is_due(due)
+        return None if acts and not self._act(key, kept, due, chore) else due
+
+    def _pass(self, key: bytes, kept: bytes) -> WallMillis | None:
+        """`visit` for the sweep, which need not look after a key that will come up by itself."""
+        known = key in self._soon.times or self._outbox.is_new(key)
+        return NOT_DUE if known else self.visit(key, kept)
+
+    def _act(self, key: bytes, kept: bytes, due: WallMillis, chore: Chore) -> bool:
+        """Begin the chore of a register that is due. False if it has to wait for the next tick."""
         if chore is Chore.FORGET:
             self._forget_promise(key)
         elif chore is Chore.REAP:
-            self._bury(key, register.accepted)
+            self._bury(key, decode_whole_register(kept).accepted)
         elif due <= self._local.expires_by and self._is_first_in_reach(key):
-            return due if self._begin_expiry(key) else None
-        return due
+            return self._begin_expiry(key)
+        return True
+
+    def _note(self, key: bytes, kept: bytes, due: WallMillis, chore: Chore) -> None:
+        """Have a register visited when it is due; or, if another owner is to act, when it should
+        have done so.
+        """
+        local = self._local
+        if due < local.cluster_wall + config.DUE_SOON_MS:
+            first = local.routes.owners[local.routes.partition(key)][0]
+            acts = first == local.me or first in local.peers.suspected or chore is Chore.FORGET
+            if self._soon.add(key, due if acts else due + _takes_ms(chore), last=not acts):
+                return
+        self._sweep.note(kept, due)
+
+    def _visit_due(self, credit: int) -> None:
+        """Visit the keys that have come up. What outlasts its chore is left to the sweep."""
+        local, soon, sweep = self._local, self._soon, self._sweep
+        while credit > 0 and (entry := soon.take(sweep.is_due)):
+            at, key, last = entry
+            if key in self._outbox.new_registers:
+                continue  # it will be noted again, as will one that is not durable yet
+            kept = self._outbox.durable_register(key) or b""
+            credit -= 1 + len(kept) // config.SWEEP_ROW_BYTES
+            due, chore = self._due_of(kept)
+            if chore is Chore.NONE:
+                continue
+            if not sweep.is_due(due):
+                self._note(key, kept, due, chore)
+                continue
+            if not self._act(key, kept, due, chore):
+                credit, again = 0, soon.add(key, at, last=last)
+            else:
+                again = not last and soon.add(key, local.cluster_wall + _takes_ms(chore), last=True)
+            if not again:
+                sweep.note(kept, due)
 
     def _begin_expiry(self, key: bytes) -> bool:
         """Have the deletion of an expired value chosen. False if too many are under way."""
@@ -217,7 +263,8 @@ class RegisterReaper:
         """
         if self._expiring:
             self._end_expiries(now)
-        self._note_commits(now)
+        noted = self._note_commits(now)
+        self._visit_due(config.DUE_SOON_ROWS + config.SWEEP_ROWS_PER_WRITE * noted)
         self._sweep.on_tick(now)
         while self._asked and next(iter(self._asked.values())).due <= now:
             self._asked.popitem(last=False)
@@ -237,9 +284,9 @@ class RegisterReaper:
             if end <= now or chore is not Chore.EXPIRE or due > wall:
                 del self._expiring[key]
 
-    def _note_commits(self, now: Millis) -> None:
-        """Tell the sweep of the registers that were written a moment ago, and count the expiries that
-        they pay for. By then an Accept has replaced most promises, and a release most locks.
+    def _note_commits(self, now: Millis) -> int:
+        """Note the registers that were written a moment ago, and count the expiries that they pay
+        for. By then an Accept has replaced most promises, and a release most locks. Returns how many.
         """
         local, written, unnoted = self._local, self._outbox.new_registers, self._unnoted
         if more := len(written) - self._counted:
@@ -248,18 +295,21 @@ class RegisterReaper:
         written_at = local.cluster_wall - 2 * config.SWEEP_NOTE_MS
         while unnoted and unnoted[0][0] <= now:
             ripe += unnoted.popleft()[1]
-        for kept in map(written.pop, list(islice(written, ripe))):
-            due, chore = self._due_of(kept)
+        for key in list(islice(written, ripe)):
+            due, chore = self._due_of(kept := written.pop(key))
+            self._soon.times.pop(key, None)
             if chore is not Chore.NONE:
-                self._sweep.note(kept, due)
+                self._note(key, kept, due, chore)
                 lasting += chore is Chore.EXPIRE and due > written_at
         self._counted = len(written)
         earned = self._earned + lasting * config.EXPIRIES_PER_WRITE / local.routes.ring.n
         self._earned = min(earned, max(config.EXPIRIES_SAVED, lasting))
+        return ripe
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self._sweep.check_invariants()
+        self._soon.check_invariants()
         assert self._counted == sum(count for _, count in self._unnoted), "a write is never noted"
         for burial in self._asked.values():
             assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"

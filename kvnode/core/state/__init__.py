@@ -12,6 +12,7 @@ modes.py       whether a key has mode `strong` or `eventual`, by what is held of
 room.py        which copies a node with a full disk still takes
 floors.py      below which ballot a partition takes nothing for a register that is not there
 sweep.py       finds the rows that are due to expire or to be reaped
+duesoon.py     the registers that are due within a minute, by key
 deadlines.py   the deadlines of requests
 events.py      what happened, for people
 witnesses.py   what would stop this node is believed once a second member says it

@@ -252,6 +252,10 @@ class Outbox:
             return None
         return None if found[:1] == HOLE else found
 
+    def is_new(self, key: bytes) -> bool:
+        """Whether the key is among `new_registers`, or will be after a commit under way."""
+        return key in self.new_registers or any(key in turn[2] for turn in self._committing)
+
     def on_hole(self, key: bytes) -> None:
         """The register of this key cannot be read here: `registers/holes.py` takes note of it in
         the next tick.

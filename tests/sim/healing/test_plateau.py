@@ -53,6 +53,7 @@ def test_the_sweep_keeps_up_with_writes_far_beyond_its_own_pace(
 ) -> None:
     """Its fixed pace is cut to a tenth of the load. Commands on missing keys leave promises."""
     monkeypatch.setattr(config, "SWEEP_ROWS_PER_S", 2)
+    monkeypatch.setattr(config, "DUE_SOON_BYTES_MAX", 2_000)
     monkeypatch.setattr(config, "EXPIRIES_AT_ONCE", 0)
     monkeypatch.setattr(config, "SWEEP_PAGE", 4)
     rows = registers_under(started(), command, rate=20, seconds=100)
@@ -180,6 +181,39 @@ def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
     world.run(3_000)
     assert not pages
+
+
+def test_short_lived_keys_go_without_a_pass_over_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = started()
+    ask(world, "n1", "SET stays v")
+    pages: list[object] = []
+    monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
+    ask(world, "n1", *(f"SET k{n} v EX 1" for n in range(9)), "GETDEL missing")
+    world.run(35_000)
+    assert [set(node.disk.kept_registers) for node in world.nodes.values()] == [{b"stays"}] * 3
+    assert not pages
+
+
+def test_a_key_expires_though_its_first_owner_dies_after_the_write() -> None:
+    world = started(Settings())
+    world.wait(world.put("k", "v", "n1", mode="strong", ttl_ms=3_000))
+    world.run(1_500)
+    world.crash(world.owners("k")[0])
+    world.run(2_500 + config.DUE_SOON_WAIT_MS)
+    assert counted(world) == [0, 0]
+
+
+def test_a_tombstone_that_cannot_go_in_time_is_left_to_the_sweep() -> None:
+    """An owner is away for longer than the others remember the key."""
+    world = started()
+    ask(world, "n1", "SET k v", "DEL k")
+    world.settle()
+    world.crash(away := world.owners("k")[1])
+    world.run(40_000)
+    assert not any(n.node._registering.reaper._soon.times for n in world.nodes.values() if n.up)
+    world.restart(away)
+    world.run(30_000)
+    assert not any(node.disk.kept_registers for node in world.nodes.values())
 
 
 @pytest.mark.slow
