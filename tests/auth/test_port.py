@@ -126,8 +126,8 @@ def test_without_a_listed_key_no_type_arrives_and_nothing_is_told(
     dealer = port.dial(None if whose == "none" else keys.key_file("eve"))
     for greeting in (AS_CLIENT, AS_MEMBER):
         for message in EACH:
-            if dealer.poll(0, zmq.POLLOUT):  # until ZeroMQ learns of the refusal, and gives up
-                send(dealer, greeting, [message])
+            with suppress(zmq.Again):  # once ZeroMQ has learned of the refusal, and given up
+                dealer.send(next(encode_batches(greeting, [message])), zmq.NOBLOCK)
     port.settle(1)
     assert port.transport.counters.keys() == {
         "denied_key" if whose == "unlisted" else "denied_handshake"

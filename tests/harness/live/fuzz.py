@@ -9,6 +9,7 @@ is asked what members are asked, and answers. Meanwhile a client writes keys tha
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import tempfile
 import time
@@ -89,11 +90,10 @@ class Mouth:
 
     def _tell(self, node: NodeId, messages: list[m.Message]) -> None:
         dealer = self._to.get(node)
-        for frame in (
-            encode_batches(self._greeting, messages) if dealer is not None and messages else ()
-        ):
-            if dealer is not None and dealer.poll(0, zmq.POLLOUT):
-                dealer.send(frame)
+        if dealer is not None and messages:
+            for frame in encode_batches(self._greeting, messages):
+                with contextlib.suppress(zmq.Again):
+                    dealer.send(frame, zmq.NOBLOCK)
 
     def close(self) -> None:
         """Be silent, and leave the address to whom it belongs."""
