@@ -86,6 +86,8 @@ class Tasks:
         task = self._asked.pop(answer.rid, None)
         if task is None:
             return self._local.ignore("own_answer")
+        if len(task.asks) == 1:
+            return self._advance(task, [answer])
         task.answers[answer.rid] = answer
         if type(answer) is Failed:
             task.failure = answer

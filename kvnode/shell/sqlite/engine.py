@@ -247,7 +247,8 @@ class SqliteEngine:
         self._log.append(number, writes, aside)
         self._last_turn = number
         layers = self._layers
-        layers.apply(writes)
+        if writes:
+            layers.apply(writes)
         if aside is not None:
             layers.set_aside(aside)
         self._flusher.served = True

@@ -357,7 +357,8 @@ class Layers:
         """Take in what a turn writes beside records. Hints wait for the flush; facts and registers
         can be read at once.
         """
-        self._change_registers(aside.registers)
+        if aside.registers:
+            self._change_registers(aside.registers)
         self.memtable.set_aside(aside)
         if self._doubtful:
             self._settle_doubts()
