@@ -44,6 +44,17 @@ def door(port: int, request: bytes, answer: bytes) -> None:
     assert got == answer, got
 
 
+def wait_listening(port: int) -> None:
+    """Wait until a port accepts connections."""
+    deadline = time.monotonic() + WAIT_S
+    while True:
+        try:
+            return socket.create_connection((HOST, port), WAIT_S).close()
+        except ConnectionRefusedError:
+            assert time.monotonic() < deadline, f"nothing listens on port {port}"
+            time.sleep(0.2)
+
+
 def tmux(*words: str) -> str:
     """Command the tmux server of this folder."""
     command = ["tmux", "-u", "-S", "tmux", "-f", os.devnull, *words]
@@ -97,6 +108,7 @@ def use_cluster(port: int, web_port: int) -> None:
         see(r"REPLAY \d+/", "q")
     with terminal(f"serve --port {web_port}"):
         see(f":{web_port}")
+        wait_listening(web_port)  # it names its address before it listens
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(f"http://{HOST}:{web_port}/", timeout=WAIT_S) as page:
             assert b"kvctl" in page.read()
