@@ -92,6 +92,7 @@ def test_a_silent_name_server_holds_up_only_the_member_that_it_is_asked_for(
     for seconds in range(1, 100):
         n1.tend(time.monotonic() + seconds)
     assert eventually(lambda: arrives(n1, N2, n2))
+    assert eventually(lambda: "n3.test" in dns.asked)
     assert dns.asked.count("n3.test") == 1
 
 

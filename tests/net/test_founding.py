@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import socket
 from contextlib import suppress
@@ -13,6 +14,7 @@ from kvnode.protocol.requests import ChangeKind
 from tests.conftest import eventually
 from tests.harness.live.nodes import Nodes, free_address
 from tools.live.procs import START_S, free_ports
+from tools.live.warm import LIMITS
 
 
 def test_founders_have_racks_and_are_told_which_flag_differs(nodes: Nodes) -> None:
@@ -34,6 +36,7 @@ def test_founders_have_racks_and_are_told_which_flag_differs(nodes: Nodes) -> No
     assert labels == [("n1", "a", 2), ("two", "b", 1), ("n3", "c", 1)]
 
 
+@pytest.mark.usefixtures("every_answer")
 def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -> None:
     """A disk of the first is a stranger to the second. A new disk in its place is a member."""
     nodes.found(disks="-old")
@@ -128,7 +131,7 @@ def test_a_founder_that_has_left_joins_again_under_its_name_with_a_new_disk(node
 
 
 def test_a_lone_founder_that_lost_its_disk_returns_to_the_cluster_that_has_grown(
-    nodes: Nodes,
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No flag of it names another node. The members call at its address."""
     nodes.start("n1")
@@ -138,6 +141,8 @@ def test_a_lone_founder_that_lost_its_disk_returns_to_the_cluster_that_has_grown
     with Client(nodes.at["n1"]) as kv:
         before = kv.admin.ring()
     nodes.stop("n1")
+    # It listens until n2 has called, however late that gets the processor.
+    monkeypatch.setenv(LIMITS, json.dumps({"LONE_FOUNDER_MS": START_S * 1_000}))
     nodes.start("n1", disk="new")
     nodes.logged("new", "serves")
     with Client(nodes.at["n1"]) as kv:

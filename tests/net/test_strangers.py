@@ -37,6 +37,7 @@ def prod(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield nodes
 
 
+@pytest.mark.usefixtures("every_answer")
 def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
     prod: Nodes, tmp_path: Path
 ) -> None:
@@ -72,6 +73,7 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
         assert [kv.get(key, mode="strong").value for key in keys] == [k.encode() for k in keys]
 
 
+@pytest.mark.usefixtures("every_answer")
 def test_endpoints_of_two_clusters_are_an_error_that_names_both(prod: Nodes, nodes: Nodes) -> None:
     nodes.start("n1", "--cluster", "staging")
     nodes.wait_whole(1)
