@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply
-from kvnode.fronts.asking import Question, Run
+from kvnode.fronts.asking import Question, Run, Together
 from kvnode.fronts.pipeline import Packer, Pipeline
 
 TOO_LONG = Problem(
@@ -49,7 +49,7 @@ class Connection(ABC):
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
-        self.lone: tuple[Run, Packer] | None = None
+        self.lone: tuple[Run | Together, Packer] | None = None
         """The only command of an idle connection. It has no place in the pipeline, so nothing more may
         be received until it is answered or `enqueue` is called."""
         self.deferred = 0

@@ -31,7 +31,7 @@ from kvnode.fronts import stories
 from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
 from kvnode.protocol import messages as m
-from kvnode.protocol.redis.databases import STORED, key_problem
+from kvnode.protocol.redis.databases import MARK, STORED, key_problem
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
@@ -121,7 +121,8 @@ class Desk:
     def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
         """The message for the connection's lone command. None if it must go through the pipeline."""
         assert self.connection.lone is not None
-        message = self._run(rid, self.connection.lone[0], wall)
+        lone = self.connection.lone[0]
+        message = self._run(rid, lone, wall) if isinstance(lone, Run) else self._transact(rid, lone)
         return message if isinstance(message, ToNode) else None
 
     def hear_alone(self, rid: int, message: m.Message, wall: WallMillis) -> bytes | None:
@@ -266,8 +267,10 @@ class Desk:
             pipelined=together.pipelined,
             db=STORED,
         )
-        if problem := next(filter(None, map(no_key, ask.keys)), None):
-            return problem
+        for key in ask.keys:
+            usual = 0 < len(key) <= config.KEY_BYTES_MAX and key < MARK
+            if not usual and (problem := no_key(key)):
+                return problem
         self._asked[rid] = (together, None)
         return ask
 

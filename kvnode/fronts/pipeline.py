@@ -102,7 +102,7 @@ class Pipeline:
             return self._share(entries, reply)
         entry = entries[0]
         request = entry.request
-        if type(request) is Run and not entry.steps:
+        if type(request) in (Run, Together) and not entry.steps:
             # The short way for nearly all commands: the reply to the question is the client's.
             entry.shown = entry.packer(reply)
             return None
@@ -146,7 +146,7 @@ class Pipeline:
         while self._going_on or (waiting and not (self._asked or paused)):
             if self._going_on:
                 self._go_on(self._going_on.popleft(), asked)
-            elif len(waiting) == 1 or type(waiting[1].request) is Then:
+            elif len(waiting) == 1 or type(waiting[1].request) is Together:
                 self._go_on(waiting.popleft(), asked)
             elif (count := _side_by_side(waiting)) > 1:
                 self._going_on += [waiting.popleft() for _ in range(count)]

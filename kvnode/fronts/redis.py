@@ -31,7 +31,7 @@ from kvnode.fronts.connection import TOO_LONG, Connection
 from kvnode.fronts.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.resp import NULL_ARRAY, Command, Requests, pack
-from kvnode.fronts.scripts.requests import ScriptCache
+from kvnode.fronts.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.transaction import transaction
 from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
@@ -205,6 +205,8 @@ class RedisConnection(Connection):
         if self._follows and (moved := self._moved(command)) is not None:
             self._pipeline.add(Known(moved), self._packer())
             return
+        if command[0] in EVALSHA and self._accept_script(command):
+            return
         plain = PLAIN.get(command[0])
         if plain and self._queue is None and plain.counts(command):
             # The short way for nearly all commands; what follows would come to the same.
@@ -236,6 +238,19 @@ class RedisConnection(Connection):
         # After the command, because HELLO answers in the version that it has chosen.
         executes = isinstance(spec, Spec) and spec.name == "exec"
         self._pipeline.add(request, self._packer(executes=executes))
+
+    def _accept_script(self, command: Command) -> bool:
+        """The short way for an EVALSHA of one key. False if it needs the long one."""
+        usual = self.mode == STRONG and self._queue is None and not self.db
+        script = self._scripts.of_one_key(command) if usual else None
+        if script is None:
+            return False
+        packer = partial(pack_only, self._packer())
+        if self._alone:
+            self.lone = script, packer
+        else:
+            self._pipeline.add(script, packer)
+        return True
 
     def _too_much(self, spec: Spec, command: Command) -> Problem | None:
         """Why a command, or the transaction that it joins, would hold the node up for too long."""
@@ -273,8 +288,6 @@ class RedisConnection(Connection):
                 return Ask(parent.upper().encode(), tuple(command[1:]))
             if spec.name in self._scripts.commands:
                 request = self._scripts.request(spec.name, command[1 + bool(word) :])
-                if self.mode == STRONG and not self.db and max(command) < MARK:
-                    return request
             else:
                 request = request_of(spec, command[1:], next(self._seeds))
             request = databases.in_database(request, self.db)

@@ -49,6 +49,19 @@ def test_a_lock_is_released_only_by_its_owner(ask) -> None:
     assert ask("EXISTS", "lock") == 0
 
 
+@pytest.mark.parametrize("key", [b"k", b"", b"\xff\xff\xff\x01k", b"k" * 2_000], ids=len)
+@pytest.mark.parametrize("before", ["PING", "SELECT 1", "KV.MODE eventual", "MULTI", "HELLO 3"])
+def test_the_short_way_of_evalsha_answers_as_eval_does(key, before) -> None:
+    source = b"return {redis.call('incrby', KEYS[1], ARGV[1]), KEYS[1], redis.call('get', KEYS[1])}"
+    answers = []
+    for call in (("EVAL", source), ("EVALSHA", sha_of(source))):
+        ask = Session()
+        ask("SCRIPT", "LOAD", source)
+        ask(*before.split())
+        answers.append(ask.pipeline((*call, 1, key, 2), (*call, 1, key, "x"), ("GET", key)))
+    assert answers[0] == answers[1]
+
+
 def test_a_pipeline_may_load_a_script_and_use_it(ask) -> None:
     sha = sha_of(b"return 7")
     replies = ask.pipeline(("EVALSHA", sha, 0), ("SCRIPT", "LOAD", "return 7"), ("EVALSHA", sha, 0))

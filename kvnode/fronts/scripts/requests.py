@@ -19,12 +19,14 @@ from kvnode.core.functions.content import OK, Refused
 from kvnode.core.functions.numbers import integer
 from kvnode.fronts.asking import Known, Request, Run, Then, Together
 from kvnode.fronts.keyed import TOO_FEW_KEYS
+from kvnode.protocol.redis.databases import MARK
 from kvnode.protocol.transactions import SCRIPT
 
 Args = Sequence[bytes]
 
 WRITES, READS_ONLY, COMPILES = b"rw", b"ro", b"load"
 """The modes of a script's run."""
+EVALSHA = frozenset((b"evalsha", b"EVALSHA"))
 NOT_COMPILED = "ERR Error compiling script"
 
 NO_SCRIPT = Problem("NOSCRIPT No matching script. Please use EVAL.")
@@ -66,6 +68,15 @@ class ScriptCache:
             return self.commands[name](args)
         except Refused as refused:
             return Known(refused.problem)
+
+    def of_one_key(self, command: Args) -> Together | None:
+        """What a known script with one key asks in database 0; None for any other EVALSHA."""
+        if len(command) < 4 or command[2] != b"1" or not b"" < command[3] < MARK:
+            return None
+        if (source := self._sources.get(command[1])) is None:
+            return None
+        self._sources.move_to_end(command[1])
+        return Together((Run(command[3], SCRIPT, (source, WRITES, *command[2:])),))
 
     def __len__(self) -> int:
         return len(self._sources)
@@ -126,3 +137,8 @@ def _script(source: bytes, mode: bytes, count: int, args: Args) -> Together:
 
 def _only(replies: Reply) -> Known:
     return Known(replies[0] if isinstance(replies, tuple) else replies)
+
+
+def pack_only(pack: Callable[[Reply], bytes], replies: Reply) -> bytes:
+    """Pack the reply of a script, given that of its transaction."""
+    return pack(replies[0] if type(replies) is tuple else replies)

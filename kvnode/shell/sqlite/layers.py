@@ -50,7 +50,7 @@ from collections.abc import Collection, Iterable, Iterator
 from kvnode import config
 from kvnode.core.values.consensus import only_promises
 from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, Span, leaf_of
-from kvnode.core.values.marks import counted, weigh
+from kvnode.core.values.marks import NONE, counted, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.shell.disk.cache import HotCache
@@ -406,7 +406,7 @@ class Layers:
             except Unreadable:
                 self._doubtful.add(leaf)  # as in `_replace`
                 old = register
-        was = memtable.weights[key] = weigh(old)
+        was = memtable.weights[key] = weigh(old) if old else NONE
         if old:
             memtable.replaced_registers[key] = counted(key, was)
         memtable.place(key, leaf)
