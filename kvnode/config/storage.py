@@ -24,6 +24,9 @@ LOG_BYTES_MIN, LOG_SHARE = 5 * 1024 * 1024, 0.25
 """In a small store a flush begins sooner: after so many bytes of batches, plus this share of the live
 bytes. The log's file holds up to twice that, and does not shrink."""
 
+LOG_TOMBSTONE_BYTES = 400
+"""And after so many more for each register without a value, which a flush may have to write, too."""
+
 LOG_CHECKPOINT_BYTES = 4 * 1024 * 1024
 """Bytes of batches after which the log's WAL is copied into its file, behind the acks."""
 
@@ -113,8 +116,9 @@ SWEEP_ROWS_PER_S, SWEEP_ROWS_PER_WRITE = 5_000, 2
 SWEEP_NOTE_MS = 500
 """The sweep hears of a register this long after it was written, as it is by then."""
 
-DUE_SOON_MS = 60_000
-"""A register that is due within this time is remembered by its key, and needs no pass."""
+DUE_SOON_MS, DUE_SOON_STEP_MS = 60_000, 100
+"""A register that is due within the first time is remembered by its key, and needs no pass. Keys are
+kept in groups of the second."""
 
 DUE_SOON_BYTES_MAX, DUE_SOON_ENTRY_BYTES = 16 * 1024 * 1024, 200
 """Memory for those keys, and what each takes beside its bytes. Further ones are left to the sweep."""

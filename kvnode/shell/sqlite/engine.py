@@ -252,9 +252,9 @@ class SqliteEngine:
         if aside is not None:
             layers.set_aside(aside)
         self._flusher.served = True
-        log_bytes = min(
-            config.REPLAY_BYTES_MAX, config.LOG_BYTES_MIN + config.LOG_SHARE * layers.value_bytes
-        )
+        log_bytes = config.LOG_BYTES_MIN + config.LOG_SHARE * layers.value_bytes
+        log_bytes += config.LOG_TOMBSTONE_BYTES * max(0, layers.register_rows - layers.keys)
+        log_bytes = min(log_bytes, config.REPLAY_BYTES_MAX)
         log_bytes = min(
             log_bytes, max(config.FLUSH_BYTES_MIN, self._space.free // config.FLUSH_FREE_SHARE)
         )
