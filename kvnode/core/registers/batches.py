@@ -334,7 +334,7 @@ def _comes_again(one: Round) -> bool:
     made = one.proposed[0]
     if isinstance(one.ask, Get) or one.blocked is not None or vacant(one.proposed):
         return False
-    if made.intent is not None:
+    if made.intent is not None or one.ask.author:  # who names its writes asks the first owner
         return True
     # A new key with a time to live may be a lock, which its holder will release.
     return made.expires_at != 0 if vacant(one.record) else one.accepted.by == one.ballot.by
