@@ -89,7 +89,7 @@ demo: setup  ## show a cluster that is broken and heals
 bench: setup  ## measure gets and puts of the Python client
 	$(BIN)/python -m bench.client
 
-# Beside Redis, etcd and memcached, where they are installed. Takes ten minutes.
+# Beside Redis, etcd and memcached, where they are installed. Takes twenty minutes.
 bench-peers: setup  ## measure beside Redis, etcd and memcached
 	$(BIN)/python -m bench.peers
 

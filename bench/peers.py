@@ -2,9 +2,10 @@
 
 Promises: every system gets the same keys, values, connections and seconds, and is measured in each
 round, so that a slow minute of the machine hits all of them. A figure is the median of the rounds.
+It measures twice: in runs that are long enough to hold flushes, and in bursts.
 Never: runs two systems at once; counts what it did to warm up.
 
-    python -m bench.peers [SECONDS] [ROUNDS]
+    python -m bench.peers [SECONDS] [ROUNDS]       SECONDS of a burst; a long run has five times as many
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 import psutil
 
-from bench.report import Figure, Point, write
+from bench.report import Figure, Point, Workload, write
 from bench.systems import SYSTEMS, Running, System
 from kvctl import Client
 from kvctl.operate.bench import Bench, Plan
@@ -28,6 +31,8 @@ ROOT = Path(__file__).parents[1]
 KEYS = 10_000
 IN_FLIGHT = (1, 50, 256)
 WARM_MS = 500
+SUSTAINED_KEYS, SUSTAINED_BURSTS = 100_000, 5
+"""The keys of a long run, and how many times as long as a burst it is."""
 
 
 def built(home: Path) -> Path:
@@ -47,11 +52,18 @@ def cpu_s(pids: list[int]) -> float:
 
 
 def by_generator(
-    load: Path, system: System, running: Running, op: str, in_flight: int, seconds: float
+    load: Path,
+    system: System,
+    running: Running,
+    op: str,
+    in_flight: int,
+    seconds: float,
+    *,
+    keys: int = KEYS,
 ) -> dict[str, float]:
     """Let the load generator ask. No seconds: it writes each key once."""
     asked = system.put if op == "put" else system.get
-    numbers = [WARM_MS if seconds else 0, in_flight, seconds, KEYS, 1, asked.replies]
+    numbers = [WARM_MS if seconds else 0, in_flight, seconds, keys, 1, asked.replies]
     words = [system.protocol, *map(str, numbers), "0" if seconds else "1", system.hello]
     ran = subprocess.run(
         [load, *words, *running.addresses], input=asked.text.encode(), capture_output=True
@@ -64,17 +76,12 @@ def by_generator(
     return told
 
 
-def by_client(
-    running: Running, mode: str, op: str, in_flight: int, seconds: float
-) -> dict[str, float]:
+def by_client(bench: Bench, plan: Plan) -> dict[str, float]:
     """Let our Python client ask, as `kvctl bench` does."""
-    with Client(running.connect) as client:
-        plan = Plan(op=op, mode=mode, keys=KEYS, in_flight=in_flight, duration_s=seconds)
-        bench = Bench(client, plan)
-        bench.load()
-        result = bench.run()
+    bench.switch_to(plan)
+    result = bench.run()
     if result.errors:
-        raise RuntimeError(f"{mode} {op}: {dict(result.errors)}")
+        raise RuntimeError(f"{plan.mode} {plan.op}: {dict(result.errors)}")
     took = zip(("p50", "p99", "p999"), result.latency.percentiles_ms((50, 99, 99.9)), strict=True)
     return {
         "ops": result.ops,
@@ -85,29 +92,41 @@ def by_client(
     }
 
 
-def measured(system: System, load: Path, home: Path, seconds: float) -> Iterator[Point]:
+def measured(system: System, load: Path, home: Path, work: Workload) -> Iterator[Point]:
     """Start the system, fill it, and measure all its points."""
-    with system.running(home) as running:
-        if not system.python:
-            by_generator(load, system, running, "put", 50, 0)
-        for op in ("put", "get"):
-            for in_flight in IN_FLIGHT:
-                before = cpu_s(running.pids)
-                if system.python:
-                    told = by_client(running, system.python, op, in_flight, seconds)
-                else:
-                    told = by_generator(load, system, running, op, in_flight, seconds)
-                used = cpu_s(running.pids) - before
-                figure = Figure(
-                    per_s=told["ops"] / told["seconds"],
-                    p50_ms=told["p50_us"] / 1_000,
-                    p99_ms=told["p99_us"] / 1_000,
-                    p999_ms=told["p999_us"] / 1_000,
-                    # Our bench also writes its keys first: the nodes' time is no measure.
-                    server_us=None if system.python else used * 1e6 / told["all_ops"],
-                    client_us=told["cpu_s"] * 1e6 / told["all_ops"],
+    with system.running(home) as running, ExitStack() as stack:
+        if system.python:
+            client = stack.enter_context(Client(running.connect))
+        else:
+            by_generator(load, system, running, "put", max(IN_FLIGHT), 0, keys=work.keys)
+        for op, in_flight in product(("put", "get"), work.in_flight):
+            if system.python:
+                plan = Plan(
+                    op=op,
+                    mode=system.python,
+                    keys=work.keys,
+                    in_flight=in_flight,
+                    duration_s=work.seconds,
                 )
-                yield Point(system.name, op, in_flight, figure)
+                if op == "put":  # the gets read the keys of the last puts
+                    bench = Bench(client, plan)
+                    bench.load()
+                told, server_us = by_client(bench, plan), None
+            else:
+                before = cpu_s(running.pids)
+                told = by_generator(
+                    load, system, running, op, in_flight, work.seconds, keys=work.keys
+                )
+                server_us = (cpu_s(running.pids) - before) * 1e6 / told["all_ops"]
+            figure = Figure(
+                per_s=told["ops"] / told["seconds"],
+                p50_ms=told["p50_us"] / 1_000,
+                p99_ms=told["p99_us"] / 1_000,
+                p999_ms=told["p999_us"] / 1_000,
+                server_us=server_us,
+                client_us=told["cpu_s"] * 1e6 / told["all_ops"],
+            )
+            yield Point(work, system.name, op, in_flight, figure)
 
 
 def main() -> None:
@@ -120,15 +139,18 @@ def main() -> None:
             print(f"{system.name} is left out: {', '.join(system.missing)} is not installed")
     if len(there) < len(SYSTEMS):
         print("Debian has them all: apt-get install redis-server etcd-server memcached")
+    works = (
+        Workload("Sustained", SUSTAINED_KEYS, SUSTAINED_BURSTS * seconds, IN_FLIGHT[-1:]),
+        Workload("Bursts", KEYS, seconds, IN_FLIGHT),
+    )
     points: list[Point] = []
     with tempfile.TemporaryDirectory() as directory:
-        home = Path(directory)
-        load = built(home)
-        for number in range(rounds):
-            for system in there:
-                print(f"round {number + 1} of {rounds}: {system.name}", flush=True)
-                points += measured(system, load, home / f"{number} {system.name}", seconds)
-    write(points, there, rounds, seconds)
+        load = built(Path(directory))
+        for work, number, system in product(works, range(rounds), there):
+            print(f"{work.title}, round {number + 1} of {rounds}: {system.name}", flush=True)
+            with tempfile.TemporaryDirectory() as home:
+                points += measured(system, load, Path(home, "data"), work)
+    write(points, there, works, rounds)
 
 
 if __name__ == "__main__":

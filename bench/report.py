@@ -12,15 +12,22 @@ from xml.sax.saxutils import escape
 
 from msgspec import Struct
 
-from bench.page import FOLDER, publish
+from bench.page import FOLDER, publish, table
 from bench.systems import VALUE_BYTES, System
 
-REFERENCE = "Redis, 2 replicas"
-"""What every system is compared with."""
-PICTURED = 256
-"""The picture shows the points with so many connections."""
+REFERENCES = {"to Redis": "Redis, 2 replicas", "to etcd": "etcd, 3 members"}
+"""Column -> the system with which every other is compared there."""
 WIDTH, BAR, LEFT = 720, 18, 230
 COLOURS = {"kvnode": "#5fb0f5"}
+
+
+class Workload(Struct, frozen=True):
+    """How all systems are measured for one table."""
+
+    title: str
+    keys: int
+    seconds: float
+    in_flight: tuple[int, ...]
 
 
 class Figure(Struct, frozen=True):
@@ -39,6 +46,7 @@ class Figure(Struct, frozen=True):
 class Point(Struct, frozen=True):
     """A measurement, and what it was of."""
 
+    work: Workload
     system: str
     op: str
     in_flight: int
@@ -62,70 +70,66 @@ def median(points: Iterable[Point], system: str, op: str, in_flight: int) -> Fig
     )
 
 
-def write(points: Sequence[Point], systems: Sequence[System], rounds: int, seconds: float) -> None:
-    """Write the section and its picture."""
-    (FOLDER / "results.svg").write_text(picture_of(points, systems))
-    publish("Beside its peers", "bench-peers", text_of(points, systems, rounds, seconds))
+def write(
+    points: Sequence[Point], systems: Sequence[System], works: Sequence[Workload], rounds: int
+) -> None:
+    """Write the section, and a picture of the first workload."""
+    of_each = {work: [point for point in points if point.work == work] for work in works}
+    most = works[0].in_flight[-1]
+    (FOLDER / "results.svg").write_text(picture_of(of_each[works[0]], systems, most))
+    publish(
+        "Beside its peers",
+        "bench-peers",
+        f"Values have {VALUE_BYTES} bytes. Each figure is the median of {rounds} rounds, in which the "
+        "systems take turns.\nWhere no client is named, a load generator in C asks, and kvnode "
+        "answers at its Redis ports.",
+        f"![{works[0].title} operations a second with {most} connections](../bench/results.svg)",
+        "| system | an acknowledged write is |\n|---|---|\n"
+        + "\n".join(f"| {system.name} | {system.promise} |" for system in systems),
+        "`server` and `client` are microseconds of CPU time for one operation: of all members "
+        "together, and of whoever asked.",
+        *(text_of(work, of_work, systems) for work, of_work in of_each.items()),
+    )
 
 
-def text_of(points: Sequence[Point], systems: Sequence[System], rounds: int, seconds: float) -> str:
-    """The report, in Markdown."""
-    lines = [
-        f"Values have {VALUE_BYTES} bytes. Each figure is the median of {rounds} rounds of "
-        f"{seconds:.0f} s, in which the systems take turns.",
-        "Where no client is named, a load generator in C asks, and kvnode answers at its Redis ports.",
-        "",
-        "![Operations a second with 256 connections](../bench/results.svg)",
-        "",
-        "| system | an acknowledged write is |",
-        "|---|---|",
-        *(f"| {system.name} | {system.promise} |" for system in systems),
-        "",
-        f"`ratio` is to {REFERENCE}. `server` and `client` are microseconds of CPU time for one",
-        "operation: of all members together, and of whoever asked.",
+def text_of(work: Workload, points: Sequence[Point], systems: Sequence[System]) -> str:
+    """The tables of one workload, in Markdown."""
+    figures = ("ops/s", *REFERENCES, "p50 ms", "p99 ms", "p99.9 ms", "server µs", "client µs")
+    parts = [
+        f"### {work.title}",
+        f"{work.keys:,} keys, each written once, and then runs of {work.seconds:g} s.",
     ]
     for op in ("put", "get"):
-        lines += [
-            "",
-            f"### {op}",
-            "",
-            "| connections | system | ops/s | ratio | p50 ms | p99 ms | p99.9 ms | server µs | client µs |",
-            "|---:|---|---:|---:|---:|---:|---:|---:|---:|",
-        ]
-        for in_flight in sorted({point.in_flight for point in points}):
-            base = median(points, REFERENCE, op, in_flight)
+        rows = []
+        for in_flight in work.in_flight:
+            bases = [median(points, name, op, in_flight) for name in REFERENCES.values()]
             for system in systems:
-                figure = median(points, system.name, op, in_flight)
-                if figure is not None:
-                    lines.append(row_of(in_flight, system.name, figure, base))
-    return "\n".join(lines)
+                if figure := median(points, system.name, op, in_flight):
+                    rows.append([system.name, str(in_flight), *cells_of(figure, bases)])
+        parts.append(table((op, "connections", *figures), rows))
+    return "\n\n".join(parts)
 
 
-def row_of(in_flight: int, name: str, figure: Figure, base: Figure | None) -> str:
-    """A line of the table."""
-    ratio = "-" if base is None else f"{figure.per_s / base.per_s:.2f}"
-    server = "-" if figure.server_us is None else f"{figure.server_us:.0f}"
-    cells = [
-        str(in_flight),
-        name,
+def cells_of(figure: Figure, bases: Sequence[Figure | None]) -> list[str]:
+    """The figures in a line of a table."""
+    return [
         f"{figure.per_s:,.0f}",
-        ratio,
+        *("-" if base is None else f"{figure.per_s / base.per_s:.2f}" for base in bases),
         f"{figure.p50_ms:.2f}",
         f"{figure.p99_ms:.2f}",
         f"{figure.p999_ms:.2f}",
-        server,
+        "-" if figure.server_us is None else f"{figure.server_us:.0f}",
         f"{figure.client_us:.0f}",
     ]
-    return f"| {' | '.join(cells)} |"
 
 
-def picture_of(points: Sequence[Point], systems: Sequence[System]) -> str:
+def picture_of(points: Sequence[Point], systems: Sequence[System], in_flight: int) -> str:
     """Bars: operations a second of each system, puts above gets."""
     shown = [
         (op, system.name, figure.per_s)
         for op in ("put", "get")
         for system in systems
-        if (figure := median(points, system.name, op, PICTURED)) is not None
+        if (figure := median(points, system.name, op, in_flight)) is not None
     ]
     most = max(per_s for _, _, per_s in shown)
     parts, y, last = [], 8, ""

@@ -88,6 +88,7 @@ def steady(seconds: float, rate: float) -> dict[str, str]:
         "seconds": f"{seconds:.0f}",
         "requests a second": f"{result.ops_per_s:,.0f}",
         "p50, p99, p99.9 in ms": ", ".join(f"{ms:.1f}" for ms in took),
+        "p99 to p50": f"{(took[1] or 0) / (took[0] or 1):.1f}",
         "errors": str(result.errors.total()),
         "seconds without progress": str(stalls),
         "most memory of a node in each quarter, MB": quarters(memory),

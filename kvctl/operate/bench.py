@@ -18,6 +18,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import accumulate
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -131,23 +132,29 @@ class Bench:
     """One run of a plan against a cluster."""
 
     def __init__(self, client: Client, plan: Plan, seed: int | None = None) -> None:
-        assert not plan.problem()
         self._plan = plan
+        self.switch_to(plan)
         self._client = client
         self._pump = client.admin.pump()
         self._session = self._pump.session
         self._rng = random.Random(seed)
-        self._mix = OPS[plan.op] if plan.op is not None else WORKLOADS[plan.workload or ""]
         self._mode = MODES[plan.mode]
-        self._timeout_ms = int(plan.timeout_s * 1000)
         self._filler = self._rng.randbytes(max(plan.value_bytes, 1))
         self.prefix = f"bench:{plan.mode}:{secrets.token_hex(4)}:"
         """What the keys of this run begin with. No other run has keys like them."""
         self._name = self.prefix.encode()
         self._keys = [self._key(i) for i in range(plan.keys)]
-        self._picks: Iterator[int] = iter(())
         self._zipf: list[float] = []
         self._clear()
+
+    def switch_to(self, plan: Plan) -> None:
+        """Let the next `run` follow another plan, which has the same keys, values and mode."""
+        same = attrgetter("keys", "value_bytes", "mode")
+        assert not plan.problem() and same(plan) == same(self._plan)
+        self._plan = plan
+        self._mix = OPS[plan.op] if plan.op is not None else WORKLOADS[plan.workload or ""]
+        self._timeout_ms = int(plan.timeout_s * 1000)
+        self._picks: Iterator[int] = iter(())
 
     def _clear(self) -> None:
         self.latency = Histogram()
