@@ -53,6 +53,9 @@ already. Writes of further keys take two trips."""
 PREPARED_BYTES_MAX = 32 * 1024 * 1024
 """Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
 
+PREPARED_DELETE_MS = 500
+"""For so long a prepared ballot may be used to delete its key, such as a lock that is released."""
+
 REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
 Then it takes a ballot of its own, which outbids a write under way."""

@@ -6,13 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
+from kvnode.core.state.modes import has_stray
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.core.values.store import Aside
 from kvnode.protocol import messages as m
-from kvnode.protocol.types import EVENTUAL, NO_BALLOT, STRONG, Ballot
+from kvnode.protocol.types import AUTHOR_BIT, EVENTUAL, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (
     CLIENT,
     N1,
@@ -171,6 +173,63 @@ def test_a_batch_under_prepared_ballots_ends_as_its_writes_would_one_by_one(trou
         assert cluster.kinds == {m.AcceptBatch, m.BatchAnswer}
 
 
+def test_a_batch_that_one_owner_refuses_does_not_wait_for_a_mute_one():
+    outcomes = []
+    for batches in (False, True):
+        cluster = Cluster(batches=batches)
+        cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"b")))
+        cluster.replies = []
+        cluster.mute.add(N3)
+        keep_register(cluster.hands[N2], b"b", promised=LATE)
+        outcomes.append(cluster.outcome([put(b"b", None, mode=STRONG, function=b"INCR")]))
+    assert outcomes[1] == outcomes[0]
+    assert unpack_reply(outcomes[1][0][1]) == 41
+
+
+DELETES = {
+    "a delete": put(b"a", None, mode=STRONG),
+    "DEL": put(b"a", None, mode=STRONG, function=b"DEL"),
+    "GETDEL": put(b"a", None, mode=STRONG, function=b"GETDEL"),
+}
+
+
+def written_then(batches, ms):
+    """`a` is written, which prepares a ballot, and so much time passes."""
+    cluster = Cluster(batches=batches)
+    cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"a")))
+    for _ in range(ms // 20):
+        for name, hand in cluster.hands.items():
+            cluster.carry(name, hand.wait(20))
+    cluster.replies, cluster.kinds = [], set()
+    return cluster
+
+
+@pytest.mark.parametrize("batches", [False, True])
+@pytest.mark.parametrize("delete", DELETES)
+def test_a_delete_hides_a_stray_that_is_newer_than_the_prepared_ballot(delete, batches):
+    cluster = written_then(batches, config.PREPARED_DELETE_MS + 40)
+    cluster.carry(N1, cluster.hands[N1].hear(CLIENT, DELETES[delete]))
+    assert [type(reply) for reply in cluster.replies] == [m.Written]
+    assert (m.PrepareBatch if batches else m.Prepare) in cluster.kinds
+    for hand in cluster.hands.values():
+        hand.keep(b"a", (version(7, config.PREPARED_DELETE_MS),))
+        assert has_stray(hand.local, b"a")
+        assert values(decode_register(hand.store.register(b"a")).value) == [None]
+
+
+@pytest.mark.parametrize("batches", [False, True])
+@pytest.mark.parametrize(
+    ("function", "ms"), [(b"DEL", 100), (b"INCR", config.PREPARED_DELETE_MS + 40)]
+)
+def test_a_prompt_delete_and_any_other_write_take_one_trip(function, ms, batches):
+    cluster = written_then(batches, ms)
+    cluster.carry(
+        N1, cluster.hands[N1].hear(CLIENT, put(b"a", None, mode=STRONG, function=function))
+    )
+    assert [type(reply) for reply in cluster.replies] == [m.Written]
+    assert not cluster.kinds & {m.Prepare, m.PrepareBatch}
+
+
 def test_an_owner_promises_the_next_ballot_for_the_keys_that_the_batch_names():
     hand = Hand()
     order = replace(ORDERS["accept"], keys=KEYS[:2], ballots=[NOW] * 2, records=[blob(OLD)] * 2)
@@ -188,6 +247,14 @@ def test_a_batch_prepares_no_ballot_for_a_key_that_another_node_wrote_last():
         assert one(CLIENT, hand.say(N2, m.BatchAnswer(order.rid, 1, [])), m.Written)
         ahead.append(order.ahead)
     assert ahead == [[], [0]]
+
+
+@pytest.mark.parametrize(("author", "ahead"), [(0, []), (AUTHOR_BIT | 5, [0])])
+def test_a_batch_prepares_a_ballot_for_a_new_key_if_a_native_client_writes_it(author, ahead):
+    hand = batching()
+    write = put(b"a", mode=STRONG, author=author, number=NOW.time if author else 0)
+    asked = one(N2, hand.say(CLIENT, write), m.PrepareBatch)
+    assert one(N2, hand.say(N2, m.BatchAnswer(asked.rid, 1, [])), m.AcceptBatch).ahead == ahead
 
 
 def test_a_batch_leaves_under_the_ring_in_which_its_ballots_were_promised():

@@ -70,6 +70,8 @@ class RoundBatch(Struct, gc=False):
     records: list[bytes] = []
     """In the phase ACCEPT, what each round proposes."""
     size: int = 0
+    refused: bool = False
+    """Whether an owner has skipped every key. It may still vote in rounds of their own."""
     asked: Millis = 0
     deadline: Millis = 0
     """The earliest among the rounds. No owner acts on the batch after it."""
@@ -214,6 +216,7 @@ class RoundBatches:
         elif local.now >= batch.deadline or sender not in batch.poll.waiting:
             local.ignore("batch_answer")
         elif refused:
+            batch.refused = True
             self._lose(answer.rid, sender)
         else:
             batch.poll.agree(sender)
@@ -302,12 +305,15 @@ class RoundBatches:
             self._retry(self._close(rid).rounds)
 
     def on_tick(self, now: Millis) -> None:
-        """Give up batches in which a deadline has passed, and owners that are known to be out."""
+        """Give up batches in which a deadline has passed, or which wait for a slow owner in place of
+        one that has refused; and owners that are known to be out.
+        """
         suspected = self._local.peers.suspected
         for rid, batch in list(self._sent.items()):
-            if now >= batch.deadline:
+            slow = now - batch.asked > config.SILENT_AGAIN_MS
+            if now >= batch.deadline or (slow and batch.refused):
                 self._retry(self._close(rid).rounds)
-            elif suspected or now - batch.asked > config.SILENT_AGAIN_MS:
+            elif suspected or slow:
                 for node in batch.poll.waiting:
                     silent = batch.phase == PREPARE and self._silent(node)
                     if rid in self._sent and (silent or node in suspected):

@@ -15,6 +15,9 @@ Why it dies. A node that loses its disk forgets its promises. It votes again aft
 `BALLOTS_DEAD_MS`, when no ballot can be alive that it may have promised away. So a prepared ballot
 lives as long as any other, counted from the moment when owners were asked to promise it.
 
+A version is dated by its ballot, and a tombstone hides only the strays that are dated before it
+(`state/modes.py`). So a deletion takes no ballot that was prepared long before it.
+
 A deletion prepares nothing: a deleted register can be dropped only if its owners have promised
 nothing since. See Rystsov, "CASPaxos" (2018) §2.2.1.
 """
@@ -40,6 +43,10 @@ class PreparedBallot(Struct, frozen=True, gc=False):
     record: Record
     """The value."""
     dies: Millis
+
+    def is_old(self, now: Millis) -> bool:
+        """Whether it would date a deletion too early."""
+        return now > self.dies - config.BALLOT_LIFE_MS + config.PREPARED_DELETE_MS
 
 
 def prepared_by(one: Round) -> PreparedBallot:

@@ -51,6 +51,7 @@ from kvnode.core.registers.round import (
     Round,
     no_majority,
     own_read,
+    own_register,
     poll_for,
     refuse,
     value_of,
@@ -61,10 +62,9 @@ from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import eventual_here, is_eventual
+from kvnode.core.state.modes import eventual_here, is_eventual, vacant
 from kvnode.core.state.ports import Redirect
-from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase, Register, decode_register
-from kvnode.core.values.store import Unreadable
+from kvnode.core.values.consensus import ACCEPT, PREPARE, READ, Phase
 from kvnode.protocol.consensus import Accepted, Outbid, Promised, ReadRegister, RegisterRead
 from kvnode.protocol.messages import Error, Get, Got, Put, ReplicaRefused
 from kvnode.protocol.transactions import ENDINGS
@@ -137,7 +137,7 @@ class Proposer:
         if isinstance(one.ask, Get):
             self._read(one)
         elif self._lanes.enter(one):
-            self._write(one, batch=not (one.tries or one.met or one.ask.story))
+            self._write(one, batch=one.may_join_batch)
 
     def wake(self, key: bytes, *, settled: bool = False) -> None:
         """The intent on a key may be gone. settled: whatever this node's own register says."""
@@ -158,7 +158,7 @@ class Proposer:
     def expire(self, key: bytes) -> None:
         """Read a key that nobody reads: that deletes an expired value, and settles an intent."""
         if self.load < config.STRONG_MAX:
-            one, own = own_read(self._local, key), self._own(key)
+            one, own = own_read(self._local, key), own_register(self._local, key)
             record = decode_record(own.value) if own and own.value else ()
             unlocked = own and record and not record[0].intent
             if not (own and unlocked and self.batches.takes(one, own, record)):
@@ -192,7 +192,7 @@ class Proposer:
 
         If they seem to be away, a Prepare is better: when it is not answered, it has left no trace.
         """
-        own = None if one.asks_owners else self._own(one.ask.key)
+        own = None if one.asks_owners else own_register(self._local, one.ask.key)
         record = decode_record(own.value) if own and own.value else ()
         intent = record[0].intent if record else None
         if intent is not None and blocks(intent, one.writes[0]):
@@ -210,18 +210,11 @@ class Proposer:
             return self._prepare(one)
         one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
         self._local.counters["strong_prepared"] += 1
-        return self._propose(self._open(one, PREPARE), one)
+        return self._propose(self._open(one, PREPARE), one, old=prepared.is_old(self._local.now))
 
     @property
     def _crowded(self) -> bool:
         return len(self._rounds) + self.batches.load >= self._local.batch_from
-
-    def _own(self, key: bytes) -> Register | None:
-        """What this node's own acceptor holds; None if that is damaged."""
-        try:
-            return decode_register(self._outbox.register(key))
-        except Unreadable:
-            return None
 
     def _wait(self, one: Round, intent: Intent, seen: Ballot | None = None) -> None:
         """Wait for the end of an intent. seen: under which ballot other owners have it."""
@@ -232,7 +225,7 @@ class Proposer:
             self.waiters.park(each, intent, local.now, local.cluster_wall)
         self._over(one)
         one.riders = ()
-        if seen is not None and (own := self._own(key)) and own.accepted > seen:
+        if seen is not None and (own := own_register(self._local, key)) and own.accepted > seen:
             self.wake(key)  # the Accept that would wake it has come already
 
     def _prepare(self, one: Round) -> None:
@@ -322,7 +315,7 @@ class Proposer:
             return self._propose(told.rid, one)
         return self._settle(told.rid, one)
 
-    def _propose(self, rid: int, one: Round) -> None:
+    def _propose(self, rid: int, one: Round, *, old: bool = False) -> None:
         """A majority has promised: carry on the value accepted last, or propose a new one."""
         local, ask = self._local, one.ask
         if local.standing.refusal:
@@ -340,7 +333,12 @@ class Proposer:
         exempt = one.maybe_applied or ask.force or ask.function in ENDINGS
         if one.newest and not exempt and is_eventual(current, one.newest):
             return self._redirect(rid, one)
-        return self._carry_out(rid, one, proposal_for(local, one, current))
+        proposal = proposal_for(local, one, current)
+        if old and len(proposal) == 1 and vacant(proposal):  # it needs a new ballot (`prepared.py`)
+            del self._rounds[rid]
+            one.maybe_applied, one.proposals = False, {}
+            return self._write(one, batch=one.may_join_batch)
+        return self._carry_out(rid, one, proposal)
 
     def _carry_out(self, rid: int, one: Round, proposal: Record | Refusal) -> None:
         match proposal:
@@ -390,7 +388,7 @@ class Proposer:
 
     def retry(self, one: Round) -> None:
         """A write of a batch begins anew by itself."""
-        own = self._own(one.ask.key)
+        own = own_register(self._local, one.ask.key)
         one.highest = own.promised if own else one.highest
         self._prepare(one)
 

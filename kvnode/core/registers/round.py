@@ -14,7 +14,16 @@ from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
-from kvnode.core.values.consensus import ACCEPT, READ, Phase, Poll, poll_of
+from kvnode.core.values.consensus import (
+    ACCEPT,
+    READ,
+    Phase,
+    Poll,
+    Register,
+    decode_register,
+    poll_of,
+)
+from kvnode.core.values.store import Unreadable
 from kvnode.protocol.consensus import Accept, Prepare, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
 from kvnode.protocol.ring import majority
@@ -192,6 +201,11 @@ class Round(Struct, gc=False):
             )
 
     @property
+    def may_join_batch(self) -> bool:
+        """Whether it is the first try at a single write, of which nobody wants the story."""
+        return not (self.tries or self.met or self.riders or self.ask.story)
+
+    @property
     def writes(self) -> list[Put]:
         """Its own write, and those of its riders."""
         assert isinstance(self.ask, Put)
@@ -283,6 +297,14 @@ def own_read(local: Local, key: bytes) -> Round:
         epoch=local.routes.epoch,
         answers=None,
     )
+
+
+def own_register(local: Local, key: bytes) -> Register | None:
+    """What this node's own acceptor holds; None if that is damaged."""
+    try:
+        return decode_register(local.outbox.register(key))
+    except Unreadable:
+        return None
 
 
 def poll_for(routes: Routes, partition: int) -> Poll:
