@@ -154,7 +154,11 @@ test-detection: setup
 	KILLS=50 $(BIN)/pytest tests/live/test_failure.py -k noticed -s --timeout 1800
 
 test-kills: setup
-	KILL_ROUNDS=200 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 1800
+	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
+
+# 2,000 hostile seeds with batches (or FOR=COUNT): half an hour.
+test-seeds: setup
+	$(BIN)/python -m bench.seeds $(FOR)
 
 bench-healing: setup
 	$(BIN)/python -m bench.healing

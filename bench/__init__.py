@@ -23,4 +23,5 @@ These only print their figures:
     overload.py  `make bench-overload`: more requests than can be answered
     plans.py     `make bench-plans`: what a change of members moves
     reshaping.py `make bench-reshape`: a change of members under load
+    seeds.py     `make test-seeds`: hostile seeds of the simulator, with every write in a batch
 """

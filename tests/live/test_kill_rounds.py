@@ -1,6 +1,6 @@
 """Real processes, real SIGKILL, at any moment, under load: nothing acknowledged is lost.
 
-`KILL_ROUNDS=200 pytest tests/live/test_kill_rounds.py` is the long run (`make test-kills`).
+`KILL_ROUNDS=300 pytest tests/live/test_kill_rounds.py` is the long run (`make test-kills`).
 """
 
 from __future__ import annotations

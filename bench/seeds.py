@@ -1,0 +1,53 @@
+"""`make test-seeds`: many short hostile runs of the simulator, in which nodes batch every write.
+
+Promises: every kind of client gets the same number of seeds, half of them while nodes join and leave.
+A seed that fails is shown with the command that runs it again. Never: passes a run that was not judged.
+
+    python -m bench.seeds [COUNT]
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from itertools import product
+
+from msgspec.structs import replace
+
+from kvctl.scenarios.simulating import Wanted, run_all
+
+KINDS = (
+    Wanted(mode="eventual", seconds=5, rate=40),
+    Wanted(mode="quorum", seconds=5, rate=40),
+    Wanted(mode="strong", seconds=5, rate=40),
+    Wanted(mode="strong", clients="redis", seconds=5, rate=40),
+    Wanted(mode="strong", clients="transactions", seconds=2, rate=32),
+)
+
+
+def main() -> int:
+    """Run all seeds. The exit code is 1 if any has failed."""
+    count = int(sys.argv[1]) if len(sys.argv) > 1 else 2_000
+    groups, failed = list(product(KINDS, (False, True))), 0
+    for place, (kind, reshape) in enumerate(groups, 1):
+        wanted = replace(kind, profile="hostile", reshape=reshape)
+        # The simulator batches every write if the seed is even.
+        seeds = range(2 * place, 2 * count + 1, 2 * len(groups))
+        verdicts = list(run_all(seeds, wanted, os.cpu_count() or 1))
+        for verdict in verdicts:
+            if not verdict.passed:
+                failed += 1
+                print(verdict.explain())
+        print(
+            f"{kind.clients} clients, {kind.mode}{', reshaping' * reshape}: "
+            f"{sum(v.passed for v in verdicts)} of {len(verdicts)} seeds pass, with "
+            f"{sum(v.judgement.operations for v in verdicts):,} operations, "
+            f"{sum(sum(v.report.faults.values()) for v in verdicts):,} faults and "
+            f"{sum(sum(v.report.changes.values()) for v in verdicts):,} changes of the ring",
+            flush=True,
+        )
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
