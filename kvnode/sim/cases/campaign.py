@@ -247,9 +247,11 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
         operators.stop()
         breaker.mend()
         mended = world.now_ms
-        # Partitions move to a lost disk only once the writes that it had confirmed are over.
+        # Partitions move to a lost disk only once the writes that it had confirmed are over. A node
+        # that the mending has just started knows neither of its loss yet, nor of the change.
         takers = [node.node.shaping.taking for node in world.nodes.values() if node.up]
         waits = any(taker.wait_ms for taker in takers) and not world.shaped
+        waits |= bool(case.changes) and any(fault.kind == "wipe" for fault in case.faults)
         world.converge(HEALS_WITHIN_MS + waits * settings.write_deadline_ms)
         healed_ms = int(world.now_ms - mended)
         if case.load.mode == "strong":

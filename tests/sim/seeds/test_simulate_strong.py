@@ -14,6 +14,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cli import run as kvctl
+from kvctl.scenarios.simulating import Wanted, run_one
+from kvnode.config import Settings
 from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.values.consensus import EMPTY, Register
 from kvnode.protocol.consensus import Accept, Prepare
@@ -39,6 +41,14 @@ def test_the_command_says_whether_it_was_linearizable(capsys: pytest.CaptureFixt
         kvctl([*SHORT, "--nodes", "3", "--seed", "3", "--profile", "calm", "--mode", "quorum"]) == 0
     )
     assert told(capsys)["linearizable"] is None
+
+
+def test_a_leave_may_wait_for_a_wiped_node_that_is_still_down_when_the_run_ends():
+    """That node takes its partitions only after the write deadline, which is no failure to heal."""
+    wanted = Wanted(profile="hostile", mode="strong", clients="redis", seconds=5, rate=40)
+    report = run_one(194, wanted).report
+    assert report.passed
+    assert report.healed_ms > Settings().write_deadline_ms
 
 
 def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
