@@ -2,6 +2,7 @@
 A shorter run at half of the peak stands beside it.
 
 Promises: a request's time counts from when it was due, so a stall counts for all that it held up.
+The speed of the machine is measured beside it, because a shared one may fall below the load.
 Never: leaves out a bad second.
 
     python -m bench.steady [SECONDS]
@@ -16,6 +17,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import pairwise
 from pathlib import Path
+from statistics import harmonic_mean
 
 import psutil
 
@@ -28,6 +30,15 @@ from kvctl.render.cluster import turns_json
 KEYS, IN_FLIGHT, PEAK_S = 100_000, 256, 30
 RUNS = {0.8: 1.0, 0.5: 0.2}
 """Share of the peak -> share of the time."""
+PROBE_STEPS, WINDOW = 3_000, 20
+"""The fixed work that is timed at each look, and how many looks (of a quarter second) are one speed."""
+
+
+def machine_speed() -> float:
+    """How often this machine does a fixed piece of Python in a second of CPU time."""
+    before = time.thread_time()
+    sum([step % 7 for step in range(PROBE_STEPS)])
+    return 1 / (time.thread_time() - before)
 
 
 @contextmanager
@@ -42,19 +53,22 @@ def loaded(seconds: float, rate: float | None) -> Iterator[tuple[Bench, Client, 
         yield bench, client, running.pids[0]
 
 
-def peak() -> tuple[float, list[float]]:
+def peak() -> tuple[float, list[float], float]:
     """Requests a second when each answer is followed by the next request: in all, and second by
-    second.
+    second. And the speed of the machine meanwhile.
     """
     looks: dict[int, tuple[float, int]] = {}
+    speeds: list[float] = []
 
     def look(share: float, ops: int) -> None:
         if share:
             looks[int(time.monotonic())] = time.monotonic(), ops
+            speeds.append(machine_speed())
 
     with loaded(PEAK_S, None) as (bench, _, _):
         whole = bench.run(look).ops_per_s
-    return whole, [(n - m) / (b - a) for (a, m), (b, n) in pairwise(looks.values())]
+    each = [(n - m) / (b - a) for (a, m), (b, n) in pairwise(looks.values())]
+    return whole, each, harmonic_mean(speeds)
 
 
 def quarters(megabytes: list[float]) -> str:
@@ -63,8 +77,16 @@ def quarters(megabytes: list[float]) -> str:
     return ", ".join(f"{max(megabytes[at * size : (at + 1) * size]):.0f}" for at in range(4))
 
 
-def steady(seconds: float, rate: float) -> dict[str, str]:
-    """The figures of one run at this rate."""
+def spread(speeds: list[float]) -> str:
+    """The speed in the slowest window, in the whole run, and in the fastest window."""
+    starts = range(max(1, len(speeds) - WINDOW + 1))
+    windows = [harmonic_mean(speeds[start : start + WINDOW]) for start in starts]
+    return f"{min(windows):.2f}, {harmonic_mean(speeds):.2f}, {max(windows):.2f}"
+
+
+def steady(seconds: float, rate: float, peak_speed: float) -> dict[str, str]:
+    """The figures of one run at this rate. peak_speed: that of the machine during the peak."""
+    speeds: list[float] = []
     done: dict[int, int] = {}
     memory: list[float] = []
     disk: list[float] = []
@@ -75,6 +97,7 @@ def steady(seconds: float, rate: float) -> dict[str, str]:
         def look(share: float, ops: int) -> None:
             if share:
                 done[int(time.monotonic())] = ops
+                speeds.append(machine_speed() / peak_speed)
                 memory.append(node.memory_info().rss / 1e6)
                 disk.append(sum(file.stat().st_size for file in files) / 1e6)
 
@@ -89,6 +112,7 @@ def steady(seconds: float, rate: float) -> dict[str, str]:
         "requests a second": f"{result.ops_per_s:,.0f}",
         "p50, p99, p99.9 in ms": ", ".join(f"{ms:.1f}" for ms in took),
         "p99 to p50": f"{(took[1] or 0) / (took[0] or 1):.1f}",
+        "the machine's speed, to that during the peak: slowest 5 s, all, fastest": spread(speeds),
         "errors": str(result.errors.total()),
         "seconds without progress": str(stalls),
         "most memory of a node in each quarter, MB": quarters(memory),
@@ -104,8 +128,8 @@ def steady(seconds: float, rate: float) -> dict[str, str]:
 def main() -> None:
     """Measure, and write the section."""
     seconds = float(sys.argv[1]) if len(sys.argv) > 1 else 600.0
-    most, each = peak()
-    runs = [steady(part * seconds, share * most) for share, part in RUNS.items()]
+    most, each, speed = peak()
+    runs = [steady(part * seconds, share * most, speed) for share, part in RUNS.items()]
     publish(
         "Under a steady load",
         f"bench-steady FOR={seconds:.0f}",
