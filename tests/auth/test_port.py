@@ -132,6 +132,7 @@ def test_without_a_listed_key_no_type_arrives_and_nothing_is_told(
     assert port.transport.counters.keys() == {
         "denied_key" if whose == "unlisted" else "denied_handshake"
     }
+    assert not port.transport.unread.lines, "a frame has come through the handshake"
     assert not port.heard and not dealer.poll(0)
 
 

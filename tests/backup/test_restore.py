@@ -126,7 +126,7 @@ def test_after_an_interruption_nothing_is_served_and_the_same_call_goes_on() -> 
     world.run(1_000)
 
     for line in ("GET k00", "GET k01", "SET k19 x", "KEYS *"):
-        assert "a backup is being restored" in ask(world, "n2", line)[0].text
+        assert "a backup is being restored" in str(ask(world, "n2", line)[0])
     assert "a backup is being restored" in world.wait(world.get("k01", "n1")).result.message
     assert not world.node("n1").node.report().writable
     with pytest.raises(Refused, match="a restore into this cluster is not finished"):

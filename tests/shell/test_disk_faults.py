@@ -197,6 +197,16 @@ def test_a_write_that_finds_no_room_now_and_then_is_tried_again(
 
 
 @needs_strace
+def test_a_commit_that_found_no_room_is_in_the_log_when_it_is_acknowledged(tmp_path):
+    """No flush runs, so the table cannot make up for a batch that the log lacks."""
+    inject, memtable = "pwrite64:error=ENOSPC:when=80+97", Settings().memtable_bytes
+    ran = run(tmp_path / "n1", inject=inject, only="log.db-wal", memtable=memtable, turns=100)
+
+    assert ran.injected and not ran.failure and ran.durable == 100, ran.said
+    survives(tmp_path / "n1", ran.durable)
+
+
+@needs_strace
 def test_a_disk_that_stays_full_is_never_an_acknowledgement(tmp_path: Path) -> None:
     """Every write to the log from some point on fails, though the file system tells of room."""
     died_well(

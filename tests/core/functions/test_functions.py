@@ -20,6 +20,9 @@ from kvnode.core.functions import (
     apply,
     size_problem,
 )
+from kvnode.core.functions.stored import content_of
+from kvnode.core.functions.together import pack_step
+from kvnode.protocol.types import STRING, Version, pack_meta
 
 NOW = 1_800_000_000_000
 OK = Simple("OK")
@@ -196,3 +199,16 @@ def test_every_other_function_can_write() -> None:
     }
     missing = FUNCTIONS.keys() - READS - wrote
     assert missing <= {b"kv:exec", b"kv:swap"}, missing  # their arguments are made, not typed
+
+
+def test_a_cas_does_not_fit_behind_a_write_in_the_same_round():
+    steps = pack_step(b"mc:set", (b"2", b"0", b"0")), pack_step(b"mc:cas", (b"3", b"0", b"0", b"7"))
+    reply, after = apply(b"kv:exec", (b"", *steps), Content(b"1", cas=7), NOW)
+    assert (reply, after.value) == ((Simple("STORED"), Simple("EXISTS")), b"2")
+
+
+@pytest.mark.parametrize("flags", [0, 5])
+def test_a_stored_value_that_is_added_to_keeps_its_expiry(flags):
+    kept = Version(1, 1, {}, b"a", expires_at=NOW + MINUTE, meta=pack_meta(STRING, flags, 0))
+    after = apply(b"APPEND", (b"b",), content_of(kept), NOW).content
+    assert (after.value, after.expires_at) == (b"ab", NOW + MINUTE)

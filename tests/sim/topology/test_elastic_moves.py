@@ -219,12 +219,13 @@ def test_a_copy_that_is_dropped_brings_first_what_only_it_has() -> None:
     world = filled(nodes=4)
     watch = Watch(world)
     outside(world, "n5")
-    key = next(k for k in (f"k{i}" for i in range(KEYS)) if "n2" in world.owners(k))
+    keys = [key for key in (f"k{i}" for i in range(KEYS)) if "n2" in world.owners(key)]
     others = [name for name in world.names if name != "n2"]
     world.partition(["n2"], others)
-    alone = world.wait(world.put(key, "alone", via="n2", w=1))
-    assert isinstance(alone.result, Written)
+    for alone in [world.put(key, "alone", via="n2", w=1) for key in keys]:
+        assert isinstance(world.wait(alone).result, Written)
     world.crash("n2")
+    world.disk("n2").drop_hints()
     world.heal()
     world.run(5_000)
     committed(world, "n1", (JOIN, "n5", ""))
@@ -232,7 +233,10 @@ def test_a_copy_that_is_dropped_brings_first_what_only_it_has() -> None:
     assert not world.ring.moves, "the others did without n2"
     world.restart("n2")
     until_shaped(world)
-    assert b"alone" in world.wait(world.get(key, via="n1", mode="quorum")).values
+    moved = [key for key in keys if "n2" not in world.owners(key)]
+    assert moved
+    for key in moved:
+        assert b"alone" in world.wait(world.get(key, via="n1", mode="quorum")).values
     assert not watch.found
     assert not world.violations()
 
