@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kvnode import __version__, config
 from kvnode.core.requests.rules import patience_ms
 from kvnode.protocol import messages as m
+from kvnode.protocol.transactions import HOLD
 from kvnode.protocol.types import AUTHOR_BIT, QUORUM, STRONG, NodeId, Version
 from tests.harness.core.coordinating import FIVE, KEY, NEW, OLD, foreign, stranger
 from tests.harness.core.hand import (
@@ -272,6 +273,15 @@ def test_a_strong_write_without_a_name_whose_owner_was_lost_is_not_sent_to_anoth
     failed = one(CLIENT, sent, m.Failed)
     assert (failed.error, failed.maybe_applied) == (m.Error.INDETERMINATE, True)
     assert not [message for _, message in sent if isinstance(message, m.Put)]
+
+
+def test_a_step_of_a_transaction_whose_owner_was_lost_is_in_doubt_at_once():
+    hand = Hand(FIVE)
+    key, owners = foreign(hand)
+    onward(hand.hear(CLIENT, put(key, None, mode=STRONG, function=HOLD)), owners[0])
+    sent = hand.lose(owners[0])
+    assert [type(message) for _, message in sent] == [m.Failed]
+    assert one(CLIENT, sent, m.Failed).maybe_applied
 
 
 def test_losing_another_peer_does_not_disturb_what_is_forwarded() -> None:

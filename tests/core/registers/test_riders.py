@@ -19,6 +19,7 @@ from tests.harness.core.hand import (
     Hand,
     Sent,
     blob,
+    get,
     one,
     put,
     to,
@@ -168,3 +169,32 @@ def test_prepared_ballots_do_not_keep_all_large_values() -> None:
         ballots.keep(b"%d" % i, large)
     assert (ballots.take(b"0", 0) is None, ballots.take(b"99", 0) is None) == (True, False)
     ballots.check_invariants()
+
+
+def test_a_node_that_refuses_requests_by_now_proposes_nothing():
+    """Its clock has jumped while it waited for promises, so it cannot tell what has expired."""
+    hand = Hand()
+    prepare = one(N2, hand.say(CLIENT, INCR), m.Prepare)
+    hand.local.standing.refuse("a test", "the clock is wrong")
+    sent = hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b""))
+    failed = one(CLIENT, sent, m.Failed)
+    assert (failed.error, failed.maybe_applied, to(N2, sent)) == (m.Error.REFUSED, False, [])
+
+
+def test_a_ballot_dies_at_the_deadline_of_its_request_if_that_is_before_its_timeout():
+    hand = Hand()
+    hand.wait(0)
+    late = replace(INCR, deadline=hand.local.steady + 100)
+    assert one(N2, hand.say(CLIENT, late), m.Prepare).deadline == late.deadline
+
+
+def test_a_read_behind_a_write_that_does_not_end_takes_a_ballot_of_its_own():
+    """The two owners that answer have promised more than they accepted, each time it asks."""
+    hand = Hand()
+    one(N2, hand.say(CLIENT, INCR), m.Prepare)
+    sent = hand.say(CLIENT, replace(get(mode=STRONG), rid=2))
+    for _ in range(config.REREADS_MAX + 1):
+        asked = one(N2, sent, m.ReadRegister)
+        hand.say(N2, m.RegisterRead(asked.rid, Ballot(WALL << 16, 9), NO_BALLOT, b""))
+        sent = hand.wait(config.HEDGE_MS + config.TICK_MS)
+    assert one(N2, sent, m.Prepare).key == b"k"

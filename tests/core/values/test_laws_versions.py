@@ -383,6 +383,13 @@ def test_an_author_is_forgotten_once_no_attempt_can_be_made_or_come_back() -> No
     assert source.pruned == 0
 
 
+def test_an_author_is_kept_while_the_slowest_clock_may_still_take_its_write():
+    """The write was named by the slowest clock, and this node has the fastest."""
+    named = WALL - config.Settings().write_deadline_ms - 2 * config.CLOCK_AHEAD_MAX_MS
+    authors = {AUTHOR_BIT | i: named << 16 for i in range(20)}
+    assert minter().mint(None, authors, b"v", settled=lambda: WALL).version.past == authors
+
+
 @given(records(2), st.booleans(), st.integers(-100, 100))
 @LAWS
 def test_pruning_never_brings_back_a_version_that_is_held(

@@ -8,6 +8,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.state.floors import raise_floor
 from kvnode.core.values.consensus import EMPTY, Register, decode_register, encode_register
 from kvnode.protocol.messages import Condition, Explain, Written
 from kvnode.protocol.types import Ballot, Version, encode_record
@@ -54,6 +55,9 @@ def test_one_of_five_owners_learns_what_it_may_have_promised(
     else:
         world.disk("n2").write_registers({b"k": world.disk("n3").register(b"k")})
         world.disk("n2").damage_register(b"k")
+        world.disk("n3").write_registers({b"k": b""})
+        third = world.node("n3").local
+        raise_floor(third.outbox, third.routes.partition(b"k"), c.promised)
         world.ask("n2", Explain(world.clients.next_number(), b"k", 300))  # meets the damage
         world.run_until(lambda: not world.disk("n2").damaged_registers)
     world.crash("n3")

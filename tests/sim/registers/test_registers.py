@@ -63,7 +63,7 @@ def test_a_compare_and_set_that_is_sent_again_after_it_won_is_told_so(world: Wor
     assert world.wait(put(world, "ann", timeout_ms=300, **ask)).result is None
     assert get(world, "n2").values == [b"ann"]
     before = world.wait(put(world, "ann", via="n3", retry=True, **ask))
-    assert world.wait(put(world, "bob", via="n2")).written
+    assert world.wait(put(world, "bob", via="n2", name=world.name("k", "bob"))).written
 
     after = world.wait(put(world, "ann", via="n3", retry=True, **ask))
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import pytest
 
 from kvnode import config
+from kvnode.core.registers.acceptor import Acceptor
 from kvnode.protocol.messages import Failed, WaiveVotes
 from kvnode.sim.world.world import World
 from tests.harness.sim.reshaping import FORCE, committed
@@ -79,9 +80,20 @@ def test_the_owners_that_stay_say_nothing_until_all_of_them_were_heard(
 
 
 @pytest.mark.parametrize("restored", [False, True])
-def test_what_one_owner_alone_holds_is_not_dropped_as_never_chosen(restored: bool) -> None:
-    """That two owners lack it proves nothing: the other witnesses were removed."""
+def test_what_one_owner_alone_holds_is_not_dropped_as_never_chosen(restored, monkeypatch):
+    """That two owners lack it proves nothing: the other witnesses were removed. They copy from the
+    holder only once it has heard them, or they would not lack it any more.
+    """
+    copy, late = Acceptor.on_copy_registers, set()
+
+    def last(acceptor, sender, ask):
+        if not (acceptor._local.me in late and acceptor._local.standing.voteless):
+            copy(acceptor, sender, ask)
+
+    monkeypatch.setattr(Acceptor, "on_copy_registers", last)
+    monkeypatch.setattr("kvnode.core.registers.repair.RegisterRepair.want", lambda *_, **__: None)
     world, holder, lacking = thinned("strong")
+    late.add(holder)
     if restored:
         backup = world.backup(holder)
         world.crash(holder)
