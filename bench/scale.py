@@ -36,7 +36,7 @@ NODES_ON_CORES = (3, 6)
 """One node for each copy of a key, and two."""
 SIMULATED_NODES = (10, 30, 100, 300, 1_000)
 SIMULATED_REQUESTS = 20
-KEYS = (10_000, 100_000, 1_000_000, 5_000_000)
+KEYS = (10_000, 100_000, 1_000_000, 2_000_000)
 REPAIR_KEYS, DIFFERING = (10_000, 30_000, 100_000), (100, 1_000, 10_000)
 BATCH = 10_000
 
@@ -163,7 +163,7 @@ def simulated() -> None:
 
 
 def keys() -> None:
-    """One node grows to five million keys, and is killed at each step."""
+    """One node grows to two million keys, and is killed at each step."""
     series: dict[int, Figures] = {}
     with fresh(1) as (cluster, client):
         for held, count in zip((0, *KEYS), KEYS, strict=False):
