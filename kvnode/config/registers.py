@@ -54,7 +54,7 @@ PREPARED_BYTES_MAX = 32 * 1024 * 1024
 """Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
 
 PREPARED_DELETE_MS = 500
-"""For so long a prepared ballot may be used to delete its key, such as a lock that is released."""
+"""Greatest age of a prepared ballot that may delete its key, as the release of a lock does."""
 
 REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
