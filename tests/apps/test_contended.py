@@ -34,7 +34,7 @@ def hits(nodes, strategy: str, *, kills: bool) -> Counter:
             try:
                 told.append(limiter.hit(rate, key))
             except redis.RedisError as error:
-                told.append(repr(error))
+                told.append(f"{type(error).__name__}: {error}")
                 if isinstance(error, redis.ConnectionError):
                     break
             under_way.set()

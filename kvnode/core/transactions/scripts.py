@@ -6,7 +6,8 @@ Lua, or waits for it: jobs are handed to the shell, and results come in a later 
     queue       scripts on the same keys wait for each other here, and run as one batch
     one key     evaluate on this node's copy, then `kv:swap`: one round, if the copy was right.
                 If nothing changes, a strong get checks the copy
-    otherwise   lock the keys (`locking.py`), evaluate, commit
+    otherwise   lock the keys (`locking.py`), evaluate, commit. A Lua process that has been silent
+                must answer first: it may take longer to start than others wait for a lock
 
 The copy is a guess: it may be stale, or never be chosen. A guess is tried once. Nodes that tried again
 and again could starve each other on a hot key; locks are granted in the order of age.
@@ -32,7 +33,7 @@ from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Address, decode_record
+from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, decode_record
 
 Batch: TypeAlias = list[tuple[Address, Transact]]
 Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes] | Failed
@@ -56,6 +57,7 @@ class Scripts:
         self._queues: dict[frozenset[bytes], deque[tuple[Address, Transact]]] = {}
         """Keys of a batch under way -> who waits for it. Invariant: `waiting` counts them all."""
         self.waiting = 0
+        self._lua_ready_until: Millis = 0
 
     @property
     def due(self) -> bool:
@@ -69,6 +71,7 @@ class Scripts:
 
     def on_result(self, result: ScriptResult) -> None:
         """The shell brings a result, between two turns."""
+        self._lua_ready_until = self._local.now + config.INTENT_WAIT_MS
         self._local.outbox.soon(self._tasks.on_answer, result)
 
     def begin(self, client: Address, ask: Transact, keys: list[bytes]) -> None:
@@ -110,6 +113,8 @@ class Scripts:
         if result is not RACED:
             self._tell(batch, result)
             return False
+        if local.now >= self._lua_ready_until:
+            yield from self._evaluate([], {})
         local.counters["scripts_locked"] += len(batch)
         finish = Finish(partial(self._tell, batch), self._finishing)
         evaluate = partial(self._evaluate, batch)

@@ -72,7 +72,9 @@ def test_a_hot_key_through_all_nodes_is_exact_and_gives_no_error(nodes) -> None:
 def test_a_slow_script_loses_its_lock_and_is_run_again() -> None:
     """Its first result is dropped: it has not seen the write that came in between."""
     world = world_of(3)
-    lua = SimLua(world, takes=(8_000, 8_000))
+    lua = SimLua(world)
+    reply_to(world, "n1", PEEK, b"n")
+    lua.jobs, lua.takes = 0, (8_000, 8_000)
     replies = run_script(world, "n1", MOVE, b"a", b"b")
     world.run_until(lambda: lua.jobs == 1)
     lua.takes = (1, 1)
@@ -81,6 +83,20 @@ def test_a_slow_script_loses_its_lock_and_is_run_again() -> None:
     world.run_until(lambda: bool(replies))
 
     assert (replies, ask(world, "n3", "MGET a b")) == ([100], [[b"97", b"3"]])
+
+
+@pytest.mark.parametrize("start_ms", [700, 1_500, 2_500])
+def test_no_lock_is_held_while_a_lua_process_starts(start_ms) -> None:
+    world = world_of(3)
+    lua = SimLua(world, takes=(start_ms * 10, start_ms * 10))
+    clients = ScriptClients(world, Random(1), MOVES, clients=12, calls=24)
+    world.run(start_ms - 100)
+    lua.takes = (1, 30)
+
+    world.run_until(lambda: not clients.open)
+
+    assert [reply for *_, reply in clients.history] == [0] * 24
+    assert counted(world, "transactions_aborted") == 0
 
 
 def test_a_watched_key_stops_a_script() -> None:
