@@ -114,7 +114,10 @@ class Scripts:
             self._tell(batch, result)
             return False
         if local.now >= self._lua_ready_until:
-            yield from self._evaluate([], {})
+            patience = local.now + config.SCRIPT_WAIT_S * 1000
+            if isinstance((yield from self._evaluate([], {})), Failed) or local.now > patience:
+                self._tell(batch, NO_LUA)
+                return False
         local.counters["scripts_locked"] += len(batch)
         finish = Finish(partial(self._tell, batch), self._finishing)
         evaluate = partial(self._evaluate, batch)

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from kvnode import config
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import DEFAULT, EVENTUAL
 from kvnode.sim.world.world import World
@@ -97,6 +98,18 @@ def test_no_lock_is_held_while_a_lua_process_starts(start_ms) -> None:
 
     assert [reply for *_, reply in clients.history] == [0] * 24
     assert counted(world, "transactions_aborted") == 0
+
+
+@pytest.mark.parametrize("start_s", [config.SCRIPT_WAIT_S + 1, 60])
+def test_a_script_that_has_waited_too_long_for_lua_is_refused_and_locks_nothing(start_s) -> None:
+    world = world_of(3)
+    SimLua(world, takes=(int(start_s * 10_000),) * 2)
+    replies = run_script(world, "n1", MOVE, b"a", b"b")
+
+    world.run(3 * config.BALLOT_LIFE_MS)
+
+    assert [reply.text.split()[0] for reply in replies] == ["TRYAGAIN"]
+    assert counted(world, "strong_writes") == 0
 
 
 def test_a_watched_key_stops_a_script() -> None:
