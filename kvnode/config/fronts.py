@@ -53,6 +53,9 @@ ARGUMENTS_QUICK = 99_999
 """Longest argument that the quick parser may be told of, of 999 at most. It believes whatever is
 announced, and reserves memory for it, so larger commands go through the strict one."""
 
+LONE_BYTES_MAX = 512
+"""Up to so many bytes that arrive together are first tried as one whole command."""
+
 INLINE_BYTES_MAX = 64 * 1024
 """Longest command without a header, and longest header, as in Redis."""
 

@@ -48,6 +48,8 @@ class Keyspace:
     def takes(self, client: Address, ask: Get | Put) -> bool:
         """Act on a request in a weaker mode, if its key is strong here. False if it is not."""
         local = self._local
+        if not local.outbox.may_have_register(ask.key):
+            return False
         try:
             register = strong_value(local, ask.key)
             if not register or local.standing.refusal:

@@ -46,7 +46,8 @@ class Reception:
             local, self.on_own, settled=partial(registering.proposer.wake, settled=True)
         )
         ledgers = self._writer.ledger, self._reader.ledger
-        self._batches = self._writer.batches, registering.proposer.batches
+        self._batches = self.glances, self._writer.batches, registering.proposer.batches
+        self._filling = [batches.filling for batches in self._batches]
         awaited = (
             *ledgers,
             self._writer.batches,
@@ -108,9 +109,9 @@ class Reception:
 
     def seal(self) -> None:
         """The turn ends, and what its requests ask together leaves."""
-        self.glances.seal()
-        for batches in self._batches:
-            batches.seal()
+        if any(self._filling):
+            for batches in self._batches:
+                batches.seal()
 
     def on_own(self, ask: Get | Put) -> None:
         """A get or put that this node needs for a transaction."""

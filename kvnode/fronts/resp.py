@@ -11,12 +11,14 @@ Two parsers share the work:
 
 hiredis is made for replies, so it accepts more than a request may be. But a request has only one
 valid spelling. If what hiredis returned is not spelled as it was sent, the strict parser reads the same
-bytes again, and has the last word.
+bytes again, and has the last word. For the same reason one short command needs no parser: every
+second line is a word, if those words are spelled as it was sent.
 """
 
 from __future__ import annotations
 
 import re
+from typing import Any
 
 import hiredis
 
@@ -58,6 +60,10 @@ class Requests:
     def feed(self, data: bytes) -> list[Command]:
         """The commands that are complete with these bytes."""
         if self._strict is None:
+            if not self._held and len(data) <= config.LONE_BYTES_MAX:
+                words: Any = data.split(b"\r\n")[2::2]
+                if words and hiredis.pack_command(tuple(words)) == data:
+                    return [words]
             held = self._held + data
             commands = self._quickly(held, data)
             if commands is not None:

@@ -84,6 +84,8 @@ pieces = st.one_of(
 @example(b"GET milk\r\n*1\r\n$67108864\r\n", [])
 @example(b"*1\r\n$67108864\r\n", [])
 @example(b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n", [2, 9])
+@example(b"*2\r\n$3\r\nGET\r\n$4\r\na\r\nb\r\n", [])
+@example(b"*1\r\n$14\r\n*1\r\n$4\r\nPING\r\n\r\n", [9, 23])
 def test_any_split_of_the_bytes_gives_the_same_commands(data: bytes, cuts: list[int]) -> None:
     """Good and bad requests, cut anywhere. One byte at a time, too."""
     whole = Requests()

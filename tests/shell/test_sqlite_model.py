@@ -163,6 +163,7 @@ class EngineMachine(RuleBasedStateMachine):
     def get(self, key: bytes) -> None:
         assert self.engine.get(key) == self.model.get(key)
         assert self.engine.register(key) == self.registers.get(key, b"")
+        assert self.engine.may_have_register(key) or not self.registers.get(key)
 
     @rule(
         after=st.one_of(st.just(b""), keys),

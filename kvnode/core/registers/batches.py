@@ -14,33 +14,56 @@ need not send it. Registers of different keys never meet, so they may use the sa
 The first majority of answers decides. A key that one of them skipped goes back to the proposer, which
 begins anew with a higher ballot, as after `Outbid`. So do all keys of a batch that cannot get its
 majority in time. If a value was proposed, its write id tells whether it was chosen (`choice.py`).
+
+Warning. `takes_new` and `_acknowledge` repeat what the proposer does with a write that meets nobody.
+Whoever changes one side must change the other: `tests/core/test_plain_writes.py` compares them.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
+from itertools import filterfalse
 from typing import Protocol, TypeVar
 
 from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.registers.choice import as_of
+from kvnode.core.registers.lanes import Lanes
+from kvnode.core.registers.prepared import PreparedBallots, prepared_by
 from kvnode.core.registers.proposal import Refusal, proposal_for
-from kvnode.core.registers.round import Round
+from kvnode.core.registers.round import Round, own_register
 from kvnode.core.registers.stragglers import Stragglers
+from kvnode.core.registers.waiting import OpenPrepares, rank_of
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import vacant
-from kvnode.core.values.consensus import ACCEPT, PREPARE, Phase, Poll, Register
-from kvnode.protocol.messages import AcceptBatch, BatchAnswer, Get, PrepareBatch
-from kvnode.protocol.types import NO_BALLOT, Ballot, Millis, NodeId, Record, encode_record
+from kvnode.core.values.consensus import ACCEPT, PREPARE, Phase, Poll, Register, poll_of
+from kvnode.protocol.messages import AcceptBatch, BatchAnswer, Get, PrepareBatch, Put, Written
+from kvnode.protocol.ring import majority
+from kvnode.protocol.types import (
+    NO_BALLOT,
+    Address,
+    Ballot,
+    Millis,
+    NodeId,
+    Record,
+    decode_stored_record,
+    encode_record,
+)
 
 T = TypeVar("T")
 
 
 class SingleRounds(Protocol):
     """The proposer, which takes a round back at each of its steps."""
+
+    lanes: Lanes
+    prepared: PreparedBallots
+    open_prepares: OpenPrepares
+    read_in_vain: set[bytes]
 
     def retry(self, one: Round) -> None:
         """Begin anew, with a higher ballot."""
@@ -70,6 +93,8 @@ class RoundBatch(Struct, gc=False):
     records: list[bytes] = []
     """In the phase ACCEPT, what each round proposes."""
     size: int = 0
+    heard: bool = False
+    """Whether a majority had missed no heartbeat when it began to fill."""
     refused: bool = False
     """Whether an owner has skipped every key. It may still vote in rounds of their own."""
     asked: Millis = 0
@@ -94,7 +119,7 @@ class RoundBatches:
         self._stragglers = stragglers
         self._silent = silent
         self._rids = local.questions.asker(from_node(BatchAnswer, self._on_answer))
-        self._filling: dict[tuple[Phase, frozenset[NodeId], int], RoundBatch] = {}
+        self.filling: dict[tuple[Phase, frozenset[NodeId], int], RoundBatch] = {}
         """Phase, owners and time left, within a factor of two -> the batch that writes of this turn
         join. Invariant: empty between turns."""
         self._sent: dict[int, RoundBatch] = {}
@@ -124,16 +149,69 @@ class RoundBatches:
         self._join(batch, one)
         return True
 
+    def takes_new(self, client: Address, ask: Put, owners: tuple[NodeId, ...], ms: int) -> bool:
+        """Begin a write that may take so long, as `Proposer.begin` would. False if it needs more than
+        a place in a batch: then at most its prepared ballot is gone.
+        """
+        local, single, key = self._local, self._single, ask.key
+        began = rank_of(ask, local.cluster_wall)
+        if single.lanes.busy(key) or single.open_prepares.older(key, began):
+            return False
+        own = own_register(local, key)
+        if own is None or (ask.value is None and key in single.prepared):  # it may be a deletion
+            return False
+        deadline = local.now + ms
+        prepared = None if ask.value is None else single.prepared.take(key, deadline)
+        if prepared is not None and own.promised > prepared.ballot:
+            prepared = None
+        batch = self._batch(PREPARE if prepared is None else ACCEPT, owners, ms)
+        one = Round(client, ask, local.now, deadline, batch.poll, None, batch.epoch, began=began)
+        if prepared is None:
+            one.ballot, one.accepted, one.tries = batch.ballot, own.accepted, 1
+            one.record = decode_stored_record(own.value) if own.value else ()
+            fits = own.promised.time < batch.ballot.time
+        else:
+            one.ballot, one.accepted = prepared.ballot, prepared.accepted
+            one.record = prepared.record
+            fits = batch.heard and batch.size < config.BATCHED_BYTES_MAX
+        if not fits or key in batch.keys or (one.record and one.record[0].intent is not None):
+            return False
+        if prepared is not None and not self._adds_value(batch, one):
+            return False
+        single.lanes.enter(one)
+        self._join(batch, one)
+        return True
+
+    def _adds_value(self, batch: RoundBatch, one: Round) -> bool:
+        """Add what a put proposes under its prepared ballot. False if that is no value."""
+        local = self._local
+        if one.record[0].time >= one.ballot.time:
+            return False
+        proposal = proposal_for(local, one, as_of(local.expires_by, one.record, one.ballot))
+        if len(proposal) != 1 or proposal[0].value is None:
+            return False
+        one.proposed = proposal
+        batch.records.append(encode_record(proposal))
+        batch.size += len(batch.records[-1])
+        local.counters["strong_prepared"] += 1
+        return True
+
     def _open_to(self, one: Round, phase: Phase) -> RoundBatch | None:
         """The batch of this turn that a round may join, if there is one."""
         local = self._local
         if local.peers.avoided or local.routes.pending or one.epoch != local.routes.epoch:
             return None
-        group = phase, frozenset(one.poll.members), int(one.deadline - local.now).bit_length()
-        batch = self._filling.get(group)
-        if batch is None:
-            batch = self._filling[group] = self._new(phase, one.poll)
+        batch = self._batch(phase, one.poll.members, int(one.deadline - local.now))
         return None if one.ask.key in batch.keys else batch
+
+    def _batch(self, phase: Phase, owners: tuple[NodeId, ...], ms: int) -> RoundBatch:
+        """The batch of this turn for rounds that have so much time left."""
+        group = phase, frozenset(owners), ms.bit_length()
+        batch = self.filling.get(group)
+        if batch is None:
+            batch = self.filling[group] = self._new(phase, poll_of(owners, majority(len(owners))))
+            batch.heard = batch.poll.suffice(list(filterfalse(self._silent, owners)))
+        return batch
 
     def _new(self, phase: Phase, like: Poll) -> RoundBatch:
         ballot, epoch = self._ballots.above(NO_BALLOT), self._local.routes.epoch
@@ -148,11 +226,11 @@ class RoundBatches:
 
     def seal(self) -> None:
         """Send the batches of this turn."""
-        for batch in self._filling.values():
+        for batch in self.filling.values():
             if batch.rounds:
                 self._prepare(batch) if batch.phase == PREPARE else self._accept(batch)
                 self._local.counters["batched_rounds"] += len(batch.rounds)
-        self._filling.clear()
+        self.filling.clear()
 
     def _prepare(self, batch: RoundBatch) -> None:
         local, rid, rounds = self._local, self._open(batch), batch.rounds
@@ -272,16 +350,43 @@ class RoundBatches:
         for node in sorted(poll.lost):
             self._stragglers.miss(keys, node)
         self._stragglers.wait(rid, keys, poll.waiting, batch.deadline)
-        rounds = self._agreed(batch)
+        rounds = self._acknowledge(batch, self._agreed(batch))
         for one in rounds:
             one.poll, one.phase, one.asked = poll, ACCEPT, batch.asked
         _each(rounds, self._single.chosen)
+
+    def _acknowledge(self, batch: RoundBatch, chosen: list[Round]) -> list[Round]:
+        """End the writes that only their own clients wait for, as `Proposer.chosen` would. Returns the
+        other rounds.
+        """
+        local, single, others, started = self._local, self._single, [], []
+        epoch, acked, need = local.routes.epoch, len(batch.poll.agreed), batch.poll.need
+        for one in chosen:
+            key = one.ask.key
+            if not one.made or key in single.read_in_vain or not single.lanes.leaves_alone(one):
+                others.append(one)
+                continue
+            if one.next != NO_BALLOT:
+                one.asked = batch.asked
+                single.prepared.keep(key, prepared_by(one))
+            made, reply = one.proposed[0], one.reply[0] if one.reply else b""
+            local.outbox.send(
+                one.client,
+                Written(
+                    one.ask.rid, epoch, acked, need, made.actor, made.time, {}, None, reply, True
+                ),
+            )
+            started.append(one.started)
+        for moment, count in Counter(started).items():
+            local.latency.record(int((local.now - moment) * 1000), count)
+        return others
 
     # ---- trouble ---------------------------------------------------------------------------
 
     def _retry(self, rounds: Iterable[Round]) -> None:
         for one in rounds:
             self._local.counters["batched_rounds_retried"] += 1
+            one.poll = one.poll.anew()  # it may be the batch's own
             self._single.retry(one)
 
     def _lose(self, rid: int, node: NodeId) -> None:
@@ -322,12 +427,12 @@ class RoundBatches:
     @property
     def rounds(self) -> list[Round]:
         """Every round in a batch."""
-        batches = (*self._sent.values(), *self._filling.values())
+        batches = (*self._sent.values(), *self.filling.values())
         return [one for batch in batches for one in batch.rounds]
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self._filling, "a batch has not left"
+        assert not self.filling, "a batch has not left"
         assert self.load == len(self.rounds), f"{len(self.rounds)} wait, {self.load} are counted"
         for batch in self._sent.values():
             assert not batch.poll.enough and not batch.poll.hopeless, "a batch does not go on"

@@ -9,7 +9,7 @@ from kvnode import config
 from kvnode.core.registers.proposal import Refusal
 from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.round import Round, no_majority, poll_for, refuse
-from kvnode.core.registers.rules import name_problem, strong_problem
+from kvnode.core.registers.rules import is_plain, name_problem, strong_problem
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import eventual_here
 from kvnode.core.state.ports import Redirect
@@ -29,7 +29,11 @@ class Intake:
 
     def on_request(self, client: Address, ask: Get | Put, peers: tuple[NodeId, ...]) -> None:
         """Read or write a register for a client. peers: the key's other owners."""
-        local = self._local
+        local, proposer = self._local, self._proposer
+        if type(ask) is Put and local.batch_from <= proposer.load < config.STRONG_MAX:
+            ms = self._batched_ms(ask)
+            if ms > 0 and proposer.batches.takes_new(client, ask, (local.me, *peers), ms):
+                return None
         refusal = self._problem(ask)
         if refusal is not None:
             return refuse(local, client, ask, *refusal)
@@ -63,6 +67,18 @@ class Intake:
         if overload:
             return refuse(local, client, ask, Error.OVERLOADED, overload)
         return self._proposer.begin(one)
+
+    def _batched_ms(self, ask: Put) -> int:
+        """How long a write may take, if it and this node are fit for a batch; else at most 0."""
+        local, standing = self._local, self._local.standing
+        if standing.refusal or standing.voteless or local.peers.avoided or local.routes.pending:
+            return 0
+        if not is_plain(ask, local.settings.max_pair_bytes, local.clock.wall):
+            return 0
+        ms = ask.timeout_ms or local.settings.deadline_ms
+        if ask.deadline and ask.deadline - local.steady < ms:
+            ms = ask.deadline - local.steady
+        return ms if ms < config.BALLOT_LIFE_MS else config.BALLOT_LIFE_MS
 
     def _problem(self, ask: Get | Put) -> Refusal | None:
         """What is wrong with the request, or with this node."""

@@ -89,6 +89,13 @@ class Lanes:
         self.riding += len(riders)
         return first
 
+    def leaves_alone(self, over: Round) -> bool:
+        """`leave` for a write without riders that no other waits for. False for any other, which stays."""
+        if over.riders or self._lines[over.ask.key]:
+            return False
+        del self._lines[over.ask.key]
+        return True
+
     def check_invariants(self, under_way: list[Round]) -> None:
         """What must hold between turns, with these writes under way. Raises AssertionError."""
         writing = [one.ask.key for one in under_way]

@@ -63,6 +63,9 @@ class PreparedBallots:
         self._bytes = 0
         """Invariant: the bytes of all their values."""
 
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._ballots
+
     def keep(self, key: bytes, prepared: PreparedBallot) -> None:
         """Remember a ballot for the next write of a key. The oldest ones are forgotten."""
         self._drop(key)

@@ -118,12 +118,12 @@ class Proposer:
             from_node(ReplicaRefused, self._on_refused),
         )
         self._rounds: dict[int, Round] = {}
-        self._lanes = Lanes()
+        self.lanes = Lanes()
         self._following: list[Round] = []
         """Writes that are being begun, each because the one before it is over."""
-        self._read_in_vain: set[bytes] = set()
+        self.read_in_vain: set[bytes] = set()
         """Keys that are written all the time, so that reads of them never find owners that agree."""
-        self._prepared = PreparedBallots()
+        self.prepared = PreparedBallots()
         self._ballots = ballots
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
@@ -136,7 +136,7 @@ class Proposer:
         one.began = one.began or rank_of(one.ask, self._local.cluster_wall)
         if isinstance(one.ask, Get):
             self._read(one)
-        elif self._lanes.enter(one):
+        elif self.lanes.enter(one):
             self._write(one, batch=one.may_join_batch)
 
     def wake(self, key: bytes, *, settled: bool = False) -> None:
@@ -147,12 +147,12 @@ class Proposer:
 
     def full(self, one: Round) -> bool:
         """Whether too many writes of its key wait here already."""
-        return self._lanes.full(one)
+        return self.lanes.full(one)
 
     @property
     def load(self) -> int:
         """How many rounds are under way here, or wait for their turn."""
-        waiting = self._lanes.waiting + self._lanes.riding + self.waiters.count
+        waiting = self.lanes.waiting + self.lanes.riding + self.waiters.count
         return len(self._rounds) + self.batches.load + waiting
 
     def expire(self, key: bytes) -> None:
@@ -197,7 +197,7 @@ class Proposer:
         intent = record[0].intent if record else None
         if intent is not None and blocks(intent, one.writes[0]):
             return self._wait(one, intent)
-        prepared = self._prepared.take(one.ask.key, one.deadline)
+        prepared = self.prepared.take(one.ask.key, one.deadline)
         one.highest = own.promised if own else one.highest
         if own is None or self.open_prepares.older(one.ask.key, one.began):
             return self._prepare(one)
@@ -368,10 +368,10 @@ class Proposer:
         """A majority has accepted the proposal."""
         self._rounds[rid] = one
         if one.next != NO_BALLOT:
-            self._prepared.keep(one.ask.key, prepared_by(one))
+            self.prepared.keep(one.ask.key, prepared_by(one))
         if isinstance(one.ask, Get):
             return self._got(rid, one, one.proposed, one.ballot)
-        if one.ask.key in self._read_in_vain:
+        if one.ask.key in self.read_in_vain:
             self._tell_readers(one)
         if one.blocked is not None:
             del self._rounds[rid]
@@ -397,7 +397,7 @@ class Proposer:
 
         There was a moment between their question and this answer at which it was the latest.
         """
-        self._read_in_vain.discard(write.ask.key)
+        self.read_in_vain.discard(write.ask.key)
         for rid, one in list(self._rounds.items()):
             waits = one.phase == READ and one.ask.key == write.ask.key and one.client != ITSELF
             if waits and one.met is None and one.started <= write.asked and rid in self._rounds:
@@ -443,7 +443,7 @@ class Proposer:
 
     def _over(self, one: Round) -> None:
         """A request has its answer: the next write of the key may begin."""
-        following = self._lanes.leave(one, self._local.now) if isinstance(one.ask, Put) else None
+        following = self.lanes.leave(one, self._local.now) if isinstance(one.ask, Put) else None
         if following is None:
             return
         self._following.append(following)
@@ -506,7 +506,7 @@ class Proposer:
         owners are.
         """
         routes = self._local.routes
-        self._prepared.forget(lambda key: routes.partition(key) in changed)
+        self.prepared.forget(lambda key: routes.partition(key) in changed)
         for rid, one in list(self._rounds.items()):
             if routes.partition(one.ask.key) in changed:
                 del self._rounds[rid]
@@ -538,12 +538,12 @@ class Proposer:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.stragglers.check_invariants()
-        self._prepared.check_invariants()
+        self.prepared.check_invariants()
         self.waiters.check_invariants()
         self.open_prepares.check_invariants()
         self.batches.check_invariants()
         rounds = (*self._rounds.values(), *self.batches.rounds)
-        self._lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
+        self.lanes.check_invariants([r for r in rounds if not isinstance(r.ask, Get)])
         for one in self._rounds.values():
             one.check(self._local.now)
 
@@ -572,8 +572,8 @@ class Proposer:
         self.stragglers.on_tick(now)
         self.batches.on_tick(now)
         if not self._rounds:
-            self._read_in_vain.clear()
-        for one in self._lanes.overdue(now):
+            self.read_in_vain.clear()
+        for one in self.lanes.overdue(now):
             text = "others wrote this key until its deadline passed"
             refuse(self._local, one.client, one.ask, Error.UNAVAILABLE, text)
         if self.waiters.count:
@@ -585,10 +585,10 @@ class Proposer:
                 del self._rounds[rid]
                 # A read that meets a write does not outbid it at once: it is mostly done in a
                 # moment.
-                most = config.REREADS_MAX if self._lanes.busy(one.ask.key) else config.REREADS
+                most = config.REREADS_MAX if self.lanes.busy(one.ask.key) else config.REREADS
                 reads = one.phase == READ and one.reads <= most
                 if reads and one.reads > config.REREADS:
-                    self._read_in_vain.add(one.ask.key)
+                    self.read_in_vain.add(one.ask.key)
                 self._read(one) if reads else self._prepare(one)
             elif self._local.peers.suspected or now - one.asked > config.SILENT_AGAIN_MS:
                 for node in one.poll.waiting:

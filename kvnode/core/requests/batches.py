@@ -27,6 +27,9 @@ from kvnode.core.values.versions import Mint
 from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, WriteReplica, Written
 from kvnode.protocol.types import Address, Millis, NodeId
 
+Minted = tuple[Address, Put, Mint, bool]
+"""Client, request, what was minted, and `follow` of its `WriteReplica`."""
+
 
 class PutBatch(Struct, gc=False):
     """Puts of one turn that need the same number of the same owners."""
@@ -34,8 +37,7 @@ class PutBatch(Struct, gc=False):
     peers: tuple[NodeId, ...]
     need: int
     started: Millis
-    puts: list[tuple[Address, Put, Mint, bool]]
-    """Client, request, what was minted, and `follow` of its `WriteReplica`."""
+    puts: list[Minted]
     answered: list[NodeId]
     """Owners that hold every record durably. Invariant: the clients have their answers exactly if
     these are `need` or more."""
@@ -55,7 +57,7 @@ class PutBatches:
         self._outbox = local.outbox
         self._ledger = ledger
         self._vote = vote
-        self._filling: dict[tuple[tuple[NodeId, ...], int], PutBatch] = {}
+        self.filling: dict[tuple[tuple[NodeId, ...], int], PutBatch] = {}
         """Owners and W -> the batch that puts of this turn join. Invariant: empty between turns."""
         self._sent: dict[int, PutBatch] = {}
         """Request id of the first put -> its batch."""
@@ -63,9 +65,7 @@ class PutBatches:
         self.bytes = 0
         """Invariant: this and `puts` are the sums over all batches."""
 
-    def takes(
-        self, put: tuple[Address, Put, Mint, bool], peers: tuple[NodeId, ...], w: int
-    ) -> bool:
+    def takes(self, put: Minted, peers: tuple[NodeId, ...], w: int) -> bool:
         """Replicate a version that was just written here. False if it needs its own quorum."""
         local = self._local
         size = len(put[2].held.blob) + config.BATCH_KEY_BYTES
@@ -77,10 +77,10 @@ class PutBatches:
             or local.routes.pending
         ):
             return False
-        batch = self._filling.get((peers, w))
+        batch = self.filling.get((peers, w))
         if batch is None:
             batch = PutBatch(peers=peers, need=w, started=local.now, puts=[], answered=[])
-            self._filling[peers, w] = batch
+            self.filling[peers, w] = batch
         batch.puts.append(put)
         batch.size += size
         self.puts += 1
@@ -92,7 +92,7 @@ class PutBatches:
     def seal(self) -> None:
         """Send the batches of this turn."""
         local, outbox = self._local, self._outbox
-        for batch in self._filling.values():
+        for batch in self.filling.values():
             rid = self._ledger.rids.take(len(batch.puts))
             self._sent[rid] = batch
             timeouts = {put[1].timeout_ms for put in batch.puts}
@@ -110,7 +110,7 @@ class PutBatches:
                 outbox.send(peer, order)
             outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(keys), []))
             local.counters["batched_puts"] += len(keys)
-        self._filling.clear()
+        self.filling.clear()
 
     # ---- votes -----------------------------------------------------------------------------
 
@@ -205,12 +205,12 @@ class PutBatches:
     @property
     def clients(self) -> list[Address]:
         """Those that wait for an answer, once for each request."""
-        batches = (*self._sent.values(), *self._filling.values())
+        batches = (*self._sent.values(), *self.filling.values())
         return [put[0] for b in batches if len(b.answered) < b.need for put in b.puts]
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self._filling, "a batch has not left"
+        assert not self.filling, "a batch has not left"
         batches = self._sent.values()
         counted = sum(len(b.puts) for b in batches), sum(b.size for b in batches)
         assert (self.puts, self.bytes) == counted, f"{counted} wait, and {self.puts} are counted"

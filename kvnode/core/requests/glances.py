@@ -32,9 +32,9 @@ from kvnode import config
 from kvnode.core.requests.rules import needed_r, with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import newest_version, strong_here, vacant
+from kvnode.core.state.modes import newest_version, strong_here
 from kvnode.core.state.routes import Routes
-from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.consensus import EMPTY, decode_whole_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, as_read
 from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
@@ -48,7 +48,7 @@ from kvnode.protocol.types import (
     Address,
     Millis,
     NodeId,
-    decode_record,
+    decode_stored_record,
     expired,
 )
 
@@ -80,7 +80,7 @@ class Glances:
         self._read_in_full = read_in_full
         self._rids = local.questions.asker()
         self._under_way: dict[int, Glancing] = {}
-        self._filling: dict[tuple[tuple[NodeId, ...], int, int], Glancing] = {}
+        self.filling: dict[tuple[tuple[NodeId, ...], int, int], Glancing] = {}
         """Owners, mode and R -> the glance that gets of this turn join. Invariant: empty between
         turns, because a question that has left takes no more keys."""
         self.load = 0
@@ -101,14 +101,15 @@ class Glances:
             kept = self._outbox.durable_register(key)
             if kept is None or r not in (DEFAULT, MAJORITY):
                 return False
-            register = decode_register(kept)
-            blob, digest = register.value, kept[:BALLOTS_BYTES]
-            record = decode_record(blob) if blob else ()
-            if blob and (
-                len(record) != 1 or record[0].intent or expired(record[0], local.cluster_wall)
-            ):
-                return False
-            may_be_eventual = ask.follow and vacant(record)
+            register = decode_whole_register(kept) if kept else EMPTY
+            blob, digest, may_be_eventual = register.value, kept[:BALLOTS_BYTES], ask.follow
+            if blob:
+                record = decode_stored_record(blob)
+                if len(record) != 1 or record[0].intent:
+                    return False
+                if record[0].expires_at and expired(record[0], local.cluster_wall):
+                    return False
+                may_be_eventual &= record[0].value is None
             if may_be_eventual and newest_version(local, key):
                 return False
             r = MAJORITY if register.promised == register.accepted else ALL
@@ -122,7 +123,7 @@ class Glances:
                 return False
             digest = ABSENT if held is None else held.digest
             got = Got(ask.rid, local.routes.epoch, as_read(held, local.cluster_wall))
-        one = self._filling.get((peers, mode, r))
+        one = self.filling.get((peers, mode, r))
         if one is None or len(one.gets) == config.GLANCE_KEYS_MAX:
             one = self._begin(peers, mode, r)
             if one is None:
@@ -155,7 +156,7 @@ class Glances:
             spare=there[need:],
             gets={},
         )
-        self._under_way[question.rid] = self._filling[peers, mode, r] = one
+        self._under_way[question.rid] = self.filling[peers, mode, r] = one
         for peer in one.asked:
             self._outbox.send(peer, question)
         return one
@@ -171,7 +172,7 @@ class Glances:
 
     def seal(self) -> None:
         """The turn ends, and its questions leave."""
-        self._filling.clear()
+        self.filling.clear()
 
     # ---- the other owner's side ------------------------------------------------------------
 
@@ -221,7 +222,7 @@ class Glances:
 
     def _fills(self, one: Glancing) -> bool:
         """Whether its question has not left yet."""
-        return one.started == self._local.now and any(one is f for f in self._filling.values())
+        return one.started == self._local.now and any(one is f for f in self.filling.values())
 
     def _answer(self, one: Glancing) -> None:
         local, send, count = self._local, self._outbox.send, len(one.gets)
@@ -278,7 +279,7 @@ class Glances:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self._filling, "gets would join a question that has left"
+        assert not self.filling, "gets would join a question that has left"
         counted = 0
         for one in self._under_way.values():
             assert 0 < one.need <= len(one.asked), f"{one.need} of {one.asked} are to answer"

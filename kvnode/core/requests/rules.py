@@ -13,7 +13,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.values.echoes import met
-from kvnode.core.values.versions import covers, live
+from kvnode.core.values.versions import Mint, covers, live
 from kvnode.protocol.context import join
 from kvnode.protocol.messages import Condition, Get, Put, Scan
 from kvnode.protocol.ring import majority
@@ -23,6 +23,7 @@ from kvnode.protocol.types import (
     EVENTUAL,
     MAJORITY,
     QUORUM,
+    TIME_MAX,
     Past,
     Record,
     WallMillis,
@@ -113,6 +114,21 @@ def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     )
 
 
+def is_plain(ask: Put, limit: int, steady: WallMillis) -> bool:
+    """Whether a put is a blind write of a value in mode `eventual`, without options, and neither too
+    large, `late` nor `overdue`.
+    """
+    if ask.value is None or ask.mode != EVENTUAL or len(ask.key) + len(ask.value) > limit:
+        return False
+    if ask.w != DEFAULT or ask.context or ask.condition or ask.siblings or ask.story:
+        return False
+    if ask.retry or ask.function or ask.meta or ask.ttl_ms or ask.expires_at:
+        return False
+    if not ask.deadline:
+        return not ask.author
+    return steady + ask.timeout_ms - ask.deadline <= patience_ms(ask.timeout_ms)
+
+
 def anew(ask: Get | Put, left_ms: float, steady: WallMillis, wall: WallMillis) -> Get | Put:
     """`with_time_left` for what may be a put. With less time it looks younger, so it is marked if it
     is late: it must not cover what was written while it waited.
@@ -161,3 +177,27 @@ def applied(record: Record, ask: Put) -> bool:
     A later write of the same author proves nothing: two commands of one person may race for a lock.
     """
     return ask.author != 0 and join(record).get(ask.author, 0) == ask.number
+
+
+def mint_problem(mint: Mint) -> tuple[str, str]:
+    """Why a new version must not be kept, and what to do; empty when it may."""
+    if mint.repeated:
+        return "", ""
+    if mint.siblings > config.SIBLINGS_MAX:
+        text = (
+            f"the key has {mint.siblings - 1} siblings, the most a put may leave is "
+            f"{config.SIBLINGS_MAX}"
+        )
+        return text, "get the key and put with its context"
+    if len(mint.version.past) > config.CLOCK_ENTRIES_MAX + config.AUTHORS_MAX:
+        text = (
+            f"the key was written under {len(mint.version.past)} actors since all its owners last "
+            f"agreed"
+        )
+        return text, "kvctl repair run; kvctl check tells which owner is missing"
+    if mint.version.time > TIME_MAX:
+        return (
+            "the key names a time at the end of the clock: no later one can be minted",
+            "put under another key",
+        )
+    return "", ""

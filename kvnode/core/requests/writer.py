@@ -28,13 +28,15 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.requests.batches import PutBatches
+from kvnode.core.requests.batches import Minted, PutBatches
 from kvnode.core.requests.contexts import past_named
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum, PutQuorum, put_quorum
 from kvnode.core.requests.rules import (
     condition_problem,
+    is_plain,
     late,
+    mint_problem,
     needed_w,
     reads_first,
     there_before,
@@ -63,7 +65,6 @@ from kvnode.protocol.replication import STRONG_KEY
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import (
     EVENTUAL,
-    TIME_MAX,
     Address,
     Millis,
     NodeId,
@@ -114,6 +115,9 @@ class Writer:
     def on_put(self, client: Address, ask: Put, peers: tuple[NodeId, ...]) -> None:
         """Write a key for a client. `peers` are its other owners, the next one among them."""
         local, ledger = self._local, self.ledger
+        plain = is_plain(ask, local.settings.max_pair_bytes, local.steady)
+        if plain and self._overwrites(client, ask, peers):
+            return None
         reads = reads_first(ask)
         if ledger.turned_away(client, ask, full=reads and self._reads.full):
             return None
@@ -132,6 +136,27 @@ class Writer:
                 r = min(need, r, 1 + local.peers.reachable(peers))
             return self._reads.read(client, ask, peers, r, ask)
         return self._write(client, ask, peers, need, past, local.now)
+
+    def _overwrites(self, client: Address, ask: Put, peers: tuple[NodeId, ...]) -> bool:
+        """The short way for a plain put while all is well. False if it needs the long one."""
+        local = self._local
+        if local.standing.refusal or local.peers.avoided or local.routes.pending:
+            return False
+        if ask.number > local.clock.latest_name or len(self._quorums) >= config.PENDING_MAX:
+            return False
+        try:
+            held = self._outbox.read(ask.key)
+        except Unreadable:
+            return False
+        mint = self._minter.overwrite(held, ask.value or b"", ask.author, ask.number)
+        if mint is None:
+            return False
+        self._outbox.write(ask.key, mint.held)
+        follow = ask.follow and not ask.force and (held is None or not held.live_bytes)
+        put, need = (client, ask, mint, follow), majority(len(peers) + 1)
+        if not self.batches.takes(put, peers, need):
+            self._replicate(put, peers, need, local.now, owned=True)
+        return True
 
     def on_put_for_owners(self, client: Address, ask: Put, owners: tuple[NodeId, ...]) -> None:
         """Write a key none of whose owners can be reached, as a fallback of theirs; `eventual`
@@ -228,6 +253,13 @@ class Writer:
         plain = owned and not ask.story and started == local.now
         if plain and self.batches.takes((client, ask, mint, follow), peers, need):
             return None
+        return self._replicate((client, ask, mint, follow), peers, need, started, owned=owned)
+
+    def _replicate(
+        self, put: Minted, peers: tuple[NodeId, ...], need: int, started: Millis, *, owned: bool
+    ) -> None:
+        """Give a version its own quorum."""
+        local, outbox, (client, ask, mint, follow) = self._local, self._outbox, put
         quorum = put_quorum(client, ask, peers, need, mint, started)
         quorum.follow = follow
         if local.routes.pending:
@@ -525,27 +557,3 @@ class Writer:
             if not quorum.overdue and not quorum.finished:
                 quorum.overdue = True
                 self.ledger.reopen(rid, quorum)
-
-
-def mint_problem(mint: Mint) -> tuple[str, str]:
-    """Why a new version must not be kept, and what to do; empty when it may."""
-    if mint.repeated:
-        return "", ""
-    if mint.siblings > config.SIBLINGS_MAX:
-        text = (
-            f"the key has {mint.siblings - 1} siblings, the most a put may leave is "
-            f"{config.SIBLINGS_MAX}"
-        )
-        return text, "get the key and put with its context"
-    if len(mint.version.past) > config.CLOCK_ENTRIES_MAX + config.AUTHORS_MAX:
-        text = (
-            f"the key was written under {len(mint.version.past)} actors since all its owners last "
-            f"agreed"
-        )
-        return text, "kvctl repair run; kvctl check tells which owner is missing"
-    if mint.version.time > TIME_MAX:
-        return (
-            "the key names a time at the end of the clock: no later one can be minted",
-            "put under another key",
-        )
-    return "", ""

@@ -55,7 +55,7 @@ def strong_value(local: Local, key: bytes) -> Record:
 def strong_here(local: Local, key: bytes) -> bool:
     """Whether a key is strong by this node's disk. One with a damaged register may be."""
     try:
-        return local.outbox.any_registers and bool(strong_value(local, key))
+        return local.outbox.may_have_register(key) and bool(strong_value(local, key))
     except Unreadable:
         return True
 

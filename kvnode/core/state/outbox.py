@@ -252,6 +252,15 @@ class Outbox:
             return None
         return None if found[:1] == HOLE else found
 
+    def may_have_register(self, key: bytes) -> bool:
+        """False only if `register` is empty, and raises nothing. It costs less."""
+        if self._aside is not None and key in self._aside.registers:
+            return True
+        for _, _, registers in self._committing:
+            if key in registers:
+                return True
+        return self._store.may_have_register(key)
+
     def is_new(self, key: bytes) -> bool:
         """Whether the key is among `new_registers`, or will be after a commit under way."""
         return key in self.new_registers or any(key in turn[2] for turn in self._committing)

@@ -91,6 +91,10 @@ class Contents:
             raise Unreadable(key)
         return self.kept_registers.get(key, b"")
 
+    def may_have_register(self, key: bytes) -> bool:
+        """Whether a key has a register, or a damaged one."""
+        return key in self.kept_registers or key in self.damaged_registers
+
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
         kept, damaged = self.kept_registers, self.damaged_registers

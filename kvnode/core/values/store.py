@@ -131,6 +131,10 @@ class Store(Protocol):
         """A key's register, encoded; empty if there is none. Raises `Unreadable`."""
         ...
 
+    def may_have_register(self, key: bytes) -> bool:
+        """False only if `register` is empty, and raises nothing. It reads no disk."""
+        ...
+
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The `register` of each key; None for a damaged one."""
         ...

@@ -56,6 +56,7 @@ from kvnode.core.values.echoes import echoes
 from kvnode.protocol.context import join
 from kvnode.protocol.types import (
     AUTHOR_BIT,
+    TIME_MAX,
     Actor,
     Past,
     Record,
@@ -63,6 +64,7 @@ from kvnode.protocol.types import (
     Version,
     WallMillis,
     decode_record,
+    decode_stored_record,
     encode_record,
     expired,
     time_to_wall,
@@ -339,6 +341,38 @@ class Minter:
         kept = () if covers_all else tuple(v for v in ours if not covers(past, v))
         record = tuple(sorted((*kept, version), key=_version_order)) if kept else (version,)
         return Mint(held_of(record, last), version, len(record))
+
+    def overwrite(
+        self, held: Held | None, value: bytes, author: Actor, number: Time
+    ) -> Mint | None:
+        """What `mint` makes of a blind write that never expires. None if the key has siblings, a long
+        past or this write already, or if no later time is left.
+        """
+        past: Past = {}
+        actor, latest = NO_ACTOR, 0
+        if held is not None:
+            ours = decode_stored_record(held.blob)
+            if len(ours) != 1:
+                return None
+            old, actor, past = ours[0], held.actor, ours[0].past
+            if old.time > past.get(old.actor, 0):
+                past[old.actor] = old.time
+            if old.author and old.number > past.get(old.author, 0):
+                past[old.author] = old.number
+            if len(past) > config.CLOCK_ENTRIES_FREE or (actor and actor not in past):
+                return None
+            latest = past.get(actor, 0) if actor else 0
+            if past.pop(author, -1) >= number:
+                return None
+            if len(past) > 1:
+                past = dict(sorted(past.items()))
+        actor = actor or self._draw()
+        time = self._clock.mint(past, latest)
+        if time > TIME_MAX:
+            return None
+        version = Version(actor, time, past, value, 0, author, number)
+        made = Held(encode_record((version,)), _dot(actor, time), len(value) or 1, 0, actor)
+        return Mint(made, version, 1)
 
     def _actor(self, last: Actor, seen: Past, past: Past) -> tuple[Actor, Actor]:
         """Choose the actor for a new version. Returns it and the newest actor of its family.

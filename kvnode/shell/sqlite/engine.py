@@ -24,7 +24,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.values.hashtree import HashTree
+from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
@@ -192,6 +192,10 @@ class SqliteEngine:
         """The register of a key; empty where there is none. Raises `Unreadable`."""
         self._flusher.served = True
         return self._layers.register(key)
+
+    def may_have_register(self, key: bytes) -> bool:
+        """False if there never was a register in the leaf of this key."""
+        return self._layers.register_filter[leaf_of(key)] != 0
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""

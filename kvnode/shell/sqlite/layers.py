@@ -80,15 +80,15 @@ class Layers:
         damaged."""
         self._facts, self.lost_facts = self.table.facts()
         """Facts by name, and the names of damaged facts that nothing has been noted under since."""
-        self._register_leaves = bytearray(LEAVES)
+        self.register_filter = bytearray(LEAVES)
         """Leaf -> whether a register was ever kept in it. Where none was, a look at the table is
         saved."""
         self.register_rows = 0
         """How many registers there are, tombstones and bare promises included."""
         for key in self.table.register_keys():
             self.register_rows += 1
-            self._register_leaves[leaf_of(key)] = True
-        self._registers_kept = True in self._register_leaves
+            self.register_filter[leaf_of(key)] = True
+        self._registers_kept = True in self.register_filter
         self.records_kept = self._has_records()
         """False means that there never was a record, as in a store that only Redis clients use."""
         self._doubtful: set[int] = set()
@@ -158,7 +158,7 @@ class Layers:
         """These keys have neither a record nor a register, so their writes need not look."""
         self._absent = set(keys)
         for key in keys:
-            if self._register_leaves[leaf_of(key)] and self.cache.register(key) is None:
+            if self.register_filter[leaf_of(key)] and self.cache.register(key) is None:
                 self.cache.put((key,), GONE)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
@@ -271,7 +271,7 @@ class Layers:
             found = self.frozen.registers.get(key)
         if found is not None:
             return found
-        if not (self._registers_kept and self._register_leaves[leaf_of(key)]):
+        if not (self._registers_kept and self.register_filter[leaf_of(key)]):
             return b""
         found = self.cache.register(key)
         if found is None:
@@ -330,14 +330,14 @@ class Layers:
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
-        while (leaf := self._register_leaves.find(1, start, end)) >= 0:
+        while (leaf := self.register_filter.find(1, start, end)) >= 0:
             yield leaf
             start = leaf + 1
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         found: list[tuple[bytes, bytes | None]] = []
-        for key in self._keys_in(leaf) if self._register_leaves[leaf] else ():
+        for key in self._keys_in(leaf) if self.register_filter[leaf] else ():
             fresh = key in self.memtable.registers or key in self.frozen.registers
             try:
                 register = self.register(key) if fresh else self._flushed_register(key)
@@ -398,7 +398,7 @@ class Layers:
         leaf, memtable, frozen = leaf_of(key), self.memtable, self.frozen
         if (old := frozen.registers.get(key)) is not None:
             frozen.rewritten.append((key,))
-        elif not self._register_leaves[leaf]:
+        elif not self.register_filter[leaf]:
             old = b""
         elif (old := self.cache.take_register(key)) is None:
             try:
@@ -411,7 +411,7 @@ class Layers:
             memtable.replaced_registers[key] = counted(key, was)
         memtable.place(key, leaf)
         memtable.register_order.fresh.append(key)
-        self._registers_kept = self._register_leaves[leaf] = True
+        self._registers_kept = self.register_filter[leaf] = True
         if frozen is not EMPTY and leaf // SLOT_LEAVES not in frozen.pages:  # as in `apply`
             frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
         return old
