@@ -280,25 +280,30 @@ class Cluster:
         """Have the running nodes read the list of identities again. Returns those that did not
         confirm it within `SURE_S`.
         """
-        before = {name: self._reloads(name) for name in self.running()}
-        for name in before:
-            if (process := self.process(name)) is not None:
-                processes.send(process, signal.SIGHUP)
-        late, deadline = list(before), time.monotonic() + SURE_S
+        before: dict[str, int] = {}
+        late, deadline = list(self.running()), time.monotonic() + SURE_S
         while late and time.monotonic() < deadline:
+            for name in list(late):
+                count = self._reloads(name)
+                if name not in before:
+                    if count is not None:
+                        before[name] = count
+                    if (process := self.process(name)) is not None:
+                        processes.send(process, signal.SIGHUP)
+                elif count is not None and count > before[name]:
+                    late.remove(name)
             time.sleep(LOOK_S)
-            late = [name for name in late if self._reloads(name) <= before[name]]
         return late
 
-    def _reloads(self, name: str) -> int:
-        """How often a node has taken the list again; 0 if it does not answer."""
+    def _reloads(self, name: str) -> int | None:
+        """How often a node has taken the list again; None if it does not answer."""
         from kvctl.facts.shape import known
 
         with suppress(KvError), self.client([self.node(name).address]) as client:
             for _, report in known(client.admin.status(0.5)):
                 if report is not None and report.id == name:
                     return report.counters.get("key_reloads", 0)
-        return 0
+        return None
 
     # ---- starting all ----------------------------------------------------------------------
 

@@ -271,6 +271,20 @@ def test_sighup_takes_a_renewed_certificate_and_keeps_the_old_one_for_a_broken_o
     secure.tls(REDIS_PORTS).close()
 
 
+def test_a_reload_is_not_confirmed_by_an_earlier_one(secure: Secure, monkeypatch) -> None:
+    """The nodes answer only from the second look on, and no signal reaches them."""
+    cluster, looked = secure.cluster, set()
+    assert cluster.reload_keys() == []
+    reloads = cluster._reloads
+
+    def slow(name):
+        return reloads(name) if name in looked else looked.add(name)
+
+    monkeypatch.setattr(cluster, "_reloads", slow)
+    monkeypatch.setattr("kvctl.local.cluster.processes.send", lambda *_: None)
+    assert cluster.reload_keys() == list(cluster.running())
+
+
 def test_a_node_is_added_and_restarted_with_the_clusters_key(secure: Secure) -> None:
     for line in ("node add", "node stop n4", "node start n4"):
         ran = secure.kvctl(*line.split())
