@@ -7,6 +7,7 @@ another site. The page needs nothing from other servers. Never: listens on anoth
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from pathlib import Path
 
 from aiohttp import web
@@ -26,7 +27,12 @@ class LocalServer(Server):
         logging.basicConfig(level=logging.WARNING)
 
     async def on_startup(self, app: web.Application) -> None:
-        """Print no banner: `kvctl serve` has printed the address already."""
+        """Print no banner: `kvctl serve` prints the address."""
+
+    def run(self, listening: Callable[[], object]) -> None:
+        """`serve`, which calls `listening` once browsers can connect."""
+        self.initialize_logging()
+        web.run_app(self._make_app(), host=self.host, port=self.port, print=lambda _: listening())
 
     async def _make_app(self) -> web.Application:
         app: web.Application = await super()._make_app()
@@ -52,6 +58,9 @@ class LocalServer(Server):
         return check
 
 
-def serve_console(command: str, port: int) -> None:
-    """Serve until Ctrl-C."""
-    LocalServer(command, host=HOST, port=port, title="kvctl: console", templates_path=PAGES).serve()
+def serve_console(command: str, port: int, listening: Callable[[], object] = lambda: None) -> None:
+    """Serve until Ctrl-C. Raises `OSError` if the port cannot be used."""
+    server = LocalServer(
+        command, host=HOST, port=port, title="kvctl: console", templates_path=PAGES
+    )
+    server.run(listening)

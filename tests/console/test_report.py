@@ -10,6 +10,7 @@ import urllib.error
 import urllib.request
 from html.parser import HTMLParser
 from pathlib import Path
+from socket import create_server
 
 import msgspec
 import pytest
@@ -96,6 +97,17 @@ def test_a_recording_cut_short_is_reported_with_a_note(kvctl: Kvctl, tmp_path: P
     assert ran.code == 0
     assert "cut short" in ran.errors
     assert "cut short" in (tmp_path / "cut.html").read_text()
+
+
+def test_serve_names_no_address_if_its_port_is_taken(kvctl: Kvctl) -> None:
+    with create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        command = [sys.executable, "-m", "kvctl", "serve", "--port", str(port)]
+        ran = subprocess.run(
+            command, env=kvctl.env, capture_output=True, text=True, timeout=60, check=False
+        )
+    assert ran.returncode == 1 and "http:" not in ran.stderr
+    assert f"port {port} cannot be used: address already in use" in ran.stderr
 
 
 def test_the_console_in_a_browser_is_for_its_own_page_only(three: Kvctl) -> None:

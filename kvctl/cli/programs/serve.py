@@ -6,6 +6,8 @@ made to point here. Never: lets a browser change anything without `--allow-write
 
 from __future__ import annotations
 
+import errno
+import os
 import shlex
 import sys
 from typing import Annotated
@@ -49,11 +51,15 @@ def serve(
     words += ["--connect", ctl.connect] if ctl.connect else []
     if lab is not None:
         words = lab_command(ctl, lab, allow_writes=allow_writes)
-    ctl.note(
-        f"http://127.0.0.1:{port}/ ({'may change things' if allow_writes else 'read-only'}); "
-        f"Ctrl-C ends"
-    )
-    serve_console(shlex.join(words), port)
+    rights = "may change things" if allow_writes else "read-only"
+    address = f"http://127.0.0.1:{port}/ ({rights}); Ctrl-C ends"
+    try:
+        serve_console(shlex.join(words), port, lambda: ctl.note(address))
+    except OSError as error:
+        if error.errno not in (errno.EADDRINUSE, errno.EACCES):
+            raise
+        why = os.strerror(error.errno).lower()
+        raise KvError(f"port {port} cannot be used: {why}", "kvctl serve --port PORT") from error
 
 
 def lab_command(ctl: Ctl, lab: str, *, allow_writes: bool) -> list[str]:
