@@ -19,10 +19,10 @@ from kvnode.protocol.types import (
     ALL,
     AUTHOR_BIT,
     EVENTUAL,
+    NO_BALLOT,
     QUORUM,
     STRONG,
     TIME_MAX,
-    Ballot,
     Intent,
     decode_record,
 )
@@ -180,18 +180,23 @@ def test_the_answer_of_a_batch_names_the_version_that_was_chosen():
 
 
 def test_writes_that_leave_a_batch_count_their_own_votes():
+    """Nobody has answered when the deadline of `a` ends the batch. Then two owners promise for
+    different keys.
+    """
     hand = Hand()
     hand.local.batch_from = 0
-    [order] = to(N2, hand.say(CLIENT, put(b"a", mode=STRONG), put(b"b", mode=STRONG)))
-    assert not any(to(CLIENT, hand.say(n, m.BatchAnswer(order.rid, 2, [0, 1]))) for n in (N2, N3))
-    first, second = hand.node._proposer._rounds.values()
-    assert first.poll is not second.poll
+    hand.node._proposer._silent = hand.node._proposer.batches._silent = lambda _: False
+    hurried = replace(put(b"a", mode=STRONG), timeout_ms=600)
+    hand.hear(CLIENT, hurried, put(b"b", mode=STRONG), put(b"c", mode=STRONG))
+    asked = {order.key: order.rid for order in to(N2, hand.wait(600)) if type(order) is m.Prepare}
+    assert hand.hear(N2, m.Promised(asked[b"b"], NO_BALLOT, b"")) == []
+    assert hand.hear(N3, m.Promised(asked[b"c"], NO_BALLOT, b"")) == []
 
 
 def test_a_get_sees_a_register_that_is_not_durable_yet():
     hand = Hand()
     hand.node.begin(hand.now, hand.wall, 0)
-    order = m.AcceptBatch(5, 1, WALL + 900, [b"a"], [NOW], [held_of((OLD,)).blob], Ballot(0, 0), [])
+    order = m.AcceptBatch(5, 1, WALL + 900, [b"a"], [NOW], [held_of((OLD,)).blob], NO_BALLOT, [])
     hand.node.receive(N2, [order])
     assert strong_here(hand.local, b"a") and not strong_here(hand.local, b"b")
     assert to(N2, hand.hear(CLIENT, get(b"b")))
@@ -224,7 +229,8 @@ def test_overwrite_makes_what_mint_makes(seed):
     assert 0 < short < 60
 
 
-def test_overwrite_leaves_a_long_past_and_the_end_of_the_clock_to_mint():
+def test_overwrite_leaves_siblings_a_long_past_and_the_end_of_the_clock_to_mint():
+    assert minter(1).overwrite(held_of((OLD, version(8, 0))), b"v", 0, 0) is None
     long = version(7, 0, dict.fromkeys(range(8, 8 * config.CLOCK_ENTRIES_FREE + 8, 8), 1))
     assert minter(1).overwrite(held_of((long,)), b"v", 0, 0) is None
     last = replace(OLD, time=TIME_MAX)
