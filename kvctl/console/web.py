@@ -29,7 +29,7 @@ class LocalServer(Server):
     async def on_startup(self, app: web.Application) -> None:
         """Print no banner: `kvctl serve` prints the address."""
 
-    def run(self, listening: Callable[[], object]) -> None:
+    def run(self, listening: Callable[[], None]) -> None:
         """`serve`, which calls `listening` once browsers can connect."""
         self.initialize_logging()
         web.run_app(self._make_app(), host=self.host, port=self.port, print=lambda _: listening())
@@ -58,7 +58,7 @@ class LocalServer(Server):
         return check
 
 
-def serve_console(command: str, port: int, listening: Callable[[], object] = lambda: None) -> None:
+def serve_console(command: str, port: int, listening: Callable[[], None] = lambda: None) -> None:
     """Serve until Ctrl-C. Raises `OSError` if the port cannot be used."""
     server = LocalServer(
         command, host=HOST, port=port, title="kvctl: console", templates_path=PAGES
