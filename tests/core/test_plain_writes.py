@@ -26,8 +26,8 @@ from kvnode.protocol.types import (
     Intent,
     decode_record,
 )
-from tests.core.test_batches import LATE, NOW, OLD, Cluster, keep_register
 from tests.harness.core.hand import CLIENT, N1, N2, N3, WALL, Hand, context, get, put, to, version
+from tests.harness.core.trio import LATE, NOW, OLD, Cluster, keep_register
 
 AUTHOR = AUTHOR_BIT | 5
 NAME = {"author": AUTHOR, "number": NOW.time + 1, "deadline": WALL + 1_000}
