@@ -250,15 +250,15 @@ class Bench:
         rate = self._plan.rate
         if rate is None:
             for _ in range(room):
-                self._start(now)
+                self._start(now, now)
             return now
         while room > 0 and next_due <= now:
-            self._start(next_due)
+            self._start(now, next_due)
             next_due += 1 / rate
             room -= 1
         return next_due
 
-    def _start(self, due: float) -> None:
+    def _start(self, now: float, due: float) -> None:
         mix = self._mix
         index = self._pick()
         dice = self._rng.random() * 100 if mix.read < 100 and mix.update < 100 else 0.0
@@ -272,7 +272,9 @@ class Bench:
             ask = self._put(len(self._keys) - 1)
         else:
             ask, ended = self._get(index), self._modify
-        call = Call(ask, due + self._plan.timeout_s, notify=ended)
+        # Its timeout begins now. With less, nodes would take a put for a repeated one, which costs more:
+        # a backlog would feed itself.
+        call = Call(ask, now + self._plan.timeout_s, notify=ended)
         call.due = due
         self._session.start(call)
 
