@@ -14,6 +14,7 @@ error shows the last lines of its log. Never: signals a process other than the r
 from __future__ import annotations
 
 import fcntl
+import math
 import os
 import shutil
 import signal
@@ -281,7 +282,7 @@ class Cluster:
         confirm it within `SURE_S`.
         """
         before: dict[str, int] = {}
-        late, deadline = list(self.running()), time.monotonic() + SURE_S
+        late, deadline = list(self.running()), math.inf
         while late and time.monotonic() < deadline:
             for name in list(late):
                 count = self._reloads(name)
@@ -292,6 +293,7 @@ class Cluster:
                         processes.send(process, signal.SIGHUP)
                 elif count is not None and count > before[name]:
                     late.remove(name)
+            deadline = min(deadline, time.monotonic() + SURE_S)  # from when all have their signal
             time.sleep(LOOK_S)
         return late
 

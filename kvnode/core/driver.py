@@ -93,7 +93,7 @@ class Driver:
         if self._fence is not None:
             durable = min(durable, self._fence)
         node.begin(now, wall, durable)
-        due = self._committed(durable) if self._waiting or self.lost else {}
+        due = self._committed(durable)
         for sender, messages in arrived:
             node.receive(sender, messages)
         turn = node.end()
@@ -101,12 +101,11 @@ class Driver:
         writes = bool(turn.writes) or turn.aside is not None
         if writes:
             self._submitted = turn.number
-        if turn.acks:
-            if self._submitted <= durable:
-                due = _joined(due, turn.acks)
-            else:
-                self._waiting.append((self._submitted, turn.acks))
-        due = _joined(due, turn.sends) if due else turn.sends
+        if self._submitted <= durable:
+            due = _joined(due, turn.acks)
+        elif turn.acks:
+            self._waiting.append((self._submitted, turn.acks))
+        due = _joined(due, turn.sends)
         if turn.control:
             self.lost += self.wires.tell(turn.control)
         if due:

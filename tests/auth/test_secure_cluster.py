@@ -12,6 +12,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -283,6 +284,22 @@ def test_a_reload_is_not_confirmed_by_an_earlier_one(secure: Secure, monkeypatch
     monkeypatch.setattr(cluster, "_reloads", slow)
     monkeypatch.setattr("kvctl.local.cluster.processes.send", lambda *_: None)
     assert cluster.reload_keys() == list(cluster.running())
+
+
+def test_a_slow_first_look_does_not_use_up_the_wait_for_a_reload(
+    secure: Secure, monkeypatch
+) -> None:
+    clock, counts = SimpleNamespace(now=0, sleep=lambda _: None), {}
+    clock.monotonic = lambda: clock.now
+
+    def slow(name):
+        clock.now += 0 if name in counts else 60
+        counts[name] = counts.get(name, 0) + 1
+        return counts[name]
+
+    monkeypatch.setattr(secure.cluster, "_reloads", slow)
+    monkeypatch.setattr("kvctl.local.cluster.time", clock)
+    assert secure.cluster.reload_keys() == [] and counts
 
 
 def test_a_node_is_added_and_restarted_with_the_clusters_key(secure: Secure) -> None:
