@@ -9,7 +9,7 @@ resources:
 
 images:
   - name: kvctl
-    newTag: 0.2.0
+    newTag: 0.3.0
 
 # The Secret's name ends with a hash of these files, so a change restarts the pods one by one.
 secretGenerator:
