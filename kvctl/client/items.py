@@ -101,12 +101,16 @@ class Item:
 
     @cached_property
     def siblings(self) -> tuple[Sibling, ...]:
-        """The present values, oldest first. Values with equal bytes count as one."""
+        """The present values, oldest first. Values with equal bytes count as one, which lives as long
+        as any of them.
+        """
         newest: dict[bytes, Sibling] = {}
         for v in self.record:
             if v.value is not None:
-                newest.pop(v.value, None)
-                newest[v.value] = Sibling(v.value, v.actor, v.time, v.expires_at, v.meta)
+                ends = v.expires_at
+                if older := newest.pop(v.value, None):
+                    ends = max(ends, older.expires_at) if ends and older.expires_at else 0
+                newest[v.value] = Sibling(v.value, v.actor, v.time, ends, v.meta)
         return tuple(newest.values())
 
     @property

@@ -102,14 +102,16 @@ class Version(Struct, frozen=True, array_like=True, gc=False):
     past: Past
     value: Value | None
     expires_at: int = 0
-    """Wall milliseconds after which the value reads as a tombstone; 0 for never."""
+    """Wall milliseconds after which the value reads as a tombstone; 0 for never. The tombstone that
+    replaces an expired value keeps it."""
     author: Actor = 0
     """The client that asked for it: the same in every attempt at one write (`authors.py`); 0 if it
     did not say."""
     number: Time = 0
     """Which write of that author it is. Later writes of a key have higher numbers."""
     meta: int = 0
-    """What a front door keeps beside a value: its kind, and the flags of a memcached client."""
+    """What a front door keeps beside a value: its kind, and the flags of a memcached client.
+    A tombstone may have `CLIENT_DELETE`."""
     writes: bytes = b""
     """Of a register: the ids of its latest writes."""
     intent: Intent | None = None
@@ -121,6 +123,9 @@ KIND_BITS, FLAG_BITS, LEASE_BITS = 8, 32, 2
 lease."""
 STRING, HASH = 0, 1
 """Kinds of value. A hash is a msgpack map of its fields, and has at least one."""
+CLIENT_DELETE = 1 << KIND_BITS
+"""The `meta` of a tombstone by which a client deletes a key in a weaker mode than `strong`. Those
+without it only clean up, after a conversion or after a put that was taken back."""
 
 
 def pack_meta(kind: int, flags: int, lease: int) -> int:
@@ -140,15 +145,27 @@ def version_token(time: Time, *, exists: bool) -> bytes:
 
 
 def expired(version: Version, wall: int) -> bool:
-    """Whether the time to live of a version is over at this wall time, in milliseconds.
+    """Whether the time to live of a value is over at this wall time, in milliseconds.
 
     Whoever shows, counts or copies values asks this: an expired value reads as deleted.
     """
-    return version.expires_at != 0 and version.expires_at <= wall
+    return 0 < version.expires_at <= wall and version.value is not None
 
 
 Record: TypeAlias = Annotated[tuple[Version, ...], Meta(max_length=config.SIBLINGS_CAP)]
 """Every version of a key that no other version dominates, ordered by (time, actor)."""
+
+
+def missed_deletes(versions: Record, register: Record) -> Record:
+    """The deletes of clients in a weaker mode that have missed the value of a register: those that are
+    dated after it, and those that a conversion has not seen, so that they stand beside its tombstone.
+    """
+    if not register or register[0].value is None:
+        return ()
+    converted = any(v.value is None and v.author and not (v.meta or v.expires_at) for v in versions)
+    deletes = (v for v in versions if v.value is None and v.meta == CLIENT_DELETE)
+    return tuple(v for v in deletes if converted or v.time > register[0].time)
+
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Record)

@@ -25,8 +25,9 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.core.functions.numbers import integer
+from kvnode.core.functions.together import pack_step
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.types import FLAG_BITS, KIND_BITS, pack_meta
+from kvnode.protocol.types import FLAG_BITS, KIND_BITS, LEASE_BITS, pack_meta
 
 NO_KEY = Problem("ERR no such key")
 
@@ -130,6 +131,17 @@ def content_in(reply: Reply) -> Content:
             return GONE
 
 
+def content_held(replies: Sequence[Reply]) -> Content:
+    """What a hold with `kv:read` shows. It ends with the expiry and the lease of the version, which a
+    tombstone has too, unless its proposer speaks only protocol 2.
+    """
+    match replies[1:]:
+        case [(int(expires_at), int(lease))]:
+            return content_in(replies[0])._replace(expires_at=expires_at, lease=lease)
+        case _:
+            return content_in(replies[0])
+
+
 def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:write`: takes what `kv:read` gives."""
     expires_at, flags, kind = map(integer, args[1:])
@@ -140,12 +152,25 @@ def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(OK, Content(args[0], expires_at, flags, kind))
 
 
-def writing(content: Content) -> tuple[bytes, tuple[bytes, ...]]:
-    """The function that gives a key this content, and its arguments."""
+def set_lease(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:lease`: gives a value the lease of a memcached client."""
+    lease = integer(args[0])
+    if content.value is None or lease >> LEASE_BITS:
+        return Outcome(NOT_AN_INTEGER)
+    return Outcome(OK, content._replace(lease=lease))
+
+
+def writing(content: Content) -> list[bytes]:
+    """The packed commands that give a key this content."""
     if content.value is None:
-        return b"DEL", ()
+        return [pack_step(b"DEL", ())]
     numbers = (content.expires_at, content.flags, content.kind)
-    return b"kv:write", (content.value, *(b"%d" % number for number in numbers))
+    commands = [pack_step(b"kv:write", (content.value, *(b"%d" % number for number in numbers)))]
+    if content.lease:
+        commands.append(pack_step(b"kv:lease", (b"%d" % content.lease,)))
+    return commands
 
 
-SINGLE: dict[bytes, Function] = table((b"kv:read", read, 0, 0), (b"kv:write", write, 4, 4))
+SINGLE: dict[bytes, Function] = table(
+    (b"kv:read", read, 0, 0), (b"kv:write", write, 4, 4), (b"kv:lease", set_lease, 1, 1)
+)

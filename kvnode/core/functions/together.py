@@ -33,6 +33,14 @@ def pack_step(name: bytes, args: Sequence[bytes]) -> bytes:
     return _encode((name, tuple(args)))
 
 
+def names_in(packed: Sequence[bytes]) -> list[bytes]:
+    """The functions that packed commands name; none if they cannot be read."""
+    try:
+        return [_decoder.decode(step)[0] for step in packed]
+    except msgspec.MsgspecError:
+        return []
+
+
 def version(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:version`: what WATCH remembers."""
     return Outcome(version_of(content))

@@ -316,7 +316,7 @@ def died_at(record: Record, wall: WallMillis) -> WallMillis | None:
     died = 0
     hidden = echoes(record)
     for version in record:
-        over = expired(version, wall)
+        over = 0 < version.expires_at <= wall
         if version.value is not None and not over and version not in hidden:
             return None
         died = max(died, time_to_wall(version.time), version.expires_at if over else 0)

@@ -45,12 +45,20 @@ NOT_MADE = Choice()
 def as_of(wall: WallMillis, current: Record, ballot: Ballot) -> Record:
     """What a register holds at this time: a deletion under this ballot if its value has expired.
 
-    A locked register stays as it is, because its transaction has read the value.
+    A locked register stays as it is, because its transaction has read the value. The deletion keeps
+    the expiry, from which a transaction learns how late it is (`transactions/moment.py`).
     """
     if not current or current[0].intent is not None or not expired(current[0], wall):
         return current
-    writes = writeids.listed(current)
-    return (Version(actor=ballot.by, time=ballot.time, past={}, value=None, writes=writes),)
+    ended = Version(
+        actor=ballot.by,
+        time=ballot.time,
+        past={},
+        value=None,
+        expires_at=current[0].expires_at,
+        writes=writeids.listed(current),
+    )
+    return (ended,)
 
 
 def choose(

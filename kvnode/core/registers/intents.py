@@ -13,6 +13,9 @@ by one write of its first key, never both. Never: looks at another key (`core/tr
     release   "gone"                the result becomes the value      drops the intent
 
 Any other write of a locked key waits, and so does a read unless the intent is committed.
+
+A locked value does not expire for its own transaction: what the coordinator has computed is kept as it
+is, whatever the time is here.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from msgspec.structs import replace
 from kvnode.core.functions import GONE, Outcome, Reply, apply
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of
-from kvnode.core.functions.together import UNREADABLE
+from kvnode.core.functions.together import UNREADABLE, names_in
 from kvnode.core.registers.effect import Effect, stored, version_of, within
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
@@ -39,6 +42,9 @@ from kvnode.protocol.types import Ballot, Intent, Record, Version, WallMillis
 
 MISSING = Version(actor=0, time=0, past={}, value=None)
 """What a register holds that was never written: it carries an intent, and is watched as no register is."""
+
+COMPUTED = frozenset((b"kv:read", b"kv:write", b"kv:lease", b"DEL"))
+"""The commands by which a coordinator reads a key, and writes what it has computed."""
 
 _decoder = msgspec.msgpack.Decoder(Intent)
 
@@ -75,6 +81,7 @@ def intent_effect(
         reply, write = _run(ask, old, wall, limit)
         if isinstance(reply, tuple):
             new = replace(old, intent=Intent(own.id, own.began, own.first, wall + own.until, write))
+            reply = (*reply, (old.expires_at, content_of(old).lease))
     elif held is None or held.id != own.id:
         reply = NO_INTENT
     elif ask.function == RELEASE:
@@ -96,7 +103,8 @@ def _run(
 ) -> tuple[Reply, tuple[bytes | None, int, int] | None]:
     """The replies of a transaction's commands on this key, and what they write."""
     content = GONE if old is MISSING else content_of(old)
-    outcome: Outcome = within(limit, ask.key, apply(b"kv:exec", ask.args[1:], content, wall))
+    now = 0 if COMPUTED.issuperset(names_in(ask.args[2:])) else wall
+    outcome: Outcome = within(limit, ask.key, apply(b"kv:exec", ask.args[1:], content, now))
     return outcome.reply, None if outcome.content is None else stored(outcome.content)
 
 

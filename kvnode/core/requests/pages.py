@@ -55,7 +55,7 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
 
 
 def _strays(local: Local, ask: ScanReplica) -> ReplicaScanned:
-    """The strong keys with live versions, among one page of registers. Raises `Unreadable`."""
+    """The strong keys with strays, among one page of registers. Raises `Unreadable`."""
     outbox = local.outbox
     rows = outbox.scan(ask.after, ask.prefix, 1)[0] if outbox.any_registers else ()
     # Registers before the next record have none beside them. Mostly that skips nearly all.

@@ -19,6 +19,7 @@ from kvnode.protocol.messages import Condition, Get, Put, Scan
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
     ALL,
+    CLIENT_DELETE,
     DEFAULT,
     EVENTUAL,
     MAJORITY,
@@ -78,6 +79,13 @@ def reads_first(ask: Put) -> bool:
     if ask.context or ask.siblings:
         return False
     return ask.mode == QUORUM or (ask.value is None and ask.mode == EVENTUAL)
+
+
+def stored_meta(ask: Put) -> int:
+    """The `meta` of the version that a put makes. Only a conversion has `force` without `follow`."""
+    if ask.value is not None:
+        return ask.meta
+    return 0 if ask.force and not ask.follow else CLIENT_DELETE
 
 
 def age_ms(ask: Put, steady: WallMillis, wall: WallMillis) -> int:

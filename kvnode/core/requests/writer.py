@@ -39,6 +39,7 @@ from kvnode.core.requests.rules import (
     mint_problem,
     needed_w,
     reads_first,
+    stored_meta,
     there_before,
 )
 from kvnode.core.requests.sides import needed_in_each, set_sides
@@ -295,7 +296,7 @@ class Writer:
                 return None
         expires, settled = ask.expiry(local.cluster_wall), partial(self._settled, ask.key)
         mint = self._minter.mint(
-            held, past, ask.value, expires, settled, ask.author, ask.number, meta=ask.meta
+            held, past, ask.value, expires, settled, ask.author, ask.number, meta=stored_meta(ask)
         )
         if self._minter.pruned:
             local.counters["clock_entries_pruned"] = self._minter.pruned

@@ -8,7 +8,8 @@ a mode.
     none       otherwise: the next write decides
 
 A live version of a strong key is a *stray*. A node acknowledged it that did not know of the register.
-It stays readable in mode `eventual`, until `kvctl convert` resolves it.
+It stays readable in mode `eventual`, until `kvctl convert` resolves it. So is a client's delete that has
+missed the value of the register: it was acknowledged, and the value is still there.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import live
-from kvnode.protocol.types import TIME_MAX, Record, Time, decode_record
+from kvnode.protocol.types import TIME_MAX, Record, Time, decode_record, missed_deletes
 
 
 def vacant(register: Record) -> bool:
@@ -66,5 +67,11 @@ def eventual_here(local: Local, key: bytes) -> bool:
 
 
 def has_stray(local: Local, key: bytes) -> bool:
-    """Whether this node holds a live version of a strong key."""
-    return 0 < newest_version(local, key) < TIME_MAX and strong_here(local, key)
+    """Whether this node holds a live version of a strong key, or a delete that has missed it."""
+    if newest := newest_version(local, key):
+        return newest < TIME_MAX and strong_here(local, key)
+    held = local.outbox.read(key)
+    try:
+        return held is not None and bool(missed_deletes(held.record(), strong_value(local, key)))
+    except Unreadable:
+        return False

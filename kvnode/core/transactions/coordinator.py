@@ -13,18 +13,20 @@ of scans, this node's answers to its own requests, ticks.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import READS, Reply, several
+from kvnode.core.functions import READS, Reply, pack_step, several
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
-from kvnode.core.transactions.locking import Finish, IntentWrites, commands_by_key, lock, reply_of
+from kvnode.core.transactions.locking import Finish, IntentWrites, lock, reply_of
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.protocol.messages import Error, Failed, Get, Put, Scanned, Written
+from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
 
@@ -71,22 +73,43 @@ class Transactions:
         timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
         deadline = local.now + timeout
         functions = {step.function for step in ask.steps}
-        result: Reply | Failed = ()
         if not keys:
             return self._answer(client, ask.rid, ())
+        answer = partial(self._answer, client, ask.rid)
         if READS.issuperset(functions):
-            snapshots = Snapshots(local, self._rids, deadline)
-            if ask.pipelined and not ask.watched:
-                return self._answer(client, ask.rid, (yield from snapshots.in_order(ask.steps)))
-            if (result := (yield from snapshots.at_one_moment(ask, keys))) is not CHANGING:
-                return self._answer(client, ask.rid, result)
-        elif len(keys) == 1 and functions.isdisjoint(several.FUNCTIONS):
-            args = tuple(commands_by_key(ask, keys)[keys[0]])
+            return (yield from self._read(ask, deadline, answer))
+        if len(keys) == 1 and functions.isdisjoint(several.FUNCTIONS):
+            commands = [pack_step(step.function, step.args) for step in ask.steps]
+            args = ask.watched.get(keys[0], b""), *commands
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
-            (answer,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
-            return self._answer(client, ask.rid, reply_of(answer))
-        finish = Finish(lambda result: self._answer(client, ask.rid, result), self._finishing)
-        return (yield from lock(local, self._rids, ask, deadline, finish))
+            (done,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
+            return answer(reply_of(done))
+        return (yield from lock(local, self._rids, ask, deadline, Finish(answer, self._finishing)))
+
+    def _read(
+        self, ask: Transact, deadline: Millis, answer: Callable[[Reply | Failed], None]
+    ) -> Steps[None]:
+        """Carry out a transaction that only reads."""
+        snapshots = Snapshots(self._local, self._rids, deadline)
+        if ask.pipelined and not ask.watched:
+            return answer((yield from snapshots.in_order(ask.steps)))
+        answered = False
+
+        def answer_unless_eventual(result: Reply | Failed) -> None:
+            """A key without a mode may become eventual between a reading and its hold."""
+            nonlocal answered
+            if not (isinstance(result, Failed) and result.message == EVENTUAL_KEY):
+                answered = True
+                answer(result)
+
+        finish = Finish(answer_unless_eventual, self._finishing)
+        while not answered:
+            if (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is not CHANGING:
+                return answer(result)
+            if snapshots.unlockable is not None:
+                return answer(snapshots.unlockable)
+            yield from lock(self._local, self._rids, ask, deadline, finish)
+        return None
 
     def _answer(self, client: Address, rid: int, result: Reply | Failed) -> None:
         epoch = self._local.routes.epoch

@@ -3,8 +3,8 @@
 Promises: a transaction takes effect whole or not at all, at a moment between its request and its
 answer, whoever dies. Never: needs a clock, or its coordinator, for that.
 
-    1 hold the first key        a hold locks a key, checks WATCH, and runs that key's commands
-    2 hold the others           side by side; also those that are only read
+    1 hold the first key        a hold locks a key, checks WATCH, and reads the value
+    2 hold the others           side by side; then compute, and hold the changed keys with their values
     3 commit the first key      if its intent is still there. This is the moment; the client is told
     4 release the others        each takes the value that its hold has made
     5 release the first key     once all others are released
@@ -15,9 +15,8 @@ committed, they take steps 4 and 5. Otherwise the transaction can never commit, 
 Why this order. An intent whose first key has none is taken for aborted. That is true only because the
 first key is held before any other, is released after all others, and is never held twice under one id.
 
-Where a value goes from one key to another (RENAME, a script), the holds only read. The coordinator
-computes the new values, and holds the changed keys again with them. That of the first key goes
-with the commit.
+The coordinator carries out all steps, at one time (`moment.py`). The new value of the first key goes
+with the commit. A key that is only overwritten gets its value with its first hold.
 """
 
 from __future__ import annotations
@@ -29,22 +28,28 @@ import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import Content, Problem, Reply, apply, pack_step, several
+from kvnode.core.functions import GONE, STEPS, Content, Problem, Reply, apply, pack_step, several
 from kvnode.core.functions.combining import Changes
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
+from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Outcome, Steps
 from kvnode.protocol.messages import Error, Failed, Put, Written
-from kvnode.protocol.transactions import ABORT, COMMIT, DONE, HOLD, RELEASE, Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis
+from kvnode.protocol.transactions import ABORT, COMMIT, DONE, HOLD, RELEASE, KeyStep, Transact
+from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, WallMillis
 
 _pack = msgspec.msgpack.Encoder().encode
 _READ = pack_step(b"kv:read", ())
 ABORTED = Failed(0, 0, Error.OVERLOADED, "other clients kept using the keys of this transaction")
+EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
-Evaluate: TypeAlias = "Callable[[Mapping[bytes, Content]], Steps[tuple[Reply, Changes] | Failed]]"
-"""What the locked keys hold -> the replies of a transaction with scripts, and what it writes."""
+Evaluate: TypeAlias = Callable[
+    [Mapping[bytes, Content], WallMillis], Steps[tuple[Reply, Changes] | Failed]
+]
+"""What the locked keys hold, and the time -> the replies of a transaction with scripts, and what it
+writes."""
 
 
 class IntentWrites:
@@ -93,12 +98,18 @@ def reply_of(answer: Outcome) -> Reply | Failed:
     return answer
 
 
-def commands_by_key(ask: Transact, keys: Sequence[bytes]) -> dict[bytes, list[bytes]]:
-    """The arguments of `kv:exec` for each key, where each step is about one."""
-    commands = {key: [ask.watched.get(key, b"")] for key in keys}
-    for step in ask.steps:
-        commands[step.key].append(pack_step(step.function, step.args))
-    return commands
+def overwritten(steps: Sequence[KeyStep]) -> dict[bytes, KeyStep]:
+    """The keys whose steps are all a plain SET, each with the last one. Neither their old values nor
+    the time matter to any step.
+    """
+    plain: dict[bytes, KeyStep] = {}
+    read: set[bytes] = set()
+    for step in steps:
+        if step.function == b"SET" and len(step.args) == 1:
+            plain[step.key] = step
+        else:
+            read.update((step.key, *step.more))
+    return {key: step for key, step in plain.items() if key not in read}
 
 
 class Attempt:
@@ -120,36 +131,47 @@ class Attempt:
     def run(self, evaluate: Evaluate | None) -> Steps[Reply | Failed]:
         """Steps 1 to 3. Ends with the replies, with null or a problem of a hold, or with a failure."""
         ask, first = self._ask, self._first
-        crosses = evaluate or any(step.function in several.FUNCTIONS for step in ask.steps)
-        if crosses:
-            commands = {key: [ask.watched.get(key, b""), _READ] for key in (first, *self._others)}
-        else:
-            commands = commands_by_key(ask, (first, *self._others))
+        known = (step.function in STEPS or step.function in several.FUNCTIONS for step in ask.steps)
+        if evaluate is None and not all(known):
+            return UNREADABLE
+        blind = {} if evaluate else overwritten(ask.steps)
+        commands = {key: [ask.watched.get(key, b""), _READ] for key in (first, *self._others)}
+        for key, step in blind.items():
+            commands[key][1] = pack_step(step.function, step.args)
         for keys in ([first], self._others):
             if (stop := (yield from self._hold({key: commands[key] for key in keys}))) != ():
                 return stop
-        if not crosses:
-            rest = {key: iter(replies) for key, replies in self._told.items()}
-            return (yield from self._commit(tuple(next(rest[s.key]) for s in ask.steps), []))
-        contents = {key: several.content_in(told[0]) for key, told in self._told.items()}
-        replies: Reply
-        if evaluate is None:
-            wall = self._local.cluster_wall
-            replies, changed = several.run(
-                ask.steps, contents, lambda step, held: apply(step.function, step.args, held, wall)
-            )
-        else:
-            began = self._local.now
-            evaluated = yield from evaluate(contents)
-            if isinstance(evaluated, Failed):
-                return evaluated
-            replies, changed = evaluated
-            self._deadline += self._local.now - began  # scripts have a limit of their own
-        commands = {key: [b"", pack_step(*several.writing(new))] for key, new in changed.items()}
+        contents = {
+            key: GONE if key in blind else several.content_held(replies)
+            for key, replies in self._told.items()
+        }
+        computed = yield from self._compute(contents, evaluate)
+        if isinstance(computed, Failed):
+            return computed
+        replies, changed = computed
+        commands = {k: [b"", *several.writing(new)] for k, new in changed.items() if k not in blind}
         last = commands.pop(first, [])
         if (stop := (yield from self._hold(commands))) != ():
             return stop
         return (yield from self._commit(replies, last))
+
+    def _compute(
+        self, contents: Mapping[bytes, Content], evaluate: Evaluate | None
+    ) -> Steps[tuple[Reply, Changes] | Failed]:
+        """Carry out all steps at one time. Ends with their replies and what they write."""
+        wall = moment_of(contents.values(), self._local.cluster_wall)
+        if wall is None:
+            return EXPIRING
+        if evaluate is None:
+            return several.run(
+                self._ask.steps,
+                contents,
+                lambda step, held: apply(step.function, step.args, held, wall),
+            )
+        began = self._local.now
+        evaluated = yield from evaluate(contents, wall)
+        self._deadline += self._local.now - began  # scripts have a limit of their own
+        return evaluated
 
     def _hold(self, commands: dict[bytes, list[bytes]]) -> Steps[Reply | Failed]:
         """Hold keys. Ends with what stops the transaction; empty if nothing does."""
@@ -216,12 +238,14 @@ def lock(
     keys = ask.keys
     wait = int(config.INTENT_WAIT_MS + config.INTENT_WAIT_MS_PER_KEY * len(keys))
     intent = Intent(0, local.cluster_wall << 16 | local.rng.getrandbits(16), min(keys), wait)
-    for left in reversed(range(1 if ask.pipelined else config.TRANSACTION_TRIES)):
+    left = 1 if ask.pipelined else config.TRANSACTION_TRIES
+    while True:
         intent = replace(intent, id=local.rng.getrandbits(63))
         attempt = Attempt(local, IntentWrites(local, rids, intent), ask, deadline)
         result = yield from attempt.run(evaluate)
         outcome = "committed" if isinstance(result, tuple) else "aborted"
         local.counters["transactions_" + outcome] += 1
+        left -= result is not EXPIRING  # that passes as soon as the slowest clock has caught up
         passing = isinstance(result, Failed) and result.error == Error.OVERLOADED
         again = passing and left > 0 and local.now < deadline
         if not again:

@@ -28,12 +28,13 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.transactions.locking import Finish, lock, reply_of
+from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, decode_record
+from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, WallMillis, decode_record
 
 Batch: TypeAlias = list[tuple[Address, Transact]]
 Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes] | Failed
@@ -178,12 +179,12 @@ class Scripts:
         assert isinstance(answer, Got)
         return content_of(newest_of(decode_record(answer.record))) if answer.record else GONE
 
-    def _evaluate(self, batch: Batch, contents: Mapping[bytes, Content]) -> Steps[Evaluated]:
-        """What the owners gave is there, whatever this clock says: they decide when it expires."""
-        wall = self._local.cluster_wall
-        for content in contents.values():
-            if content.value is not None and 0 < content.expires_at <= wall:
-                wall = content.expires_at - 1
+    def _evaluate(
+        self, batch: Batch, contents: Mapping[bytes, Content], wall: WallMillis | None = None
+    ) -> Steps[Evaluated]:
+        """Have the Lua process run a batch. wall: its time, which one key or none always has."""
+        if wall is None:
+            wall = moment_of(contents.values(), self._local.cluster_wall) or 0
         steps = [[(s.key, s.function, s.args, s.more) for s in ask.steps] for _, ask in batch]
         limit = self._local.settings.max_pair_bytes
         (result,) = yield [ScriptJob(self._tasks.rids.next(), steps, dict(contents), wall, limit)]

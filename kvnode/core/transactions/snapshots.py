@@ -17,11 +17,20 @@ from kvnode.core.functions.content import version_of
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
+from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Steps
 from kvnode.core.values.versions import merge
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.transactions import KeyStep, Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Millis, Record, decode_record, encode_record
+from kvnode.protocol.types import (
+    DEFAULT,
+    STRONG,
+    Millis,
+    Record,
+    WallMillis,
+    decode_record,
+    encode_record,
+)
 
 Reading = dict[bytes, bytes]
 """Key -> its record."""
@@ -35,31 +44,47 @@ class Snapshots:
         self._local = local
         self._rids = rids
         self._deadline = deadline
+        self.unlockable: tuple[Reply, ...] | None = None
+        """After `CHANGING`: the replies by the last reading, if it had a key of mode `eventual`. Such a
+        key cannot be locked, and has no moment anyway."""
+        self._eventual: set[bytes] = set()
+        """The keys that the last reading has read in mode `eventual`."""
 
     def _read(self, keys: Iterable[bytes], *, follow: bool = True) -> Steps[Reading | Failed]:
         left = max(1, int(self._deadline - self._local.now))
         asks = [Get(self._rids.next(), key, DEFAULT, STRONG, left, follow=follow) for key in keys]
         reading: Reading = {}
+        self._eventual.clear()
         for ask, answer in zip(asks, (yield asks), strict=True):
             if isinstance(answer, Failed):
                 return replace(answer, maybe_applied=False)
             assert isinstance(answer, Got)
             reading[ask.key] = answer.record
+            if answer.record and not answer.register:
+                self._eventual.add(ask.key)
         return reading if self._local.now < self._deadline else CHANGING
 
     def at_one_moment(self, ask: Transact, keys: list[bytes]) -> Steps[Reply | Failed]:
         """The replies of steps that only read; null if a watched key has changed; `CHANGING` if no
         two readings were equal.
         """
-        earlier = None
-        for _ in range(1 + config.SNAPSHOT_READS):
+        earlier, left = None, 1 + config.SNAPSHOT_READS
+        while left:
             reading = yield from self._read(keys)
             if isinstance(reading, Failed):
                 return reading
             if any(version_of(_content(reading[k])) != seen for k, seen in ask.watched.items()):
                 return None
-            if len(keys) == 1 or (earlier and all(_same(earlier[k], reading[k]) for k in keys)):
-                return self._replies(ask.steps, reading)
+            strong = [_content(reading[key]) for key in keys if key not in self._eventual]
+            wall = moment_of(strong, self._local.cluster_wall)
+            if wall is None:
+                continue
+            left -= 1
+            equal = earlier and all(_same(earlier[key], reading[key]) for key in keys)
+            if len(keys) == 1 or equal:
+                return self._replies(ask.steps, reading, wall)
+            if self._eventual and not left:
+                self.unlockable = self._replies(ask.steps, reading, wall)
             earlier = reading
         return CHANGING
 
@@ -84,9 +109,11 @@ class Snapshots:
             earlier = reading
         return replies
 
-    def _replies(self, steps: Sequence[KeyStep], reading: Reading) -> tuple[Reply, ...]:
+    def _replies(
+        self, steps: Sequence[KeyStep], reading: Reading, wall: WallMillis = 0
+    ) -> tuple[Reply, ...]:
         """What the owners gave is there, whatever this clock says: they decide when a value expires."""
-        wall, replies = self._local.cluster_wall, []
+        wall, replies = wall or self._local.cluster_wall, []
         for step in steps:
             content = _content(reading[step.key])
             now = min(wall, content.expires_at - 1) if content.expires_at else wall

@@ -262,3 +262,13 @@ def test_the_asynchronous_client_merges_alike(cluster: Cluster) -> None:
                 await kv.get_merged("a:1")
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize(
+    ("expiries", "lasts"), [((0, 5), 0), ((5, 0), 0), ((9, 5), 9), ((5, 9), 9), ((5, 0, 7), 0)]
+)
+def test_equal_siblings_live_as_long_as_any_of_them(expiries, lasts) -> None:
+    """`ttl`, `export` and `convert` take the one sibling that stands for all."""
+    record = tuple(Version(n, n, {}, b"v", ends) for n, ends in enumerate(expiries, 1))
+
+    assert [s.expires_at for s in Item(b"k", encode_record(record)).siblings] == [lasts]

@@ -56,6 +56,54 @@ def strays(world: World, limit: int = 100) -> list[bytes]:
             return found
 
 
+def test_a_delete_that_a_minority_has_acknowledged_is_reported() -> None:
+    """The owners of the strong key are on the other side of a split, and keep its value."""
+    world = World(seed=1, nodes=5)
+    world.run(1_000)
+    routes = world.node("n1").local.routes
+    owners = routes.owners[routes.partition(b"token")]
+    others = [name for name in world.nodes if name not in owners]
+    ask(world, owners[0], "SET token valid")
+    world.partition(owners, others)
+    world.run(4_000)
+
+    assert isinstance(put(world, "token", None, via=others[0]).result, Written)
+    world.heal()
+    world.run(10_000)
+
+    assert strays(world) == [b"token"]
+    ask(world, owners[0], "DEL token")
+    world.run(100)
+    assert strays(world) == []
+
+
+def test_a_delete_before_a_key_becomes_strong_is_no_stray(world: World) -> None:
+    put(world, "cart", "milk")
+    put(world, "cart", None)
+
+    assert ask(world, "n2", "SET cart tea") == [b"OK"]
+
+    world.run(100)
+    assert strays(world) == []
+
+
+def test_mget_of_an_eventual_key_is_answered_while_another_of_its_keys_is_busy(world) -> None:
+    put(world, "config", "blue")
+    busy = True
+
+    def count(wire) -> None:
+        wire.send([(b"INCR", b"visits")], lambda _: busy and count(wire))
+
+    for name in ("n2", "n2", "n3"):
+        count(world.node(name).door.connect())
+    world.run(50)
+
+    replies = [ask(world, "n1", "MGET config visits")[0] for _ in range(10)]
+
+    busy = False
+    assert [reply[0] for reply in replies] == [b"blue"] * 10
+
+
 def test_each_client_reads_and_writes_what_the_other_has_written(world: World) -> None:
     """Each key keeps the mode of its first write."""
     assert not put(world, "cart", "milk").written.register
