@@ -67,7 +67,7 @@ def key_source(addresses: tuple[str, ...]) -> tuple[str | None, str]:
 
 def fits(key_file: str, directory: Path) -> bool:
     """Whether a key was made for the local cluster in this directory. Raises `Refused`."""
-    return load_key(key_file).cluster == load_key(directory / KEYS_FOLDER / CLUSTER_SECRET).cluster
+    return load_key(directory / KEYS_FOLDER / CLUSTER_SECRET).cluster in load_key(key_file).trusted
 
 
 def load_key(path: str | os.PathLike[str]) -> CurveKey:

@@ -1,7 +1,30 @@
-# Each alert has its entry in docs/monitoring.md "Alerts".
+# Each alert has its entry in docs/monitoring.md "Alerts". The links lead to the copy of the manual
+# that Prometheus serves: docs/monitoring.md "Scrape three machines".
 groups:
   - name: kvnode
     rules:
+      - alert: KvnodeOutage
+        expr: >-
+          count by (job) (up{job=~"kvnode.*"})
+          unless count by (job) (kvnode_ready == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "None of the {{ $value }} nodes of {{ $labels.job }} serves"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeoutage"
+
+      - alert: KvnodeNoTargets
+        expr: >-
+          count by (job) (last_over_time(up{job=~"kvnode.*"}[6h])) unless count by (job) (up)
+          or on () absent(up{job=~"kvnode.*"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus has no target for {{ or $labels.job \"any cluster\" }}"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodenotargets"
+
       - alert: KvnodeDown
         expr: up{job=~"kvnode.*"} == 0
         for: 30s
@@ -9,7 +32,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          runbook: docs/monitoring.md#kvnodedown
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodedown"
 
       - alert: KvnodeQuorumLost
         expr: max by (job) (kvnode_partitions_without_quorum) > 0
@@ -18,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node of {{ $labels.job }} sees no quorum for {{ $value }} partitions"
-          runbook: docs/monitoring.md#kvnodequorumlost
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodequorumlost"
 
       - alert: KvnodeMemberDown
         expr: max by (job) (kvnode_members{state="down"}) > 0
@@ -27,7 +50,7 @@ groups:
           severity: warning
         annotations:
           summary: "A node of {{ $labels.job }} has {{ $value }} members as down"
-          runbook: docs/monitoring.md#kvnodememberdown
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodememberdown"
 
       - alert: KvnodeNotReady
         expr: kvnode_ready == 0
@@ -36,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} runs, but is not ready"
-          runbook: docs/monitoring.md#kvnodenotready
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodenotready"
 
       - alert: KvnodeRequestsFailing
         expr: >-
@@ -47,7 +70,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail"
-          runbook: docs/monitoring.md#kvnoderequestsfailing
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderequestsfailing"
 
       - alert: KvnodeSlowRequests
         expr: histogram_quantile(0.99, rate(kvnode_request_duration_seconds_bucket[5m])) > 0.5
@@ -56,7 +79,7 @@ groups:
           severity: warning
         annotations:
           summary: "p99 at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#kvnodeslowrequests
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeslowrequests"
 
       - alert: KvnodeSlowCommits
         expr: histogram_quantile(0.99, rate(kvnode_commit_duration_seconds_bucket[5m])) > 0.25
@@ -65,7 +88,7 @@ groups:
           severity: warning
         annotations:
           summary: "p99 of commits at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#kvnodeslowcommits
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeslowcommits"
 
       - alert: KvnodeDiskFilling
         expr: >-
@@ -77,7 +100,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full, or will be within four hours"
-          runbook: docs/monitoring.md#kvnodediskfilling
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodediskfilling"
 
       - alert: KvnodeRefusesWrites
         expr: kvnode_writable == 0
@@ -86,7 +109,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} takes no new writes"
-          runbook: docs/monitoring.md#kvnoderefuseswrites
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderefuseswrites"
 
       - alert: KvnodeDamagedRows
         expr: increase(kvnode_damaged_rows_total[1h]) > 0
@@ -94,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has read rows that fail their checksum"
-          runbook: docs/monitoring.md#kvnodedamagedrows
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodedamagedrows"
 
       - alert: KvnodeHintsOld
         expr: kvnode_hints_age_seconds > 1800
@@ -103,7 +126,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has kept a hint for {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#kvnodehintsold
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodehintsold"
 
       - alert: KvnodeRepairLate
         expr: kvnode_repair_age_seconds > 3600
@@ -112,7 +135,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has not compared a partition for {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#kvnoderepairlate
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderepairlate"
 
       - alert: KvnodeMoveStuck
         expr: >-
@@ -123,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} are to move, and no data flows"
-          runbook: docs/monitoring.md#kvnodemovestuck
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodemovestuck"
 
       - alert: KvnodeClockSkew
         expr: max by (job) (kvnode_clock_skew_seconds) > 2
@@ -132,7 +155,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clocks of {{ $labels.job }} are {{ $value | humanizeDuration }} apart"
-          runbook: docs/monitoring.md#kvnodeclockskew
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeclockskew"
 
       - alert: KvnodeVersionsDiffer
         expr: count by (job) (count by (job, version) (kvnode_info)) > 1
@@ -141,7 +164,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} runs {{ $value }} versions"
-          runbook: docs/monitoring.md#kvnodeversionsdiffer
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeversionsdiffer"
 
       - alert: KvnodeLoginsRefused
         expr: sum by (job, instance) (rate(kvnode_refused_logins_total[5m])) > 0.1
@@ -150,4 +173,30 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing keys or passwords"
-          runbook: docs/monitoring.md#kvnodeloginsrefused
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeloginsrefused"
+
+      - alert: KvnodeCertificateEnding
+        expr: kvnode_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate of the {{ $labels.of }} at {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecertificateending"
+
+      - alert: KvnodeCertificateEnded
+        expr: kvnode_certificate_expiry_timestamp_seconds{of="doors"} - time() < 86400
+        labels:
+          severity: critical
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has ended, or ends within a day"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecertificateended"
+
+      - alert: KvnodeReloadFailed
+        expr: kvnode_key_reload_failed == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not taken a key, a list or a certificate"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodereloadfailed"

@@ -9,5 +9,6 @@ rule_files:
 
 scrape_configs:
   - job_name: kvnode
-    static_configs:
-      - targets: ["kv1:9101", "kv2:9101", "kv3:9101"]
+    # Prometheus notices when this file changes.
+    file_sd_configs:
+      - files: [targets.yml]

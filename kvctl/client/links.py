@@ -66,11 +66,13 @@ class Link:
         "socket", "trusted", "used",
     )  # fmt: skip
 
-    def __init__(self, address: str, socket: zmq.Socket[bytes], now: float) -> None:
+    def __init__(
+        self, address: str, socket: zmq.Socket[bytes], now: float, key: CurveKey | None
+    ) -> None:
         self.address = address
         self.socket = socket
         self.monitor: zmq.Socket[bytes] = socket.get_monitor_socket(WATCHED)
-        self.dialer = Dialer(socket, Resolver(address), now)
+        self.dialer = Dialer(socket, Resolver(address), now, key)
         self.dialled_at = now
         self.meant: Greeting
         self.greeting = b""
@@ -161,9 +163,9 @@ class Links:
         return broken
 
     def _dial(self, address: str, now: float) -> Link:
-        socket = new_dealer(self._context, self._key)
+        socket = new_dealer(self._context)
         socket.setsockopt(zmq.RCVHWM, config.SEND_HWM)
-        link = Link(address, socket, now)
+        link = Link(address, socket, now, self._key)
         link.address_to(self._greeting, self.ring)
         self._links[address] = link
         self._by_socket[socket] = link
@@ -198,7 +200,7 @@ class Links:
         heard: Heard = []
         broken: dict[str, bool] = {}
         for link in self._links.values():
-            broke = self._watch(link)
+            broke = self._watch(link, now)
             if not link.connected:
                 link.dialer.failing(now)
             elif link.trusted is not None:
@@ -251,7 +253,7 @@ class Links:
                 link.trusted = None
                 self.misdirected.append((link.address, greeting, read.messages))
 
-    def _watch(self, link: Link) -> bool:
+    def _watch(self, link: Link, now: float) -> bool:
         """Read the events of a connection.
 
         Returns True if it broke, or if nobody listens at its address and something waits to be
@@ -268,10 +270,11 @@ class Links:
                 broke = False
                 self.refusals.succeeded(link.address)
             elif event & handshake.FAILED:
-                self.refusals.failed(link.address, event, value)
-                broke = broke or bool(link.backlog)
+                if link.dialer.handshake_failed(event, now):
+                    self.refusals.failed(link.address, event, value)
+                broke = broke or (bool(link.backlog) and not link.dialer.tries_other_key(now))
             elif event == zmq.EVENT_CONNECT_RETRIED:
-                broke = broke or bool(link.backlog)
+                broke = broke or (bool(link.backlog) and not link.dialer.tries_other_key(now))
             elif link.connected:
                 link.connected = False
                 broke = True

@@ -31,6 +31,7 @@ from kvctl.facts.health import (
     unsure_of,
     up_of,
 )
+from kvctl.facts.keys import key_problems
 from kvctl.facts.quorums import of_cluster
 from kvctl.facts.shape import replicas, settled, shares
 from kvctl.facts.thresholds import (
@@ -63,6 +64,7 @@ HELP = {
     "messages": "kvctl events",
     "addresses": "stop the stranger, or correct the name that leads to it",
     "versions": "run the same release on all members",
+    "keys": "put the right files on the nodes, and send each a SIGHUP",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 STRAYS_NAMED = 10
@@ -120,6 +122,7 @@ def findings(
         _addresses,
         _versions,
         _settings,
+        _keys,
     )
     found = [rule(cluster) for rule in rules]
     advised = []
@@ -437,6 +440,18 @@ def _settings(cluster: ClusterReport) -> Finding:
         return Finding("settings", OK, f"{text}; that does no harm")
     state = WARN if found.keys().isdisjoint(MUST_AGREE) else FAIL
     return Finding("settings", state, text, suggest("kvctl node config {}", cluster.asked))
+
+
+def _keys(cluster: ClusterReport) -> Finding:
+    """Certificates that end, reloads that failed, and a change of the cluster's key."""
+    nodes: dict[tuple[bool, str], list[str]] = {}
+    for report in reports_of(cluster):
+        for problem in key_problems(report):
+            nodes.setdefault(problem, []).append(report.id)
+    if not nodes:
+        return Finding("keys", OK, "no certificate ends soon, and no reload has failed")
+    text = "; ".join(f"{' '.join(ids)}: {what}" for (_, what), ids in nodes.items())
+    return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
 
 
 def _differing(values: Mapping[Any, object]) -> str:

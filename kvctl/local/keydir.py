@@ -1,10 +1,11 @@
 """A directory of keys, as `kvctl auth` keeps it.
 
-Promises: secrets have mode 0600 from their first byte, and none is overwritten. The list changes in
-one step, and keeps its comments. Never: edits a list that it cannot read, or makes a second key for
-a cluster that has one.
+Promises: secrets have mode 0600 from their first byte, and a new identity overwrites none. Each file
+changes in one step, and the list keeps its comments. A step of a change of the cluster's key can be
+repeated. Never: edits a list that it cannot read.
 
     DIR/cluster.secret    the cluster's key pair, from which all key files are made
+    DIR/cluster.next      the pair that will follow it, between the steps `trust` and `switch`
     DIR/identities        the list that each node reads; it has no secret
     DIR/NAME.key          for NAME alone
     DIR/NAME.password     for NAME alone, if it has a password for the Redis door
@@ -21,6 +22,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from kvctl.client.errors import Conflict, Invalid, NoSuchObject
 from kvctl.credentials import CLUSTER_SECRET
@@ -37,6 +39,8 @@ from kvnode.auth.keyfile import CurveKey, new_secret, public_of, read_identities
 from kvnode.auth.roles import Role
 
 HEADER = b"# NAME ROLE CREDENTIALS. A node reads this file at its start, and at SIGHUP.\n"
+NEXT_SECRET = "cluster.next"  # noqa: S105 -- the name of a file
+REKEY_STEPS = ("trust", "switch", "finish")
 
 
 class KeyDirectory:
@@ -89,8 +93,9 @@ class KeyDirectory:
                 secret=new_secret(),
                 cluster=cluster.cluster,
                 cluster_secret=cluster.secret if role == Role.NODE else None,
+                other_cluster=cluster.other_cluster,
             )
-            word = secrets.token_hex(32).encode() if password else b""
+            word = _new_password() if password else b""
             identity = Principal(name, role, key.public, word and password_hash(word), der)
             text += f"{identity.line}\n".encode()
             parse_identities(text)
@@ -98,7 +103,7 @@ class KeyDirectory:
                 _write(self.key_file(name), _json(key), 0o600)
                 if word:
                     _write(self.password_file(name), word + b"\n", 0o600)
-                self._replace_list(text)
+                _replace(self.list_file, text, 0o644)
             except OSError:
                 self._delete_secrets(name)
                 raise
@@ -109,8 +114,85 @@ class KeyDirectory:
         with self._locked():
             self.named(name)
             lines = self.list_file.read_bytes().split(b"\n")
-            self._replace_list(b"\n".join(line for line in lines if words_of(line)[:1] != [name]))
+            kept = (line for line in lines if words_of(line)[:1] != [name])
+            _replace(self.list_file, b"\n".join(kept), 0o644)
             self._delete_secrets(name)
+
+    def add_password(self, name: str) -> Principal:
+        """Draw a new password, beside the one that the identity has. Raises `NoSuchObject`,
+        `Conflict` or `Invalid`.
+        """
+        self.named(name)
+        with self._locked():
+            identity = self.named(name)
+            if identity.role == Role.NODE:
+                raise Invalid(f"{name} has the role node, and so a key and no password")
+            if identity.old_password:
+                hint = suggest("kvctl auth password {} --drop-old --dir {}", name, self.path)
+                raise Conflict(f"{name} has an old and a new password already", hint)
+            word = _new_password()
+            identity = replace(
+                identity, password=password_hash(word), old_password=identity.password
+            )
+            self._replace_line(identity)
+            _replace(self.password_file(name), word + b"\n", 0o600)
+        return identity
+
+    def drop_old_password(self, name: str) -> Principal:
+        """Leave an identity its new password alone. Raises `NoSuchObject` or `Invalid`."""
+        self.named(name)
+        with self._locked():
+            identity = replace(self.named(name), old_password=b"")
+            self._replace_line(identity)
+        return identity
+
+    def rekey(self, step: str) -> dict[str, bool]:
+        """Do one of `REKEY_STEPS` to the cluster's key, and write all key files anew. Returns for
+        each identity with a key whether its file is here. Raises `NoSuchObject`, `Conflict`, `Invalid`.
+        """
+        self.identities()
+        with self._locked(), _as_invalid():
+            files = {n: self.key_file(n) for n, who in self.identities().by_name.items() if who.key}
+            keys = {name: read_key(file) for name, file in files.items() if file.exists()}
+            cluster = self._after(step, self._cluster_key())
+            _replace(self.path / CLUSTER_SECRET, _json(cluster), 0o600)
+            if step == "switch":
+                (self.path / NEXT_SECRET).unlink(missing_ok=True)
+            for name, key in keys.items():
+                changed = replace(
+                    key,
+                    cluster=cluster.cluster,
+                    cluster_secret=key.cluster_secret and cluster.secret,
+                    other_cluster=cluster.other_cluster,
+                )
+                _replace(files[name], _json(changed), 0o600)
+        return {name: name in keys for name in files}
+
+    def _after(self, step: str, cluster: CurveKey) -> CurveKey:
+        """The cluster's key after a step. Raises `Conflict` for a step out of order."""
+        file = self.path / NEXT_SECRET
+        following = read_key(file) if file.exists() else None
+        if step == "trust" and (following or not cluster.other_cluster):
+            following = following or _new_cluster_key(file)
+            if following.cluster != cluster.cluster:
+                return replace(cluster, other_cluster=following.cluster)
+        elif step == "switch" and following and following.cluster == cluster.other_cluster:
+            return replace(following, other_cluster=cluster.cluster)
+        elif step == "switch" and cluster.other_cluster:
+            return cluster
+        elif step == "finish" and not following:
+            return replace(cluster, other_cluster=None)
+        due = "trust" if not cluster.other_cluster else "switch" if following else "finish"
+        hint = suggest("kvctl auth rekey {} --dir {}", due, self.path)
+        raise Conflict(f"the next step for the cluster's key is {due}, not {step}", hint)
+
+    def _replace_line(self, identity: Principal) -> None:
+        lines = self.list_file.read_bytes().split(b"\n")
+        for number, line in enumerate(lines):
+            if words_of(line)[:1] == [identity.name]:
+                _, mark, comment = line.partition(b"#")
+                lines[number] = identity.line.encode() + b" " * len(mark) + mark + comment
+        _replace(self.list_file, b"\n".join(lines), 0o644)
 
     def _text_without_conflict(self, name: str, cert: bytes) -> bytes:
         """The text of the list, to which this identity can be added. Raises `Conflict`."""
@@ -136,18 +218,8 @@ class KeyDirectory:
                     f"{file} is missing, and a key that is made without it reaches no node",
                     "run this where the cluster's first key was made",
                 )
-            secret = new_secret()
-            key = CurveKey(name="cluster", secret=secret, cluster=public_of(secret))
-            _write(file, _json(key), 0o600)
+            _new_cluster_key(file)
         return read_key(file)
-
-    def _replace_list(self, text: bytes) -> None:
-        mode = stat.S_IMODE(self.list_file.stat().st_mode) if self.list_file.exists() else 0o644
-        target = self.list_file.resolve()
-        draft = target.with_name(f".{target.name}.draft")
-        draft.unlink(missing_ok=True)
-        _write(draft, text, mode)
-        draft.replace(target)
 
     def _delete_secrets(self, name: str) -> None:
         self.key_file(name).unlink(missing_ok=True)
@@ -163,6 +235,27 @@ class KeyDirectory:
             os.fsync(directory)
         finally:
             os.close(directory)
+
+
+def _new_password() -> bytes:
+    return secrets.token_hex(32).encode()
+
+
+def _new_cluster_key(file: Path) -> CurveKey:
+    secret = new_secret()
+    key = CurveKey(name="cluster", secret=secret, cluster=public_of(secret))
+    _write(file, _json(key), 0o600)
+    return key
+
+
+def _replace(path: Path, content: bytes, mode: int) -> None:
+    """Give a file this content in one step. `mode` is that of a new file."""
+    mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else mode
+    target = path.resolve()
+    draft = target.with_name(f".{target.name}.draft")
+    draft.unlink(missing_ok=True)
+    _write(draft, content, mode)
+    draft.replace(target)
 
 
 def _json(key: CurveKey) -> bytes:

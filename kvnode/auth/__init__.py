@@ -7,6 +7,7 @@ keyfile.py      key files and the list on disk, with their permissions
 zap.py          the CURVE handshake of the node's own port
 handshake.py    what a failed handshake means to the side that dialled
 tls.py          TLS at the front doors
+certificates.py the dates of certificates
 
 The first three are pure. `kvnode/shell/security.py` puts all of them into a running node.
 """

@@ -16,7 +16,7 @@ from collections import Counter
 import msgspec
 
 from kvnode import config
-from kvnode.auth.identities import Identities, Principal, fingerprint
+from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
 from kvnode.auth.roles import NEEDS, Action, Role, action_name, needed
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
@@ -130,6 +130,8 @@ class Login:
         """Whether the connection has had an identity."""
         self.failures = 0
         """How many wrong passwords it has sent."""
+        self._credential = b""
+        """The hash of the password, or the certificate, that proved the identity."""
         self._guard, self._door, self._host = guard, door, host
 
     def by_password(self, name: bytes, password: bytes) -> bool:
@@ -143,7 +145,7 @@ class Login:
             whose = f"the password of {known.name}" if known else "a user name"
             self.refuse("password", f"got {whose} wrong")
             return False
-        self.identity, self.ever = found, True
+        self.identity, self.ever, self._credential = found, True, password_hash(password)
         return True
 
     def by_certificate(self, cert: bytes) -> bool:
@@ -152,7 +154,7 @@ class Login:
         if self.identity is None:
             self.refuse("certificate", f"has the unlisted certificate {fingerprint(cert)}")
             return False
-        self.ever = True
+        self.ever, self._credential = True, cert
         return True
 
     def permits(self, command: str) -> bool:
@@ -167,9 +169,14 @@ class Login:
         self._guard.refuse(cause, f"the {self._door} client at {self._host} {what}")
 
     def review(self) -> bool:
-        """Drop the identity if the list in force has changed or removed it. True if so."""
+        """Drop the identity if the list in force has changed its role, or lacks the credential that
+        proved it. True if so.
+        """
         who = self.identity
-        if who is None or self._guard.identities.by_name.get(who.name) == who:
+        if who is None:
             return False
-        self.identity = None
-        return True
+        listed = self._guard.identities.by_name.get(who.name)
+        proofs = (listed.password, listed.old_password, listed.cert) if listed else ()
+        holds = listed is not None and listed.role == who.role and self._credential in proofs
+        self.identity = listed if holds else None
+        return not holds

@@ -8,8 +8,9 @@ one identity. Never: holds a secret, or repeats the text of a wrong line, where 
     app     write  key=BASE64 password=SHA256 cert=BASE64
 
 `key` is a public CURVE key. `password` is the SHA-256 of a password for the Redis door; `kvctl auth
-new` draws passwords of 256 bits, so a slow hash would add nothing. `cert` is a client certificate
-for the memcached door, in DER.
+new` draws passwords of 256 bits, so a slow hash would add nothing. `old_password` is a second one,
+which counts while clients change to the first. `cert` is a client certificate for the memcached
+door, in DER.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from kvnode.protocol.names import valid_name
 
 KEY_BYTES = 32
 """The length of a CURVE key, and of a SHA-256."""
-CREDENTIALS = ("key", "password", "cert")
+CREDENTIALS = ("key", "password", "old_password", "cert")
 
 
 class AuthProblem(Exception):
@@ -44,11 +45,17 @@ class Principal(Struct, frozen=True):
     password: bytes = b""
     """The SHA-256 of the password."""
     cert: bytes = b""
+    old_password: bytes = b""
 
     @property
     def line(self) -> str:
         """This identity as a line of the list, without the line end."""
-        texts = key_text(self.key), self.password.hex(), key_text(self.cert)
+        texts = (
+            key_text(self.key),
+            self.password.hex(),
+            self.old_password.hex(),
+            key_text(self.cert),
+        )
         given = [f"{kind}={text}" for kind, text in zip(CREDENTIALS, texts, strict=True) if text]
         return " ".join([self.name, str(self.role), *given])
 
@@ -81,9 +88,10 @@ class Identities:
     def with_password(self, name: bytes, password: bytes) -> Principal | None:
         """The identity of this name, if that is its password. The time taken tells neither."""
         identity = self.by_name.get(name.decode("latin-1"))
-        listed = identity.password if identity is not None else b""
-        right = hmac.compare_digest(password_hash(password), listed or bytes(KEY_BYTES))
-        return identity if right and listed else None
+        listed = (identity.password, identity.old_password) if identity else (b"", b"")
+        given = password_hash(password)
+        right = [hmac.compare_digest(given, each or bytes(KEY_BYTES)) for each in listed]
+        return identity if any(right) else None
 
     @property
     def digest(self) -> str:
@@ -133,7 +141,7 @@ def _identity(words: list[str]) -> Principal:
     for word in rest:
         kind, _, text = word.partition("=")
         if kind not in CREDENTIALS or kind in found:
-            raise AuthProblem("expected key=, password= or cert=, each at most once")
+            raise AuthProblem("expected key=, password=, old_password= or cert=, each at most once")
         found[kind] = _credential(kind, text)
     if ROLES[role] == Role.NODE and found.keys() != {"key"}:
         raise AuthProblem("an identity of role node has a key and nothing else")
@@ -142,10 +150,10 @@ def _identity(words: list[str]) -> Principal:
 
 def _credential(kind: str, text: str) -> bytes:
     try:
-        value = bytes.fromhex(text) if kind == "password" else b64decode(text, validate=True)
+        value = bytes.fromhex(text) if "password" in kind else b64decode(text, validate=True)
     except ValueError:
         value = b""
     if not value or (kind != "cert" and len(value) != KEY_BYTES):
         forms = {"key": "32 bytes in base64", "password": "a SHA-256 in hex", "cert": "base64"}
-        raise AuthProblem(f"{kind}= must be {forms[kind]}")
+        raise AuthProblem(f"{kind}= must be {forms[kind.removeprefix('old_')]}")
     return value

@@ -5,7 +5,8 @@ they cannot write. Never: shows a secret in an error or a `repr`.
 
 A cluster has one CURVE key pair, with which each node answers on its port. So whoever dials needs to
 know no key for each address. A key file has an identity's own secret key and the public key of the
-cluster; that of a node has the cluster's secret key, too.
+cluster; that of a node has the cluster's secret key, too. While the cluster's key is being changed,
+a key file has a second public key, and whoever dials accepts a node that has either.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class CurveKey(Struct, frozen=True, kw_only=True):
     cluster: KeyBytes
     """The public key of the cluster."""
     cluster_secret: KeyBytes | None = None
+    other_cluster: KeyBytes | None = None
+    """The cluster's next or last public key, while it is being changed."""
 
     def __repr__(self) -> str:
         return f"CurveKey({self.name!r})"
@@ -45,9 +48,16 @@ class CurveKey(Struct, frozen=True, kw_only=True):
         """The public key that stands in the list."""
         return public_of(self.secret)
 
-    def present_on(self, socket: zmq.Socket[bytes]) -> None:
-        """Make a socket prove this key, and accept only nodes of its cluster. Before `connect`."""
-        socket.setsockopt(zmq.CURVE_SERVERKEY, self.cluster)
+    @property
+    def trusted(self) -> tuple[bytes, ...]:
+        """The public keys with which a node of the cluster may answer."""
+        return (self.cluster, self.other_cluster) if self.other_cluster else (self.cluster,)
+
+    def present_on(self, socket: zmq.Socket[bytes], server: bytes | None = None) -> None:
+        """Make a socket prove this key, and accept only nodes of its cluster: those that answer with
+        `server`, which is one of `trusted`. It counts from the next `connect` on.
+        """
+        socket.setsockopt(zmq.CURVE_SERVERKEY, server or self.cluster)
         socket.setsockopt(zmq.CURVE_PUBLICKEY, self.public)
         socket.setsockopt(zmq.CURVE_SECRETKEY, self.secret)
 

@@ -12,10 +12,14 @@ from __future__ import annotations
 
 import socket
 import ssl
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
+from kvnode import config
+from kvnode.auth.certificates import read_chain, validity_of
 from kvnode.auth.guard import Login
 from kvnode.auth.identities import AuthProblem, Identities
 from kvnode.auth.keyfile import read_bounded, read_secret
@@ -57,22 +61,33 @@ def trust(context: ssl.SSLContext, cert: bytes, origin: str) -> None:
 
 
 def read_certificate(path: Path) -> bytes:
-    """The first certificate of a PEM file, in DER. Raises `AuthProblem`."""
-    text = read_bounded(path)[0].decode("latin-1")
-    body = text.partition(ssl.PEM_HEADER)[2].partition(ssl.PEM_FOOTER)[0]
-    try:
-        cert = ssl.PEM_cert_to_DER_cert(ssl.PEM_HEADER + body + ssl.PEM_FOOTER)
-    except ValueError:
-        cert = b""
+    """The first certificate of a PEM file, in DER. It must not have expired. Raises `AuthProblem`."""
+    cert = read_chain(path)[0]
     trust(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), cert, str(path))
+    validity = validity_of(cert, f"the certificate in {path}")
+    if (now := time.time()) > validity.ends:
+        raise AuthProblem(validity.problem(now))
     return cert
 
 
-def accept_tls(context: ssl.SSLContext, connection: socket.socket, login: Login) -> socket.socket:
+class HandshakeBudget:
+    """The time that handshakes may still take in this turn. They compute on the loop's thread."""
+
+    def __init__(self) -> None:
+        self.renew()
+
+    def renew(self) -> None:
+        """A turn has ended."""
+        self.left_s = config.HANDSHAKES_MS / 1000
+
+
+def accept_tls(
+    context: ssl.SSLContext, connection: socket.socket, login: Login, budget: HandshakeBudget
+) -> socket.socket:
     """The TLS end of a new non-blocking connection. Raises `OSError` if the client has gone."""
     secured = context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
     assert isinstance(secured, TlsSocket)
-    secured.login = login
+    secured.login, secured.budget = login, budget
     return secured
 
 
@@ -85,6 +100,10 @@ class TlsSocket(ssl.SSLSocket):
 
     login: Login | None = None
     """Told how the handshake ended; None after that."""
+    budget: HandshakeBudget
+    _spoke = False
+    """Whether the client has sent anything."""
+    _established = False
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
         """The next bytes from the client."""
@@ -104,14 +123,29 @@ class TlsSocket(ssl.SSLSocket):
                         break
         return sent
 
+    def close(self) -> None:
+        """Send `close_notify` if the kernel takes it at once, and close."""
+        if self._established:
+            self._established = False
+            with suppress(OSError, ValueError):  # the client's own one is not waited for
+                self.unwrap()
+        super().close()
+
     def _shake_hands(self, login: Login) -> None:
+        if self.budget.left_s <= 0:
+            raise BlockingIOError  # the socket stays readable, so a later turn comes back to it
+        if not (self._spoke or socket.socket.recv(self, 1, socket.MSG_PEEK)):
+            raise ConnectionAbortedError  # a health check, and no refusal
+        self._spoke, began = True, time.monotonic()
         try:
             _or_blocked(self.do_handshake)
         except ssl.SSLError as error:
             why = getattr(error, "verify_message", "") or error.reason or "it left"
             login.refuse("handshake", f"failed at TLS: {why.lower().replace('_', ' ')}")
             raise
-        self.login = None
+        finally:
+            self.budget.left_s -= time.monotonic() - began
+        self.login, self._established = None, True
         cert = self.getpeercert(binary_form=True)
         if cert is not None and not login.by_certificate(cert):
             raise ConnectionAbortedError

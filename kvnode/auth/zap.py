@@ -27,7 +27,9 @@ FAILURES = {
     zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH: "a connection came without a key",
     zmq.PROTOCOL_ERROR_ZMTP_CRYPTOGRAPHIC: "a connection came with a key for another cluster",
 }
-UNFINISHED = "a connection ended before its handshake did"
+UNFINISHED = "unfinished"
+"""The cause of a handshake whose caller has just left, as a health check does. It is no refusal."""
+MALFORMED = "a connection broke the rules of the handshake"
 
 
 class ZapHandler:
@@ -69,8 +71,10 @@ class ZapHandler:
                     if socket is requests:
                         requests.send_multipart(self._answer(parts))
                     else:
-                        why = FAILURES.get(MONITOR_EVENT.unpack(parts[0])[1], UNFINISHED)
-                        self._refusals.append(("handshake", why))
+                        event, value = MONITOR_EVENT.unpack(parts[0])
+                        left = event == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+                        why = FAILURES.get(value, MALFORMED)
+                        self._refusals.append((UNFINISHED if left else "handshake", why))
 
     def _answer(self, request: list[bytes]) -> list[bytes]:
         version, number, _domain, host, _routing_id, mechanism, *credentials = request

@@ -17,7 +17,8 @@ socket.
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
     scripts.py      Lua scripts; unions and random picks of collections
-    auth.py         keys and roles: connections without an identity, the log of refusals
+    auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
+    keystate.py     the names under which a node reports its keys and certificates
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
     textfile.py     the encoding of a text file, by its first bytes

@@ -23,3 +23,15 @@ REFUSALS_LOG_MS = 2_000
 
 REFUSALS_LOG_LINES = 8
 """Different refusals that are logged at a time. One more line gives the number of the others."""
+
+OTHER_KEY_S = 1.0
+"""While the cluster's key is being changed: how long a dialer tries one key before the other."""
+
+REKEY_S = 0.25
+"""A node with a new key dials its peers anew, one in this time, so that it keeps its quorums."""
+
+HANDSHAKES_MS = 3.0
+"""Time of a turn after which no further TLS handshake is computed. Those wait for later turns."""
+
+CERTIFICATE_WARN_DAYS = 21
+"""`kvctl check` and the log warn of a certificate that ends within this time."""

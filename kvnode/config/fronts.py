@@ -107,3 +107,6 @@ MEMCACHED_KEY_MAX = 250
 
 PREFIXES_MAX = 1_000
 """Prefixes of keys for which `stats detail` of memcached counts. Further ones are not counted."""
+
+TURN_ACCEPTS_MAX = 64
+"""New connections that a door takes in one turn. The others wait for the next."""

@@ -1,7 +1,8 @@
 """The dialer: keeps one ZeroMQ DEALER connected to an address.
 
 Promises: once the network lets packets through again, a connection stands within about a second,
-however long it did not. A name is resolved again while it leads nowhere, or to the wrong node.
+however long it did not. A name is resolved again while it leads nowhere, or to the wrong node. Of
+two trusted keys of the cluster, each is tried in turn.
 Never: blocks, or hands a name to ZeroMQ.
 """
 
@@ -36,9 +37,7 @@ def tune(socket: zmq.Socket[bytes]) -> None:
     socket.setsockopt(zmq.TCP_MAXRT, config.KEEPALIVES * config.KEEPALIVE_S * 1000)
 
 
-def new_dealer(
-    context: zmq.Context[zmq.Socket[bytes]], key: CurveKey | None = None
-) -> zmq.Socket[bytes]:
+def new_dealer(context: zmq.Context[zmq.Socket[bytes]]) -> zmq.Socket[bytes]:
     """A socket for a `Dialer`. While it is not connected it refuses messages at once."""
     socket = context.socket(zmq.DEALER)
     tune(socket)
@@ -46,16 +45,20 @@ def new_dealer(
     socket.setsockopt(zmq.RECONNECT_IVL, config.REDIAL_MS)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, config.REDIAL_MS_MAX)
     socket.setsockopt(zmq.CONNECT_TIMEOUT, config.CONNECT_MS)
-    if key is not None:
-        key.present_on(socket)
     return socket
 
 
 class Dialer:
     """Where one socket dials. Times are seconds of a steady clock."""
 
-    def __init__(self, socket: zmq.Socket[bytes], resolver: Resolver, now: float) -> None:
+    def __init__(
+        self, socket: zmq.Socket[bytes], resolver: Resolver, now: float, key: CurveKey | None = None
+    ) -> None:
         """Begin to dial."""
+        self.key = key
+        self._server = key.cluster if key else None
+        """The key of the cluster that the node is expected to answer with."""
+        self._other_key_until = 0.0
         self.socket = socket
         self.resolver = resolver
         self._number = ""
@@ -81,11 +84,46 @@ class Dialer:
             self._dial(numbers[0], now)
         elif numbers and now - self._since >= config.DIAL_ANEW_S:
             self._dial(numbers[(numbers.index(self._number) + 1) % len(numbers)], now)
+        elif now - self._since >= config.OTHER_KEY_S:
+            self._try_other_key(now)
+
+    def handshake_failed(self, event: int, now: float) -> bool:
+        """A monitor has told this event. A node that answers with the other trusted key hangs up.
+        Returns False if the event may be of an attempt that was given up already.
+        """
+        if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
+            return True
+        stale = self.tries_other_key(now)
+        self._try_other_key(now)
+        return not stale
+
+    def _try_other_key(self, now: float) -> None:
+        key = self.key
+        if key and key.other_cluster and self._number and not self.tries_other_key(now):
+            self._server = key.other_cluster if self._server == key.cluster else key.cluster
+            self._other_key_until = now + config.OTHER_KEY_S
+            self._dial(self._number, self._since)
+
+    def tries_other_key(self, now: float) -> bool:
+        """Whether it has just turned to the other key, so that failures may be those of the first."""
+        return now < self._other_key_until
+
+    def rekey(self, key: CurveKey, now: float) -> None:
+        """Use this key. The connection is made anew unless the key would have made the same."""
+        old, self.key = self.key, key
+        if self._server not in key.trusted:
+            self._server = key.cluster
+        elif old is not None and old.secret == key.secret:
+            return
+        if self._number:
+            self._dial(self._number, now)
 
     def _dial(self, number: str, now: float) -> None:
         if self._number:
             with suppress(zmq.ZMQError):  # ZeroMQ has given it up already
                 self.socket.disconnect(f"tcp://{self._number}")
         self._number, self._since = number, now
+        if self.key is not None:
+            self.key.present_on(self.socket, self._server)
         self.socket.setsockopt(zmq.IPV6, number.startswith("["))
         self.socket.connect(f"tcp://{number}")

@@ -348,9 +348,9 @@ class Doors:
             yield SHARED, messages
 
     def _accept(self, door: Door) -> None:
-        while True:
+        for _ in range(config.TURN_ACCEPTS_MAX):
             try:
-                connection, _ = door.listener.accept()
+                connection, _address = door.listener.accept()
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     self._turn_away(door.listener)

@@ -55,20 +55,22 @@ def ask_for_ring(
     poller, dialers, monitors = zmq.Poller(), [], {}
     refusals = handshake.Refusals(keyed=key is not None)
     try:
-        for seed in seeds:
-            socket = new_dealer(context, key)
+        for seed in dict.fromkeys(seeds):
+            socket = new_dealer(context)
             monitors[seed] = socket.get_monitor_socket(handshake.FAILED)
-            dialers.append(Dialer(socket, Resolver(seed), time.monotonic()))
+            dialers.append(Dialer(socket, Resolver(seed), time.monotonic(), key))
             poller.register(dialers[-1].socket, zmq.POLLIN)
         deadline = time.monotonic() + wait_s
         reader: Decoder[Welcome] = Decoder(Welcome)
         other = False
         hello, ask_at = next(encode_batches(prefix, [Hello(1)])), [0.0] * len(dialers)
         while (now := time.monotonic()) < deadline and len(refusals) < len(monitors):
-            for seed, monitor in monitors.items():
-                while monitor.poll(0):
-                    refusals.failed(seed, *MONITOR_EVENT.unpack(monitor.recv_multipart()[0]))
             for i, dialer in enumerate(dialers):
+                seed = dialer.resolver.address
+                while monitors[seed].poll(0):
+                    event, value = MONITOR_EVENT.unpack(monitors[seed].recv_multipart()[0])
+                    if dialer.handshake_failed(event, now):
+                        refusals.failed(seed, event, value)
                 if now >= ask_at[i]:
                     try:
                         dialer.socket.send(hello, zmq.NOBLOCK)

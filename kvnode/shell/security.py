@@ -1,8 +1,8 @@
 """The keys of a running node: its files, their reload, and the connections that they admit.
 
-Promises: a reload takes effect for open connections, too. A file that cannot be used at a reload
-changes nothing, and the log says so. Never: lets a connection to a front door stay without an
-identity for longer than `LOGIN_MS_MAX`.
+Promises: a reload takes effect for open connections, too. A file that cannot be used at a reload,
+such as an expired certificate, changes nothing, and the log and the node's report say so.
+Never: lets a connection to a front door stay without an identity for longer than `LOGIN_MS_MAX`.
 """
 
 from __future__ import annotations
@@ -19,15 +19,18 @@ from typing import NamedTuple
 import zmq
 
 from kvnode import config
+from kvnode.auth.certificates import Validity, utc_text, validity_of, validity_of_file
 from kvnode.auth.guard import Guard, Login
 from kvnode.auth.identities import AuthProblem, Identities, key_text
-from kvnode.auth.keyfile import read_identities, read_key
+from kvnode.auth.keyfile import CurveKey, read_identities, read_key
 from kvnode.auth.roles import MEMCACHED, REDIS, Role
-from kvnode.auth.tls import accept_tls, server_context
-from kvnode.auth.zap import ZapHandler
+from kvnode.auth.tls import HandshakeBudget, accept_tls, server_context
+from kvnode.auth.zap import UNFINISHED, ZapHandler
+from kvnode.config import keystate
 from kvnode.core.placement.founding import is_loopback
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.guarded import Guarded
+from kvnode.protocol.reports import Setting
 from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
 
@@ -81,33 +84,88 @@ class Security:
 
     def __init__(self, files: KeyFiles) -> None:
         """Read the files. Raises `AuthProblem`."""
-        assert files.key is not None
         self._files = files
-        self.key = read_key(files.key)
-        if self.key.cluster_secret is None:
-            raise AuthProblem(f"{files.key} is a client's key: a node needs one of role node")
-        self.guard = Guard(self._read_identities(), Counter())
-        self._tls = self._read_tls(self.guard.identities)
+        self.key = self._read_key()
+        """A reload may replace it, and the transport then dials with the new one."""
+        self.guard = Guard(self._read_identities(self.key), Counter())
+        self._tls: dict[str, ssl.SSLContext] = {}
         """Protocol -> how its door speaks TLS; empty without a certificate."""
+        self._validity: Validity | None = None
+        """That of the doors' certificate."""
+        self._first_client: Validity | None = None
+        """That of the listed client certificate which ends first."""
+        # At the start there is no old certificate to keep, and members and kvctl need none.
+        self._load_tls(valid_at=None)
+        self._budget = HandshakeBudget()
+        self._problems: list[str] = []
+        """What the last reload could not take."""
         self._zap: ZapHandler | None = None
         self._arrivals: deque[tuple[Millis, int, Login]] = deque()
         """Connections to the doors, oldest first: when each must have an identity, and its number."""
         self._reload_due = False
 
-    def _read_identities(self) -> Identities:
-        path = self._files.identities
-        assert path is not None
-        identities = read_identities(path)
-        own = identities.by_key.get(key_text(self.key.public))
-        if own is None or own.role != Role.NODE:
-            raise AuthProblem(f"{path} does not list the key in {self._files.key} with role node")
+    def _read_key(self) -> CurveKey:
+        assert self._files.key is not None
+        key = read_key(self._files.key)
+        if key.cluster_secret is None:
+            raise AuthProblem(f"{self._files.key} is a client's key: a node needs one of role node")
+        return key
+
+    def _read_identities(self, *own: CurveKey) -> Identities:
+        """The list, which must have one of these keys."""
+        assert self._files.identities is not None
+        identities = read_identities(self._files.identities)
+        if not any(_is_member(identities, key) for key in own):
+            raise self._unlisted()
         return identities
 
-    def _read_tls(self, identities: Identities) -> dict[str, ssl.SSLContext]:
-        cert, key = self._files.tls_cert, self._files.tls_key
+    def _unlisted(self) -> AuthProblem:
+        files = self._files
+        return AuthProblem(
+            f"{files.identities} does not list the key in {files.key} with role node"
+        )
+
+    def _load_tls(self, valid_at: float | None) -> None:
+        cert, key, listed = self._files.tls_cert, self._files.tls_key, self.guard.identities
         if cert is None or key is None:
-            return {}
-        return {REDIS: server_context(cert, key), MEMCACHED: server_context(cert, key, identities)}
+            return
+        tls = {REDIS: server_context(cert, key), MEMCACHED: server_context(cert, key, listed)}
+        validity = validity_of_file(cert)
+        if valid_at is not None and (problem := validity.problem(valid_at)):
+            raise AuthProblem(problem)
+        clients = [validity_of(who.cert, who.name) for who in listed.by_fingerprint.values()]
+        self._tls, self._validity = tls, validity
+        self._first_client = min(clients, key=lambda each: each.ends, default=None)
+
+    def tell_of_certificate(self) -> None:
+        """Log it if the doors' certificate is not valid, or ends soon."""
+        validity, now = self._validity, time.time()
+        if validity is None:
+            return
+        if problem := validity.problem(now):
+            LOG.error("%s", f"{problem}: clients will refuse it", extra={"kind": "keys"})
+        elif validity.ends - now < config.CERTIFICATE_WARN_DAYS * 86_400:
+            text = f"{validity.origin} expires on {utc_text(validity.ends)}"
+            LOG.warning("%s", text, extra={"kind": "keys"})
+
+    def in_force(self) -> tuple[Setting, ...]:
+        """The state of the keys, for the node's report."""
+        values: dict[str, int | str] = {
+            keystate.IDENTITIES: self.guard.identities.digest,
+            keystate.NODE_KEY: key_text(self.key.public),
+            keystate.CLUSTER_KEY: key_text(self.key.cluster),
+        }
+        if self.key.other_cluster:
+            values[keystate.OTHER_CLUSTER_KEY] = key_text(self.key.other_cluster)
+        if self._validity is not None:
+            values[keystate.CERT_BEGINS] = self._validity.begins
+            values[keystate.CERT_ENDS] = self._validity.ends
+        if self._first_client is not None:
+            values[keystate.CLIENT_CERT] = self._first_client.origin
+            values[keystate.CLIENT_CERT_ENDS] = self._first_client.ends
+        if self._problems:
+            values[keystate.RELOAD_PROBLEM] = "; ".join(self._problems)[: config.TEXT_CHARS_MAX]
+        return tuple(Setting(name, value, "file") for name, value in values.items())
 
     def protect(self, router: zmq.Socket[bytes], counters: Counter[str]) -> Guard:
         """Admit only listed keys to a socket that is not bound yet. Refusals go into `counters`."""
@@ -127,13 +185,14 @@ class Security:
         self._arrivals.append((deadline, speaker.number, speaker.login))
         if protocol not in self._tls:
             return connection
-        return accept_tls(self._tls[protocol], connection, speaker.login)
+        return accept_tls(self._tls[protocol], connection, speaker.login, self._budget)
 
     def on_turn(self, now: Millis, doors: Doors | None, event: Callable[[str, str], None]) -> None:
         """Close connections that have not logged in, and tell what is to be told.
 
         Refusals go to the log alone: a stranger must not push the node's events out of its memory.
         """
+        self._budget.renew()
         if self._reload_due:
             self._reload_due = False
             self.reload(doors)
@@ -142,7 +201,10 @@ class Security:
             if not login.ever:
                 doors.dismiss(number)
         for cause, text in self._zap.take_refusals() if self._zap is not None else ():
-            self.guard.refuse(cause, text)
+            if cause == UNFINISHED:
+                self.guard.counters["handshakes_unfinished"] += 1
+            else:
+                self.guard.refuse(cause, text)
         for kind, text in self.guard.take_events(now):
             if kind == "refused":
                 LOG.warning("%s", text, extra={"kind": kind})
@@ -154,25 +216,55 @@ class Security:
         self._reload_due = True
 
     def reload(self, doors: Doors | None) -> None:
-        """Read the list of identities and the TLS certificate again."""
+        """Read the node's key, the list of identities and the TLS certificate again. Each is taken or
+        kept by itself, so that a bad key or certificate holds up no revocation.
+        """
+        self._problems = []
+        key = self._next_key()
         try:
-            self.guard.identities = identities = self._read_identities()
+            self.guard.identities = identities = self._read_identities(key, self.key)
         except AuthProblem as problem:
             self._keep("list of identities", problem)
         else:
             text = f"{len(identities.by_name)} identities are in force, list {identities.digest}"
             self.guard.counters["key_reloads"] += 1
             LOG.info("%s", text, extra={"kind": "keys"})
+        if key != self.key and _is_member(self.guard.identities, key):
+            self.key = key
+            text = f"the key in {self._files.key} is in force: {key_text(key.public)}"
+            LOG.info("%s", text, extra={"kind": "keys"})
+        elif key != self.key:
+            self._keep("key of this node", self._unlisted())
         for guest in doors.guests.values() if doors is not None else ():
             speaker = guest.desk.connection
             if doors is not None and isinstance(speaker, Guarded) and speaker.login.review():
                 doors.dismiss(speaker.number)
-        # Apart from the list, so that a bad certificate holds up no revocation.
         try:
-            self._tls = self._read_tls(self.guard.identities)
+            self._load_tls(valid_at=time.time())
         except AuthProblem as problem:
             self._keep("set of TLS certificates", problem)
+        self.tell_of_certificate()
+
+    def _next_key(self) -> CurveKey:
+        """The key in the node's file if a running node can take it, or else the one in force."""
+        try:
+            key = self._read_key()
+        except AuthProblem as problem:
+            self._keep("key of this node", problem)
+            return self.key
+        if key.cluster == self.key.cluster:
+            return key
+        # A bound socket of ZeroMQ keeps the key with which it answers.
+        why = f"{self._files.key} has another key of the cluster: restart this node to take it"
+        self._keep("key of this node", AuthProblem(why))
+        return self.key
 
     def _keep(self, what: str, problem: AuthProblem) -> None:
         self.guard.counters["key_reloads_failed"] += 1
-        LOG.error("%s", f"the old {what} stays in force: {problem}", extra={"kind": "keys"})
+        self._problems.append(f"the old {what} stays in force: {problem}")
+        LOG.error("%s", self._problems[-1], extra={"kind": "keys"})
+
+
+def _is_member(identities: Identities, key: CurveKey) -> bool:
+    listed = identities.by_key.get(key_text(key.public))
+    return listed is not None and listed.role == Role.NODE

@@ -97,11 +97,8 @@ class Launch(NamedTuple):
             self.monitor.phase = phase
 
     def in_force(self) -> tuple[Setting, ...]:
-        """What the node runs with now. Its list of identities may have been read again."""
-        if self.security is None:
-            return self.sources
-        digest = self.security.guard.identities.digest
-        return (*self.sources, Setting("identities_digest", digest, "file"))
+        """What the node runs with now. Its keys may have been read again."""
+        return (*self.sources, *(self.security.in_force() if self.security else ()))
 
 
 class CannotServe(Exception):
@@ -119,6 +116,8 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
     elif launch.seeds:
         launch.set_phase("it asks the members of --join for the ring")
         save_first_ring(engine, lambda: join(launch))
+    if launch.security is not None:
+        launch.security.tell_of_certificate()
     transport = listen(launch, boot, log)
     try:
         if engine.identity.ring is None:

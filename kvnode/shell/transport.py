@@ -117,7 +117,7 @@ class Transport:
         self.doors: Doors | None = None
         """Where clients come in that do not speak our protocol, if they may."""
         self.security = security
-        self._key = security.key if security else None
+        self._rekey_at = 0.0
         self._guard = security.protect(self._router, self.counters) if security else None
         try:
             self._router.setsockopt(zmq.IPV6, bound.startswith("["))
@@ -154,9 +154,10 @@ class Transport:
         if not dialable(address):
             self.counters["undialled"] += 1
             return False
-        data, control = new_dealer(self._context, self._key), new_dealer(self._context, self._key)
+        data, control = new_dealer(self._context), new_dealer(self._context)
         told, resolver, now = PeerLine(data), Resolver(address), time.monotonic()
-        self._dialers[peer] = Dialer(data, resolver, now), Dialer(control, resolver, now)
+        key = self.security.key if self.security else None
+        self._dialers[peer] = Dialer(data, resolver, now, key), Dialer(control, resolver, now, key)
         self._data[peer], self._control[peer], self._told[peer] = data, control, told
         return True
 
@@ -169,7 +170,12 @@ class Transport:
         self._tend_at = now + config.TEND_S
         strangers = self.strangers
         strangers.expire(now)
+        key = self.security.key if self.security else None
         for peer, dialers in self._dialers.items():
+            if key is not None and dialers[0].key is not key and now >= self._rekey_at:
+                self._rekey_at = now + config.REKEY_S
+                for dialer in dialers:
+                    dialer.rekey(key, now)
             for dialer in dialers:
                 events = _get(dialer.socket, EVENTS)
                 if events & POLLIN:

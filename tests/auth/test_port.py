@@ -110,6 +110,14 @@ def replies(dealer: zmq.Socket[bytes], count: int) -> list[m.Message]:
     return found
 
 
+def test_a_health_check_by_tcp_is_no_refused_login(port: Port) -> None:
+    host, _, number = port.address.partition(":")
+    for _ in range(10):
+        socket.create_connection((host, int(number))).close()
+    port.settle(10)
+    assert port.transport.counters == {"handshakes_unfinished": 10}
+
+
 def test_a_node_key_may_send_every_type(port: Port) -> None:
     """So the frames that the other tests see refused are good ones."""
     send(port.dial(port.keys.key_file("node")), AS_MEMBER, EACH)
@@ -129,9 +137,10 @@ def test_without_a_listed_key_no_type_arrives_and_nothing_is_told(
             with suppress(zmq.Again):  # once ZeroMQ has learned of the refusal, and given up
                 dealer.send(next(encode_batches(greeting, [message])), zmq.NOBLOCK)
     port.settle(1)
-    assert port.transport.counters.keys() == {
-        "denied_key" if whose == "unlisted" else "denied_handshake"
-    }
+    causes = {"denied_key" if whose == "unlisted" else "denied_handshake"}
+    if whose == "none":  # it may see the mismatch first, and leave
+        causes.add("handshakes_unfinished")
+    assert port.transport.counters.keys() <= causes
     assert not port.transport.unread.lines, "a frame has come through the handshake"
     assert not port.heard and not dealer.poll(0)
 

@@ -25,7 +25,7 @@ def probe(way: str) -> None:
         for number in itertools.count():
             began, problem = time.monotonic(), ""
             try:
-                client.put(f"probe:{way}:{number}", b"x", mode=mode, via=node or None)
+                client.put(f"probe:{way}:{os.getpid()}:{number}", b"x", mode=mode, via=node or None)
             except KvError as error:
                 problem = repr(error)
             os.write(1, json.dumps([way, began, time.monotonic(), problem]).encode() + b"\n")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 
 import pytest
@@ -39,5 +40,6 @@ def test_from_the_page_alone_a_keyed_cluster_is_founded_used_grown_and_mended(si
     assert follow(op, page["5"]).endswith("\nhello\n")
     states = {node["id"]: node["state"] for node in site.kvctl("status")["nodes"]}
     assert states == dict.fromkeys(("n1", "n2", "n4", "n5"), "up")
+    assert re.findall(r"kv\d", op.sh("cat prometheus/targets.yml")) == ["kv1", "kv2", "kv4", "kv5"]
     assert "me ordered CommitPlan" in op.sh("kvctl events --kind audit")
     assert follow(op, after) == "2\n"

@@ -16,7 +16,12 @@ from kvctl.cli.line.tree import tree_of
 from tests.harness.source import ROOT
 
 FOR_DEVELOPERS = ("docs/contributing.md",)
-ON_HOSTS = ("docs/three-machines.md", "docs/monitoring.md", "docs/deployment.md")
+ON_HOSTS = (
+    "docs/three-machines.md",
+    "docs/rotation.md",
+    "docs/monitoring.md",
+    "docs/deployment.md",
+)
 """`make test-hosts`, `make test-ops` and `make test-kube` run these pages."""
 TUTORIAL = "docs/tutorial.md"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -87,7 +87,7 @@ def test_every_metric_and_every_alert_is_told() -> None:
     rules = read("deploy/prometheus/alerts.yml")
     alerts = re.findall(r"alert: (\w+)", rules)
     assert re.findall(r"(?m)^### (.+)", page.partition("\n## Alerts\n")[2]) == alerts
-    assert re.findall(r"runbook: docs/monitoring.md#(\w+)", rules) == [a.lower() for a in alerts]
+    assert re.findall(r"runbook: .*/monitoring.html#(\w+)", rules) == [a.lower() for a in alerts]
 
 
 def test_every_method_of_the_client_is_told() -> None:

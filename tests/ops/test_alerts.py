@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 from tests.harness.source import ROOT
+from tools.manual_html import write_manual
 
 RULES = ROOT / "deploy/prometheus/alerts.yml"
-MINUTES = 130
+MINUTES, DAY = 130, 86_400
+EXPIRY = 'kvnode_certificate_expiry_timestamp_seconds{of="doors"}'
 HEALTHY = {
     "up": "1+0",
     "kvnode_ready": "1+0",
@@ -40,6 +42,8 @@ HEALTHY = {
     "kvnode_move_received_bytes_total": "0+1000",
     "kvnode_clock_skew_seconds": "0.1+0",
     'kvnode_refused_logins_total{cause="key"}': "0+1",
+    EXPIRY: f"{22 * DAY}+0",
+    "kvnode_key_reload_failed": "0+0",
 }
 """Series -> its first value, and what it gains each minute."""
 ILL = [
@@ -61,33 +65,64 @@ ILL = [
     ("KvnodeClockSkew", "kvnode_clock_skew_seconds", "3+0"),
     ("KvnodeVersionsDiffer", 'kvnode_info{version="2"}', "1+0"),
     ("KvnodeLoginsRefused", 'kvnode_refused_logins_total{cause="key"}', "0+60"),
+    ("KvnodeCertificateEnding", EXPIRY, f"{20 * DAY}+0"),
+    ("KvnodeCertificateEnding KvnodeCertificateEnded", EXPIRY, "0+0"),
+    ("KvnodeReloadFailed", "kvnode_key_reload_failed", "1+0"),
 ]
+"""The alerts that fire if one of two nodes has these values in a series."""
+OUTAGES = [
+    ("KvnodeOutage KvnodeDown", {"up": "1x4 0", "kvnode_ready": "1x4 stale _"}),
+    ("KvnodeOutage KvnodeNotReady", {"up": "1", "kvnode_ready": "0"}),
+    ("KvnodeNoTargets", {"up": "1x4 stale _", "kvnode_ready": "1x4 stale _"}),
+]
+"""The alerts that fire if these are all series of a cluster."""
 
 
-def samples(job: str, series: dict[str, str]) -> Iterator[dict[str, str]]:
+def samples(job: str, series: dict[str, str], host: str = "kv1") -> Iterator[dict[str, str]]:
     """The series of one cluster, as promtool reads them."""
     for name, values in series.items():
         metric, _, labels = name.removesuffix("}").partition("{")
-        target = f'{metric}{{job="{job}", instance="kv1:9101", {labels}}}'
+        target = f'{metric}{{job="{job}", instance="{host}:9101", {labels}}}'
         yield {"series": target, "values": f"{values}x{MINUTES}"}
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
 def test_each_alert_fires_on_its_samples_and_on_no_others(tmp_path: Path) -> None:
     """One Prometheus watches a healthy cluster, and one for each illness."""
-    assert {name for name, _, _ in ILL} == set(re.findall(r"alert: (\w+)", RULES.read_text()))
     inputs, firing = [*samples("kvnode", HEALTHY)], []
-    for number, (alert, series, values) in enumerate(ILL):
+    for number, (alerts, series, values) in enumerate(ILL):
         inputs += samples(f"kvnode-{number}", HEALTHY | {series: values})
-        firing.append({"labels": f'{{alertname="{alert}", job="kvnode-{number}"}}', "value": 1})
-    query = {
-        "expr": 'count by (alertname, job) (ALERTS{alertstate="firing"})',
-        "eval_time": f"{MINUTES}m",
-        "exp_samples": firing,
-    }
-    case = {"interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
+        inputs += samples(f"kvnode-{number}", {"up": "1", "kvnode_ready": "1"}, "kv2")
+        firing += [(alert, f"kvnode-{number}") for alert in alerts.split()]
+    for number, (alerts, series) in enumerate(OUTAGES):
+        inputs += samples(f"kvnode-out-{number}", series)
+        firing += [(alert, f"kvnode-out-{number}") for alert in alerts.split()]
+    assert {alert for alert, _ in firing} == set(re.findall(r"alert: (\w+)", RULES.read_text()))
+
+    def case(inputs: list, firing: list[tuple[str, str]]) -> dict:
+        labels = (
+            f'{{alertname="{alert}", job="{job}"}}'.replace(', job=""', "") for alert, job in firing
+        )
+        query = {
+            "expr": 'count by (alertname, job) (ALERTS{alertstate="firing"})',
+            "eval_time": f"{MINUTES}m",
+            "exp_samples": [{"labels": each, "value": 1} for each in labels],
+        }
+        return {"interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
+
+    cases = [case(inputs, firing), case([], [("KvnodeNoTargets", "")])]
     file = tmp_path / "tests.json"
-    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [case]}))
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
     for words in (("check", "rules", "--lint-fatal", RULES), ("test", "rules", file)):
         ran = subprocess.run(["promtool", *words], capture_output=True, text=True)
         assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+def test_each_runbook_link_and_each_link_of_its_page_leads_to_a_heading(tmp_path: Path) -> None:
+    write_manual(tmp_path)
+    rules = RULES.read_text()
+    links = re.findall(r'runbook: "{{ \$externalURL }}/user/docs/(\S+)"', rules)
+    assert links == [f"monitoring.html#{n.lower()}" for n in re.findall(r"alert: (\w+)", rules)]
+    links += re.findall(r'href="(\S+\.html#\S+)"', (tmp_path / "docs/monitoring.html").read_text())
+    for page, anchor in (link.split("#") for link in links):
+        assert f'id="{anchor}"' in (tmp_path / "docs" / page).read_text()

@@ -22,6 +22,7 @@ def get(path):
 results = [get("query?" + urllib.parse.urlencode({"query": q}))["result"] for q in sys.argv[1:]]
 print(json.dumps([results, get("rules")["groups"][0]["rules"]]))
 """
+OPEN = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())"
 TRAFFIC = """
 import kvctl
 with kvctl.Client(timeout=30) as kv:
@@ -51,7 +52,8 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
 
     follow(op, machines["1"] + machines["2"] + machines["3"].partition("kvctl dashboard")[0])
     follow(op, scrape)
-    assert hosts[0].run("kvctl", "get", "greeting", "--connect", "kv2:7001").returncode == 8
+    wrong = "redis-cli -h kv2 -p 8001 --tls --cacert keys/doors.crt auth shop guess"
+    assert op.sh(wrong).startswith("WRONGPASS")
     op.sh(f"python -c '{TRAFFIC}'")
 
     panels = [
@@ -73,9 +75,15 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
     assert eventually(lambda: not without_data(), WITHIN_S), without_data()
 
     (founders,) = re.findall(r"(?m)^founders=.*\n", machines["2"])
+    note = f"python -c '{OPEN}' http://127.0.0.1:9090/api/v1/alerts > alerts.json\nstart_node"
     assert 'alertname="KvnodeDown", alertstate="firing", instance="kv3:9101"' in follow(
-        op, founders + kill
+        op, founders + kill.replace("start_node", note)
     )
+    link = "http://127.0.0.1:9090/user/docs/monitoring.html#kvnodedown"
+    assert f'"runbook":"{link}"' in (op.home / "alerts.json").read_text()
+    assert 'id="kvnodedown"' in op.sh(f"python -c '{OPEN}' {link}")
     rules = ask(op)[1]
     assert [rule["health"] for rule in rules] == ["ok"] * RULES.count("alert:")
+    follow(op, "watch_hosts kv1 kv2")
+    assert eventually(lambda: ask(op, "count(up) == 2")[0][0], WITHIN_S)
     assert ask(op, 'max_over_time(kvnode_members{state="down"}[10m]) == 1')[0][0]

@@ -206,6 +206,7 @@ BY_NAME: dict[str, Callable[[Slot], list[Candidate]]] = {
     "bench op": words("get", "put", "mixed"),
     "bench workload": words("a", "b", "c", "d", "f"),
     "auth new role": words("read", "write", "admin", "node"),
+    "auth rekey step": words("trust", "switch", "finish"),
     "up durability": words("fsync", "os", "none"),
 }
 """By command and parameter, where the name for its value in the help text does not say enough."""

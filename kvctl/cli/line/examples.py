@@ -319,6 +319,15 @@ EXAMPLES = {
         kvctl auth rm dashboard
         kvctl auth rm shop --dir keys --yes
     """,
+    "auth password": """
+        kvctl auth password shop --dir keys             # the old one counts, too
+        kvctl auth password shop --drop-old --dir keys
+    """,
+    "auth rekey": """
+        kvctl auth rekey trust --dir keys       # everybody learns the next key
+        kvctl auth rekey switch --dir keys      # nodes answer with it after a restart
+        kvctl auth rekey finish --dir keys      # the old one counts no more
+    """,
     "config view": """
         kvctl config view
         kvctl config view --origin                  # where each setting comes from

@@ -89,7 +89,7 @@ def ls(ctl: Ctl, directory: Directory = None) -> None:
             show(entry["name"]),
             show(entry["role"]),
             show(entry["key"] or "-"),
-            "yes" if entry["password"] else "-",
+            "old and new" if entry["old_password"] else "yes" if entry["password"] else "-",
             show(entry["fingerprint"] or "-"),
         )
         for entry in entries
@@ -128,6 +128,90 @@ def rm(
     put_in_force(ctl, keys, cluster)
 
 
+@command(app, name="password")
+def change_password(
+    ctl: Ctl,
+    name: IdentityName,
+    drop_old: Annotated[
+        bool, typer.Option("--drop-old", help="End the old password, once no client uses it.")
+    ] = False,
+    directory: Directory = None,
+) -> None:
+    """Draw a new password for an identity. The old one counts until it is dropped."""
+    from kvctl.output import Table, View, show
+
+    keys, cluster = keys_of(ctl, directory)
+    identity = keys.drop_old_password(name) if drop_old else keys.add_password(name)
+    file = str(keys.password_file(name))
+    row = (show(name), show(file), "counts" if identity.old_password else "-")
+    table = Table(("NAME", "PASSWORD_FILE", "OLD_PASSWORD"), (row,))
+    ctl.show(View("auth.password", described(identity) | {"password_file": file}, table))
+    put_in_force(ctl, keys, cluster)
+
+
+AFTER_REKEY = {
+    "trust": "copy each key file to its owner, send each node a SIGHUP, and restart the Python "
+    "applications. Then: kvctl auth rekey switch",
+    "switch": "copy the nodes' key files to them, and restart one node after the other. Then: "
+    "kvctl auth rekey finish",
+    "finish": "copy each key file to its owner, send each node a SIGHUP, and restart the Python "
+    "applications",
+}
+
+
+@command(app)
+def rekey(
+    ctl: Ctl,
+    step: Annotated[
+        str,
+        typer.Argument(metavar="STEP", help="trust, then switch, then finish.", show_default=False),
+    ],
+    directory: Directory = None,
+) -> None:
+    """Change the cluster's own key in three steps, while it serves."""
+    from kvctl.local.keydir import REKEY_STEPS
+    from kvctl.output import Table, View, show
+
+    if step not in REKEY_STEPS:
+        raise Usage(f"STEP must be one of {', '.join(REKEY_STEPS)}, not {step!r}")
+    keys, cluster = keys_of(ctl, directory)
+    if cluster is not None and step == "finish":
+        require_switched(cluster)
+    written = keys.rekey(step)
+    files = {name: str(keys.key_file(name)) if here else None for name, here in written.items()}
+    entries: list[Object] = [{"name": name, "key_file": file} for name, file in files.items()]
+    rows = tuple((show(name), show(file or "-")) for name, file in files.items())
+    table = Table(("NAME", "KEY_FILE"), rows)
+    ctl.show(View("auth.rekey", {"step": step, "identities": entries}, table, entries))
+    if missing := ", ".join(name for name, here in written.items() if not here):
+        ctl.note(f"these have no key file here, and need a new key before the switch: {missing}")
+    if cluster is None:
+        ctl.note(f"next: {AFTER_REKEY[step]}")
+    elif step == "switch":
+        ctl.note("next: kvctl node restart NODE for one after the other; kvctl auth rekey finish")
+    else:
+        put_in_force(ctl, keys, cluster)
+
+
+def require_switched(cluster: Cluster) -> None:
+    """Raise `Refused` while a running node of a local cluster answers with the old key."""
+    from kvctl.credentials import CLUSTER_SECRET, load_key
+    from kvctl.facts.health import reports_of
+    from kvctl.output import suggest
+    from kvnode.auth.identities import key_text
+    from kvnode.config.keystate import CLUSTER_KEY
+
+    if not cluster.running():
+        return
+    wanted = key_text(load_key(cluster.keys.path / CLUSTER_SECRET).cluster)
+    with cluster.client() as client:
+        reports = reports_of(client.admin.status())
+    for report in reports:
+        if any(each.name == CLUSTER_KEY and each.value != wanted for each in report.settings):
+            text = f"{report.id} still answers with the old key, and nobody could reach it"
+            raise Refused(text, suggest("kvctl node restart {}", report.id))
+
+
 def keys_of(ctl: Ctl, directory: str | None) -> tuple[KeyDirectory, Cluster | None]:
     """The directory of keys, and the local cluster whose it is. Raises `Usage`."""
     from kvctl.local.keydir import KeyDirectory
@@ -157,6 +241,7 @@ def described(identity: Principal) -> Object:
         "key": key_text(identity.key) or None,
         "password": bool(identity.password),
         "fingerprint": fingerprint(identity.cert) if identity.cert else None,
+        "old_password": bool(identity.old_password),
     }
 
 

@@ -15,6 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from kvnode.config import keystate
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import majority
 from kvnode.shell.monitoring.monitor import Figures
@@ -82,6 +83,15 @@ def _connections(sample: Figures) -> Value:
     return {(protocol,): count for protocol, count in counts.items()}
 
 
+def _certificate_ends(sample: Figures) -> Value:
+    uses = {keystate.CERT_ENDS: "doors", keystate.CLIENT_CERT_ENDS: "clients"}
+    return {(uses[s.name],): int(s.value) for s in sample.report.settings if s.name in uses}
+
+
+def _reload_failed(sample: Figures) -> Value:
+    return any(setting.name == keystate.RELOAD_PROBLEM for setting in sample.report.settings)
+
+
 def _on_disk(read: Callable[[Figures], Value]) -> Callable[[Figures], Value]:
     return lambda sample: None if sample.report.engine == "memory" else read(sample)
 
@@ -144,6 +154,11 @@ METRICS = (
              lambda s: {(door.protocol,): door.commands for door in s.report.doors}, ("protocol",)),
     Declared("refused_logins_total", "Connections and commands refused for lack of a right.",
              _counters("denied_", LOGIN_CAUSES), ("cause",)),
+    Declared("certificate_expiry_timestamp_seconds", "When the first certificate in force ends.",
+             _certificate_ends, ("of",)),
+    Declared("key_reload_failed", "1 while the last reload has left a file untaken.", _reload_failed),
+    Declared("key_reload_failures_total", "Files that a reload could not take.",
+             _counter("key_reloads_failed")),
     Declared("dropped_frames_total", "Frames that were not acted on.",
              _counters("dropped_", DROP_REASONS), ("reason",)),
 )  # fmt: skip

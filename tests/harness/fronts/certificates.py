@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -33,7 +34,7 @@ def certificate(folder: Path, name: str, issuer: Certificate | None = None) -> C
         "ec_paramgen_curve:P-256",
         "-nodes",
         "-days",
-        "2",
+        "90",
     ]
     flags += ["-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1"]
     flags += ["-CA", issuer.cert, "-CAkey", issuer.key] if issuer else []
@@ -41,4 +42,25 @@ def certificate(folder: Path, name: str, issuer: Certificate | None = None) -> C
         ["openssl", *flags, "-out", made.cert, "-keyout", made.key], check=True, capture_output=True
     )
     Path(made.key).chmod(0o600)
+    return made
+
+
+def dated(folder: Path, name: str, begins_days: float, ends_days: float) -> Certificate:
+    """A self-signed certificate that begins and ends so many days from now."""
+    made = certificate(folder, name)
+    (folder / "index").write_text("")
+    (folder / "ca.cnf").write_text(
+        "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n"
+        "default_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n"
+    )
+    begins, ends = (
+        time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + days * 86_400))
+        for days in (begins_days, ends_days)
+    )
+    for line in (
+        f"req -new -key {made.key} -subj /CN={name} -out request",
+        f"ca -batch -notext -config ca.cnf -selfsign -keyfile {made.key} -in request "
+        f"-startdate {begins} -enddate {ends} -out {made.cert}",
+    ):
+        subprocess.run(["openssl", *line.split()], cwd=folder, check=True, capture_output=True)
     return made

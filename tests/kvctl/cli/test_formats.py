@@ -85,6 +85,8 @@ RUNS = {
     },
     "auth new": "ann --dir {home}/keys",
     "auth ls": "--dir {home}/keys",
+    "auth password": "bob --drop-old --dir {home}/keys",
+    "auth rekey": "finish --dir {home}/keys",
     "auth rm": "ann --yes --dir {home}/keys",
     "config view": "",
     "config set": "timeout 20s",
@@ -105,6 +107,7 @@ RUNS = {
 }
 """Command -> its arguments."""
 BEFORE = {
+    "auth password": ("auth new bob --password --dir {home}/keys",),
     "cluster commit": ("cluster clear", "cluster join n4", "cluster plan"),
     "backup verify": ("backup create {home}/formats.kvbackup --yes",),
 }
