@@ -48,6 +48,9 @@ def plan_of(ring: Ring, changes: Iterable[Change]) -> Plan:
         )
     base = without(ring, {c.node for c in staged if c.kind == ChangeKind.FORCE_REMOVE})
     stays, after = _changed(ring, base, staged)
+    if base is not ring:
+        # The id becomes the number of the branch, and releases may plan different rings.
+        name = plan_id(after, staged)
     if not staged and (after.owners, after.moves) == (base.owners, ()):
         problem = "nothing is staged, and every partition is where it belongs"
     warnings = tuple(_warnings(ring, base, stays, staged))

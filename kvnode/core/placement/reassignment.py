@@ -3,7 +3,8 @@
 Promises: the new owners keep everything that `assignment.py` promises, whatever the old ones were;
 a ring that keeps it already does not change; new members take places over, leaving members hand
 theirs to members that have too few, and nothing else moves unless balance, hosts or racks demand
-it. Never: depends on the order of a set, the hash seed, or chance.
+it. First places go from one old owner to another only where nothing else balances them.
+Never: depends on the order of a set, the hash seed, or chance.
 
     hole       a place without a member: its member left, or may not stand beside another owner
     over       a member holds more places than it should have
@@ -173,11 +174,22 @@ def _fill(layout: Layout) -> None:
     for partition in list(layout.holes()):
         takers.give(partition, HOLE)
     for giver in range(len(layout.of)):
-        partitions = iter(layout.in_order(giver)) if layout.spare(giver) < 0 else iter(())
-        for partition in partitions:
+        for partition in _to_give(layout, giver) if layout.spare(giver) < 0 else ():
             if layout.spare(giver) >= 0:
                 break
             takers.give(partition, giver)
+
+
+def _to_give(layout: Layout, giver: int) -> list[int]:
+    """A member's partitions in the order in which it gives them away: the first places that it will
+    have too many, then its other places. So those who stay need not trade first places afterwards.
+    """
+    owned = layout.in_order(giver)
+    firsts = [p for p in owned if layout.places[p][0] == giver]
+    others = [p for p in owned if layout.places[p][0] != giver]
+    most = -(-layout.bounds.places[giver] // len(layout.places[0]))
+    surplus = max(0, len(firsts) - most)
+    return [*firsts[:surplus], *others, *firsts[surplus:]]
 
 
 # ---- what needs a path -------------------------------------------------------------------------
@@ -292,11 +304,14 @@ def _first_places(layout: Layout, before: list[list[int]], copies: int) -> Owner
     places = layout.places
     low = [len(owned) // copies for owned in layout.of]
     high = [-(-len(owned) // copies) for owned in layout.of]
-    first = [owners[0] for owners in places]
+    # `even_out` shifts the earliest partitions that it can: those whose first place is new anyway.
+    order = sorted(range(len(places)), key=lambda p: places[p][:1] == before[p][:1])
+    chosen = [places[p][0] for p in order]
     count = [0] * len(layout.of)
-    for i in first:
+    for i in chosen:
         count[i] += 1
-    even_out(places, first, count, low, high)
+    even_out([places[p] for p in order], chosen, count, low, high)
+    first = dict(zip(order, chosen, strict=True))
     return tuple(
         (first[p], *(i for i in owners if i != first[p])) for p, owners in enumerate(places)
     )

@@ -75,6 +75,16 @@ def test_from_three_to_ten_nodes_and_back_each_step_moves_the_least() -> None:
         assert max(spread(owners)) <= 1, f"from {before} to {after} nodes"
 
 
+def test_those_who_stay_trade_no_first_places() -> None:
+    """Clients go to the first owner, and the console draws it: it changes only to the newcomer, or
+    from the leaver.
+    """
+    for before, after in ((3, 4), (4, 5), (5, 6), (9, 10), (4, 3), (5, 4), (6, 5)):
+        old = named(nodes(before), assign(nodes(before), 256, 3))
+        firsts = {(a[0], b[0]) for a, b in zip(old, changed(nodes(after), old), strict=True)}
+        assert all(a == b or f"n{max(before, after)}" in (a, b) for a, b in firsts), (before, after)
+
+
 @given(st.integers(1, 12), st.integers(1, 4), st.sampled_from([16, 32, 64]))
 @LAWS
 def test_a_join_moves_places_to_the_newcomer_alone(size: int, n: int, q: int) -> None:
