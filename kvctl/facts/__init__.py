@@ -9,6 +9,8 @@ advice.py        what to do next where kvctl did not start the nodes
 thresholds.py    from where on a figure deserves a warning; the console uses them, too
 conditions.py    the conditions of `kvctl wait`
 shape.py         members, moves and how far they are; what a plan costs
+movetime.py      how long a move takes, by those that were measured
+racks.py         what the loss of each rack would cost
 guards.py        what must hold before the shape is changed
 stopping.py      whether nodes can be stopped now
 autoscale.py     when to grow and when to shrink

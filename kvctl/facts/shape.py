@@ -7,20 +7,26 @@ to commit a plan.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 
 import msgspec
 from msgspec import Struct
 
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
+from kvctl.facts.movetime import Work, mean_partition, seconds_for, slowness
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
+from kvctl.facts.racks import RackLoss, rack_losses
 from kvctl.output import show, suggest
-from kvnode.protocol.reports import MovesView, NodeReport
+from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import exact_shares
 from kvnode.protocol.types import NodeId
+
+ROUGHLY = 0.05
+"""How far a share may be from one in a whole number, and still be called that."""
 
 
 class Transfer(Struct, frozen=True):
@@ -41,13 +47,15 @@ class Cost(Struct, frozen=True):
     bytes: int | None
     """How much has to be sent."""
     time_s: float | None
-    """How long that takes at the throttle of the receiving nodes. None if they have none."""
+    """About how long that takes. None if no node answers."""
     before: dict[NodeId, int]
     after: dict[NodeId, int]
     """How many partitions each node owns."""
     quorums_before: Quorums
     quorums_after: Quorums
     warnings: tuple[str, ...]
+    racks: tuple[RackLoss, ...] = ()
+    """What the loss of each rack would cost after it."""
 
     @property
     def replicas_moved(self) -> int:
@@ -123,48 +131,68 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         for r in (*reports_of(cluster), *(o.report for o in cluster.outside))
         if r is not None
     }
-    sizes = {node: _partition_bytes(cluster.ring, report) for node, report in reports.items()}
-    incoming: dict[NodeId, float] = {}
+    sizes = _mean_partitions(cluster)
+    incoming: dict[NodeId, Work] = {}
     for transfer in moving:
         if transfer.taker is not None:
-            size = _size_of(plan.ring, transfer, sizes)
-            if size is not None:
-                incoming[transfer.taker] = incoming.get(transfer.taker, 0.0) + size
-    rates = {
-        node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves is not None
-    }
-    bounded = all(rates.get(node) for node in incoming)
+            work = _size_of(plan.ring, transfer, sizes)
+            incoming[transfer.taker] = incoming.get(transfer.taker, Work()).plus(work)
+    throttles = {node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves}
+    slower = slowness(reports.values())
+    times = [seconds_for(work, slower, throttles.get(node, 0)) for node, work in incoming.items()]
     stays = {
         node: count for node, count in replicas(after).items() if count or node not in after.leaving
     }
     return Cost(
         transfers=moving,
-        bytes=round(sum(incoming.values())) if sizes else None,
-        time_s=max((size / rates[node] for node, size in incoming.items()), default=0.0)
-        if bounded
-        else None,
+        bytes=round(sum(work.bytes for work in incoming.values())) if sizes else None,
+        time_s=max(times, default=0.0) if sizes else None,
         before=replicas(cluster.ring),
         after=stays,
         quorums_before=of_cluster(cluster),
         quorums_after=quorums_if_up(after, _up_then(after, cluster)),
         warnings=(*plan.warnings, *_warnings(plan, cluster)),
+        racks=tuple(rack_losses(after)),
     )
 
 
-def _partition_bytes(ring: Ring, report: NodeReport) -> float:
-    """The mean size of a partition on a node."""
-    owned, _ = ring.places(report.id)
-    return report.value_bytes / owned if owned else 0.0
+def share_text(ring: Ring, moving: Sequence[Transfer]) -> str:
+    """Which share of all copies these transfers move, and between whom: `1 copy in 6 moves, all to
+    n6`. `ring` is the one that has their moves.
+    """
+    sent = [transfer for transfer in moving if transfer.taker is not None]
+    if not sent:
+        return "no copy moves"
+    copies = sum(map(len, settled(ring).owners))
+    share = len(sent) / copies
+    one_in = round(1 / share)
+    if one_in > 1 and abs(one_in * share - 1) < ROUGHLY:
+        text = f"1 copy in {one_in} moves"
+    else:
+        text = f"{share:.0%} of the copies move"
+    givers, takers = {t.giver for t in sent}, {t.taker for t in sent}
+    ends = [
+        f"{word} {show(node)}"
+        for word, (node, *more) in (("from", givers), ("to", takers))
+        if node is not None and not more
+    ]
+    return f"{text}, all {' '.join(ends)}" if ends else text
 
 
-def _size_of(ring: Ring, transfer: Transfer, sizes: dict[NodeId, float]) -> float | None:
-    """The approximate size of a partition: the mean of the giving node, else of its other
-    owners.
+def _mean_partitions(cluster: ClusterReport) -> dict[NodeId, Work]:
+    """The mean partition of each member that answers and owns any."""
+    owned = replicas(cluster.ring)
+    return {r.id: mean_partition(r, owned[r.id]) for r in reports_of(cluster) if owned.get(r.id)}
+
+
+def _size_of(ring: Ring, transfer: Transfer, sizes: dict[NodeId, Work]) -> Work:
+    """The approximate size of a partition: the mean of the giving node, else of its fullest other
+    owner.
     """
     if transfer.giver in sizes:
         return sizes[transfer.giver]
-    known = [sizes[node] for node in ring.owner_ids(transfer.partition) if node in sizes]
-    return sum(known) / len(known) if known else None
+    known = (sizes[node] for node in ring.owner_ids(transfer.partition) if node in sizes)
+    return max(known, default=Work(1))
 
 
 def _up_then(ring: Ring, cluster: ClusterReport) -> set[int]:
@@ -224,16 +252,22 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
 def progress(cluster: ClusterReport) -> Progress:
     """How far the transfers are, over all nodes that answer."""
     views = {r.id: r.moves for r in reports_of(cluster) if r.moves is not None}
-    left = {
-        node: _bytes_left(cluster, view) for node, view in views.items() if view.partitions_left
-    }
-    rates = {node: views[node].bytes_per_s for node in left}
-    told_all = all(rates.values()) and bool(left)
+    sizes, moving = _mean_partitions(cluster), list(transfers(cluster.ring))
+    takes = Counter(transfer.taker for transfer in moving)
+    # The ring says which partitions a node takes, and the node how many of them it still lacks.
+    left = {node: Work() for node, view in views.items() if view.partitions_left}
+    for transfer in moving:
+        if (node := transfer.taker) is not None and node in left:
+            share = min(1.0, views[node].partitions_left / takes[node])
+            left[node] = left[node].plus(_size_of(cluster.ring, transfer, sizes), share)
+    slower = slowness(reports_of(cluster))
+    times = [seconds_for(w, slower, views[n].throttle_bytes_per_s) for n, w in left.items()]
+    held_up = _gone_takers(cluster) or any(views[node].waiting for node in left)
     return Progress(
         partitions=len(cluster.ring.moves),
-        bytes_left=round(sum(left.values())) if left or not cluster.ring.moves else None,
-        bytes_per_s=sum(rates.values()),
-        left_ms=round(max(1000 * left[node] / rates[node] for node in left)) if told_all else None,
+        bytes_left=round(sum(w.bytes for w in left.values())) if left or not moving else None,
+        bytes_per_s=sum(views[node].bytes_per_s for node in left),
+        left_ms=round(1000 * max(times)) if times and not held_up else None,
         waiting={node: view.waiting for node, view in views.items() if view.waiting}
         | _gone_takers(cluster),
         dropping=sum(view.dropping for view in views.values()),
@@ -261,16 +295,6 @@ def _gone_takers(cluster: ClusterReport) -> dict[NodeId, str]:
     }
 
 
-def _bytes_left(cluster: ClusterReport, view: MovesView) -> float:
-    """How much a node has still to receive.
-
-    It cannot tell before it has copied a partition, so each counts with the mean size at least.
-    """
-    owned = sum(map(len, cluster.ring.owners))
-    average = sum(r.value_bytes for r in reports_of(cluster)) / owned if owned else 0.0
-    return max(float(view.bytes_left), average * view.partitions_left)
-
-
 def known(cluster: ClusterReport) -> list[tuple[Member, NodeReport | None]]:
     """Every member and every node outside, with its report."""
     members = list(zip(cluster.ring.members, cluster.reports, strict=True))
@@ -290,7 +314,7 @@ def progress_text(way: Progress) -> str:
         return ""
     left = "" if way.bytes_left is None else f", {size(way.bytes_left)} left"
     rate = f" at {size(round(way.bytes_per_s))}/s" if way.bytes_per_s else ""
-    time = "" if way.left_ms is None else f", about {span(way.left_ms)} to go"
+    time = "" if way.left_ms is None else f", about {span(way.left_ms + 999)} to go"
     waits = "; ".join(
         f"{show(node)} waits: {show(text)}" for node, text in sorted(way.waiting.items())
     )

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kvctl.facts.health import size, span
+from kvctl.facts.racks import racks_json, racks_text
 from kvctl.facts.shape import (
     Cost,
     Progress,
@@ -18,6 +19,7 @@ from kvctl.facts.shape import (
     progress_text,
     replicas,
     settled,
+    share_text,
     transfers,
 )
 from kvctl.output import Object, Table, View, show
@@ -84,6 +86,7 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
         "margin": round(found.quorums_after.margin, 4),
         "quorums_before": found.quorums_before.json(),
         "quorums": found.quorums_after.json(),
+        "racks": racks_json(found.racks),
         "warnings": list(found.warnings),
         "problem": plan.problem or None,
         "progress": progress_json(way) if way.partitions else None,
@@ -115,24 +118,21 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
 
 
 def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
-    """A plan in three lines."""
+    """A plan in a few lines: its changes, what moves, what that takes, and what it leaves."""
     what = ", ".join(show(change_text(change)) for change in plan.changes) or "nothing staged"
     volume = "an unknown amount" if found.bytes is None else f"about {size(found.bytes)}"
-    least = (
-        "without a throttle"
-        if found.time_s is None
-        else f"{span(found.time_s * 1000)} at the throttle"
-    )
-    time = "under 1s at the throttle" if found.time_s is not None and found.time_s < 1 else least
+    time = "" if found.time_s is None else f", in about {span(max(1, round(found.time_s)) * 1000)}"
     more = found.replicas_moved > plan.optimum
     least_moves = f" (the best plan would move {plan.optimum})" if more else ""
-    cost = f"{found.replicas_moved} replicas move{least_moves}, {volume}, {time}"
+    cost = f"{found.replicas_moved} replicas move{least_moves}, {volume}{time}"
     after, before = found.quorums_after.counts, found.quorums_before.counts
     now = f" (now {before})" if before != after else ", as now"
     return (
         f"Plan {plan.id} for epoch {plan.epoch}: {what}",
+        share_text(plan.ring, found.transfers),
         cost,
         f"quorums after it: {after}{now}",
+        *([f"racks after it: {racks_text(found.racks)}"] if found.racks else ()),
     )
 
 

@@ -161,6 +161,7 @@ class Observer:
         local = self._local
         p50, p99 = local.latency.since(self._counted[0]).percentiles_ms((50, 99))
         vitals = self._vitals()
+        derived = {"requests": local.latency.total, "leaves_used": local.store.tree.leaves_used()}
         report = msgspec.structs.replace(
             vitals,
             id=local.me,
@@ -174,11 +175,7 @@ class Observer:
             avoided=tuple(sorted(local.peers.avoided)),
             turns=local.turns.since(self._turns[0]).coarse(),
             took=local.latency.coarse(),
-            counters=dict(
-                sorted(
-                    (vitals.counters | local.counters | {"requests": local.latency.total}).items()
-                )
-            ),
+            counters=dict(sorted((vitals.counters | local.counters | derived).items())),
         )
         return self._conclude(report, roots=roots)
 

@@ -35,6 +35,11 @@ class Pace:
     def _most(self) -> float:
         return float(self.limit) if self.limit else config.TRANSFER_RATE_MAX
 
+    @property
+    def throttled(self) -> bool:
+        """Whether it is the operator's limit that holds the next batch back."""
+        return self._allowance < 0 and self._rate == self.limit
+
     def set_limit(self, limit: int) -> None:
         """Set the limit in bytes a second; 0 for no limit."""
         self.limit = limit

@@ -147,6 +147,8 @@ class Taker:
         self._unheard: dict[NodeId, Millis] = {}
         """Sources that leave this node's questions without an answer, and since when. Others may hear
         them all the while."""
+        self._busy_since: Millis | None = None
+        """From when on the time of the copying is yet to be measured; None while nothing is copied."""
         self._withdrawn = False
         """Whether the steward must be told that something is ready no more."""
         self.on_ring()
@@ -273,6 +275,7 @@ class Taker:
         if self.wait_ms:
             self._wait(now)
         if not self._taken:
+            self._busy_since = None
             return
         # One that is down for everybody gets new patience when it is back.
         self._unheard = {node: at for node, at in self._unheard.items() if not self._down(node)}
@@ -284,6 +287,9 @@ class Taker:
                 active += not taken.waiting
                 if now >= taken.due:
                     self._step(taken, now)
+        if self._busy_since is not None:
+            self._measure(ms=round(now) - round(self._busy_since))
+        self._busy_since = now if active and now >= self._not_before else None
         if now >= self._next_ready:
             self._next_ready = now + config.READY_TELL_MS
             withdrawn = self._withdraw(now) or self._withdrawn
@@ -292,6 +298,14 @@ class Taker:
             if ready or withdrawn:
                 for steward in self._stewards():
                     self._outbox.send(steward, MovesReady(ready, self._local.steady))
+
+    def _measure(self, **amounts: int) -> None:
+        """Count work and time of the copying, from which `kvctl` estimates the next move. What the
+        throttle holds back says nothing of this node's speed.
+        """
+        if not self.pace.throttled:
+            for name, amount in amounts.items():
+                self._local.counters[f"moved_{name}"] += amount
 
     def _withdraw(self, now: Millis) -> bool:
         """A source that was down is back: it may have acknowledged writes that nobody else has, and
@@ -345,6 +359,7 @@ class Taker:
                     taken.proving = source
                 return
         self._note(taken, held=True)
+        self._measure(partitions=1)
         taken.noted = True
         self._outbox.when_durable(self._on_noted, taken)
 
@@ -391,6 +406,7 @@ class Taker:
         size = sum(len(row.key) + len(row.record) for row in batch.rows)
         size += sum(len(row.key) + len(row.record) for row in batch.registers)
         self.pace.count(now, size, now - taken.asked_at)
+        self._measure(rows=len(batch.rows) + len(batch.registers), bytes=size)
         taken.received += size
         taken.bytes_left = batch.bytes_left
         taken.leaves[sender], taken.after[sender] = batch.leaf, batch.after

@@ -35,6 +35,8 @@ FAN_OUT = 16
 HASH_BYTES = 16
 PAGE_BYTES = SLOT_LEAVES * HASH_BYTES
 """The leaves of one slot, as they are saved."""
+SAMPLE_STEP = 127
+"""One slot in so many is looked at for an estimate. A prime meets all partitions alike."""
 NOTHING = bytes(HASH_BYTES)
 """The hash of an empty leaf, and of any span of only empty ones."""
 
@@ -213,6 +215,11 @@ class HashTree:
     def slots_in(self, start: int, end: int) -> int:
         """How many of the slots of these leaves ever held anything."""
         return sum(slot in self._pages for slot in range(start >> 6, (end + SLOT_LEAVES - 1) >> 6))
+
+    def leaves_used(self) -> int:
+        """About how many leaves hold anything, by a sample of the slots."""
+        pages = (self._pages.get(slot) for slot in range(0, SLOTS, SAMPLE_STEP))
+        return SAMPLE_STEP * sum(len(page) - page.count(0) for page in pages if page) // 2
 
     # ---- keeping ---------------------------------------------------------------------------
 

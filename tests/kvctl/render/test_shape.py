@@ -24,8 +24,10 @@ from kvctl.facts.guards import (
     removal_problem,
     removal_risk,
 )
+from kvctl.facts.movetime import ROW_BYTES, Work, mean_partition
+from kvctl.facts.racks import RackLoss, rack_losses, racks_text
 from kvctl.facts.rules import findings
-from kvctl.facts.shape import cost, progress, progress_text, settled, shares, transfers
+from kvctl.facts.shape import cost, progress, progress_text, settled, share_text, shares, transfers
 from kvctl.local import addnode
 from kvctl.local.addnode import next_node
 from kvctl.local.cluster import Cluster, ClusterSpec, NodeSpec
@@ -71,7 +73,8 @@ def test_a_plan_tells_moves_bytes_time_balance_and_margin() -> None:
         and data["problem"] is None
         and data["progress"] is None
     )
-    assert "32 replicas move, about" in view.table.above[1]
+    assert view.table.above[1] == "1 copy in 6 moves, all to n6"
+    assert "32 replicas move, about" in view.table.above[2]
 
 
 def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:
@@ -98,10 +101,49 @@ def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:
 
 def test_bytes_and_time_are_unknown_where_nobody_tells() -> None:
     """Null, not a guess."""
-    unthrottled = report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
-    assert cost(plan_of(FIVE, [JOIN]), five(n6=unthrottled)).time_s is None
     nobody = ClusterReport(1, FIVE, (None,) * 5, N1)
-    assert cost(plan_of(FIVE, [JOIN]), nobody).bytes is None
+    unknown = cost(plan_of(FIVE, [JOIN]), nobody)
+    assert (unknown.bytes, unknown.time_s) == (None, None)
+
+
+def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
+    """Where the last move was ten times as fast as on the reference machine, so is the estimate."""
+    plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
+    first = cost(plan, five(n6=free)).time_s
+    work = Work(1_000, 1_000_000, 1_000 * MB)
+    counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
+    quick = report(N1, counters=counters | {"moved_ms": round(work.expected_s * 100)})
+    usual = cost(plan, five(n6=free, n1=report(N1))).time_s
+    assert first and cost(plan, five(n6=free, n1=quick)).time_s == pytest.approx(usual / 10, 0.05)
+
+
+def test_tombstones_count_for_the_size_of_a_move() -> None:
+    """They are no keys and have no value, but they travel."""
+    graves = report(N1, keys=1, value_bytes=14, counters={"leaves_used": 6_000})
+    assert mean_partition(graves, 100) == pytest.approx((1, 60, 60 * ROW_BYTES), 0.01)
+
+
+def test_the_share_that_moves_is_said_with_whom_it_moves_between() -> None:
+    for changes, text in (
+        ([Change(ChangeKind.LEAVE, N3)], "1 copy in 5 moves, all from n3"),
+        ([Change(ChangeKind.REPLACE, N3, SIX)], "1 copy in 5 moves, all from n3 to n6"),
+        ([Change(ChangeKind.LEAVE, N2), Change(ChangeKind.LEAVE, N3)], "40% of the copies move"),
+        ([], "no copy moves"),
+    ):
+        ring = plan_of(FIVE, changes).ring
+        assert share_text(ring, tuple(transfers(ring))) == text
+
+
+def test_the_loss_of_a_rack_costs_the_partitions_that_have_most_copies_in_it() -> None:
+    """Of three copies two are in rack a. Without any rack there is nothing to say."""
+    three = ring_of()
+    members = [
+        msgspec.structs.replace(m, rack=r) for m, r in zip(three.members, "aab", strict=True)
+    ]
+    losses = rack_losses(msgspec.structs.replace(three, members=tuple(members)))
+    assert losses == [RackLoss("a", (N1, N2), three.q, 0), RackLoss("b", (N3,), 0, 0)]
+    assert racks_text(losses) == f"losing rack a costs {three.q} partitions their quorum"
+    assert rack_losses(three) == [] and racks_text([]) == ""
 
 
 def test_a_plan_that_cannot_be_committed_says_why_in_every_format() -> None:

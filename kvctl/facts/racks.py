@@ -1,0 +1,80 @@
+"""Racks: what the loss of each one would cost. Pure.
+
+Promises: it follows from the ring alone, so it holds for a planned ring as for the present one. Never:
+looks at who is up now: `quorums.py` does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from kvctl.output import Json, show, tally
+from kvnode.protocol.ring import Ring, majority
+
+
+class RackLoss(Struct, frozen=True):
+    """A rack, and what would be left without it."""
+
+    rack: str
+    """Its name. Members without a rack count as one rack with an empty name."""
+    nodes: tuple[str, ...]
+    without_quorum: int
+    """How many partitions would have no majority of their owners."""
+    without_copy: int
+    """How many of those would have no owner at all."""
+
+    @property
+    def name(self) -> str:
+        """Its name, for people."""
+        return show(self.rack) or "(none)"
+
+    @property
+    def cost_text(self) -> str:
+        """What its loss would cost, in a few words."""
+        if not self.without_quorum:
+            return "no quorum"
+        gone = f", and {self.without_copy:,} all their copies" * bool(self.without_copy)
+        return f"{tally(self.without_quorum, 'partition')} their quorum{gone}"
+
+
+def rack_losses(ring: Ring) -> list[RackLoss]:
+    """Each rack that holds a copy, by name. Empty if no member names a rack."""
+    if not any(member.rack for member in ring.members):
+        return []
+    losses = []
+    for rack in sorted({ring.members[i].rack for owners in ring.owners for i in owners}):
+        inside = {i for i, member in enumerate(ring.members) if member.rack == rack}
+        left = [(len(set(owners) - inside), len(owners)) for owners in ring.owners]
+        losses.append(
+            RackLoss(
+                rack,
+                tuple(ring.members[i].id for i in sorted(inside)),
+                sum(stay < majority(copies) for stay, copies in left),
+                sum(not stay for stay, _ in left),
+            )
+        )
+    return losses
+
+
+def racks_text(losses: Sequence[RackLoss]) -> str:
+    """Whether each rack can be lost, in a sentence. Empty without racks."""
+    costly = [
+        f"losing rack {loss.name} costs {loss.cost_text}" for loss in losses if loss.without_quorum
+    ]
+    names = ", ".join(loss.name for loss in losses)
+    return "; ".join(costly) or (f"any one of the racks {names} can be lost" if losses else "")
+
+
+def racks_json(losses: Sequence[RackLoss]) -> Json:
+    """The same for programs."""
+    return [
+        {
+            "rack": loss.rack,
+            "nodes": list(loss.nodes),
+            "without_quorum": loss.without_quorum,
+            "without_copy": loss.without_copy,
+        }
+        for loss in losses
+    ]
