@@ -17,6 +17,7 @@ actions.py        kvctl commands run from the console
 traffic.py        the console's own `kvctl load`, and its counts
 orders.py         what the forms for faults and for changes of members ask
 keymap.py         every key
+themes.py         the colours, also for terminals that have 16
 completion.py     what can follow in a typed command
 keyqueue.py       delivers keys one at a time
 ending.py         signals, and the terminal after them

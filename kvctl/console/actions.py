@@ -57,6 +57,22 @@ EFFECTS: dict[tuple[str, ...], str] = {
 """The commands that need a confirmation, with their effects. The numbers stand for the words after
 the command.
 """
+RESULTS: dict[tuple[str, ...], str] = {
+    ("fault", "kill"): "{0} was killed; {heal} heals",
+    ("fault", "stop"): "{0} was stopped; {heal} heals",
+    ("fault", "pause"): "{0} is paused; {heal} heals",
+    ("fault", "wipe"): "{0} was killed, and its data is gone; {heal} starts it empty",
+    ("fault", "restart"): "{0} runs again",
+    ("fault", "partition"): "{0} is cut off from {1}; {heal} heals",
+    ("hints", "drop"): "the hints for {0} were dropped",
+    ("cluster", "commit"): "the plan is committed; screen 0 shows the moves",
+    ("cluster", "join"): "the join of {0} is staged; screen 0 shows the plan",
+    ("cluster", "leave"): "the leave of {0} is staged; screen 0 shows the plan",
+    ("node", "add"): "a new node runs, and waits outside until it joins",
+}
+"""What has happened when a command has succeeded."""
+REPORTING = ("scenario", "bench", "simulate")
+"""Commands that change something, and whose output is what they are run for."""
 WITHOUT_DRY_RUN = {("delete",), ("cluster", "cancel"), ("node", "add")}
 DESTRUCTIVE = {("fault", "wipe"), ("hints", "drop"), ("cluster", "force-remove")}
 """Commands that cost data: the user must type a word, even if every quorum survives."""
@@ -137,6 +153,19 @@ class Action(Struct, frozen=True):
         """What the command will do, in one sentence."""
         rest = self.words[len(self.verb) :]
         return EFFECTS[self.verb].format(*rest, *("?", "?"))
+
+    @property
+    def reports(self) -> bool:
+        """Whether its output is meant to be read."""
+        return self.read_only or any(word in REPORTING for word in self.words[:1])
+
+    def result(self, output: Sequence[str], heal_key: str) -> str:
+        """What has come of the command, in one line. `output` is what it printed."""
+        if self.words[:2] in RESULTS and not self.read_only:
+            return RESULTS[self.words[:2]].format(*self.words[2:], "?", "?", heal=heal_key)
+        if len(output) == 1:
+            return f"{self.short}: {output[0].removeprefix('ok  ')}"
+        return f"done: {self.short}"
 
     @property
     def target(self) -> str:
@@ -227,7 +256,7 @@ class Runner:
         flags = (
             ("--yes",) if action.needs_confirmation and action.verb not in WITHOUT_DRY_RUN else ()
         )
-        return await self.run(action, *flags, "-o", "json")
+        return await self.run(action, *flags, "-o", "table")
 
     def interrupt(self) -> None:
         """Send Ctrl-C to all running commands."""

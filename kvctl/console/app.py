@@ -23,7 +23,6 @@ from textual.app import App, ScreenStackError, SystemCommand
 from textual.binding import Binding, BindingType
 from textual.message import Message
 from textual.screen import Screen
-from textual.theme import Theme
 
 from kvctl.client.endpoints import home
 from kvctl.client.errors import Invalid
@@ -40,6 +39,7 @@ from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.node import NodePage
 from kvctl.console.text.help import help_lines
 from kvctl.console.text.status import State
+from kvctl.console.themes import NIGHT, SIXTEEN
 from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.screennames import ScreenNames
@@ -53,26 +53,12 @@ if TYPE_CHECKING:
 
 TICK_S = 1.0
 QUIET_MS = 1_400
-SAID_S = 4.0
+SAID_S = 6.0
 """How long a message stays."""
 CHECKED_S = 3.0
 """How long the result of a dry run counts."""
 FAILED_S = 10.0
 """How long the reason for a failure stays. The events keep it."""
-NIGHT = Theme(
-    name="kvctl",
-    dark=True,
-    primary="#5fafff",
-    secondary="#5fd7d7",
-    accent="#d7afff",
-    success="#87d787",
-    warning="#ffc66d",
-    error="#ff6b6b",
-    foreground="#d8dee9",
-    background="#0f1419",
-    surface="#161c24",
-    panel="#1d2530",
-)
 JOURNAL_EVENTS_MAX = 200
 SETTLE_S = 0.5
 """By when a screen that was opened has its widgets."""
@@ -129,6 +115,7 @@ class Console(App[None]):
         """
         super().__init__()
         self.register_theme(NIGHT)
+        self.register_theme(SIXTEEN)
         self.theme = NIGHT.name
         for name, page in SCREENS.items():
             self.add_mode(name, partial(page, self))
@@ -152,7 +139,8 @@ class Console(App[None]):
         """What was done in this console, as events."""
         self._opened: set[str] = set()
         self._before = ""
-        self._traffic_key = next(key.keys for key in keymap.APP_KEYS if key.id == "traffic")
+        self._keys = {key.id: key.keys for key in keymap.APP_KEYS}
+        """The keys that messages name, by their ids."""
         self._turns = KeyQueue(self, super().on_event)
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
@@ -176,13 +164,15 @@ class Console(App[None]):
     def on_mount(self) -> None:
         """Set up the keys, and start the feed."""
         self._own_loop = asyncio.get_running_loop()
+        if self.console.color_system == "standard" and not (self.is_headless or self.no_color):
+            self.theme = SIXTEEN.name
         self.delay_update()  # the first page is painted once, when it is complete
         if os.environ.get("SSH_CONNECTION") or os.environ.get("SSH_TTY") or self.is_web:
             self.animation_level = "none"
         try:
             own = keymap.read_keymap(home() / "keys.toml", self.key_ids())
             self.set_keymap(own)
-            self._traffic_key = own.get("traffic", self._traffic_key)
+            self._keys |= own
         except Invalid as error:
             self.say(error.message, "bad")
         self.feed.start(self._take)
@@ -247,7 +237,7 @@ class Console(App[None]):
         if self.traffic is None or self.state.readonly:
             return ()
         idle = invite and self.view.point.ops_s == 0
-        return self.traffic.line(self._traffic_key, self.size.width, idle=idle)
+        return self.traffic.line(self._keys["traffic"], self.size.width, idle=idle)
 
     def on_new_view(self, message: NewView) -> None:
         """Show a new view, unless the display is paused."""
@@ -456,7 +446,9 @@ class Console(App[None]):
 
     @work(group="act")
     async def act(self, action: Action, *, show: bool = False) -> None:
-        """Run a command, after a confirmation if it needs one. `show` opens its output."""
+        """Run a command, after a confirmation if it needs one. Its result is one line; `show` opens
+        the rows of a command that has some to read.
+        """
         if self.state.readonly and (not action.read_only or self.feed.replay is not None):
             what = "recording" if self.feed.replay is not None else "read-only console"
             self.say(f"nothing is done, because this is a {what}: {action.line}", "warn")
@@ -476,16 +468,17 @@ class Console(App[None]):
         self.feed.poll_now()
         if not action.read_only:
             self.state.held = False  # whoever changes something wants to see what comes of it
-        if outcome.code and not (show and outcome.out):
+        rows = outcome.out.strip("\n").splitlines()
+        opens = show and action.reports and len(rows) > 1
+        if outcome.code and not opens:
             self.say(f"failed: {action.short}: {error_of(outcome)}", "bad")
             self.add_event(f"failed ({outcome.code}): {error_of(outcome)}")
-            return
-        self.say(f"done: {action.short}", "good")
-        if show and outcome.out.strip():
-            lines = [
-                (clean(line),) for line in (*outcome.out.splitlines(), *outcome.error.splitlines())
-            ]
+        elif opens:
+            self._said = ()
+            lines = [(clean(row),) for row in (*rows, *outcome.error.splitlines())]
             await self.push_screen(TextDialog(action.line, lines))
+        else:
+            self.say(action.result(rows, self._keys["heal_all"]), "good")
 
     async def confirmed(self, action: Action) -> bool:
         """Show the user what the command would break, and return whether they confirm it. The

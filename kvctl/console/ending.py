@@ -1,7 +1,8 @@
 """How the console ends when another program ends it, and how it pauses.
 
 Promises: after SIGINT, SIGTERM, SIGHUP or SIGQUIT the terminal is as it was before the console, and
-the exit code is 128 and the number of the signal. This also holds if the console hangs. Never:
+the exit code is 128 and the number of the signal. This also holds if the console hangs. A terminal
+that is gone counts as SIGHUP. Never:
 outlives such a signal by more than `GRACE_S` and `RESTORE_S`.
 
     signal ─► the console closes by itself ─► exit code
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import signal
 import threading
 from collections.abc import Iterator
@@ -32,11 +34,36 @@ def run_console(app: Console) -> int:
     """Run the console until the user leaves it or a signal ends it. Returns the exit code. Raises
     the exception that ended the console, if one did.
     """
-    with _ended_by_signals(app), _input_ended(app):
+    with _ended_by_signals(app), _ended_with_terminal(), _input_ended(app):
         app.run()
     if app.crash is not None:
         raise app.crash
     return app.return_code or 0
+
+
+@contextlib.contextmanager
+def _ended_with_terminal() -> Iterator[None]:
+    """Raise SIGHUP when the terminal hangs up. The kernel does that only for a controlling terminal,
+    and Textual would read the end of any other one for ever.
+    """
+    watched, closed = os.pipe()
+    poll = select.poll()
+    for descriptor in (0, watched) if os.isatty(0) else (watched,):
+        poll.register(descriptor, 0)  # a hang-up is reported without being asked for
+
+    def watch() -> None:
+        events = dict(poll.poll())
+        if watched not in events and events[0] & (select.POLLHUP | select.POLLERR):
+            os.kill(os.getpid(), signal.SIGHUP)
+
+    watcher = threading.Thread(target=watch, name="terminal", daemon=True)
+    watcher.start()
+    try:
+        yield
+    finally:
+        os.close(closed)
+        watcher.join(RESTORE_S)
+        os.close(watched)
 
 
 @contextlib.contextmanager

@@ -94,7 +94,7 @@ APP_KEYS = (
         id="traffic",
         keys="L",
         action="traffic",
-        label="Load",
+        label="Traffic",
         about="start or stop traffic that is read back and counted: kvctl load",
         show=True,
     ),

@@ -87,6 +87,11 @@ class Page(Screen[None]):
         whole = super().size
         return whole - self._split.side_size(self.NAME) if self._split else whole
 
+    @property
+    def footnotes(self) -> int:
+        """How many lines the traffic, the story and the prompt take from the body now."""
+        return sum(self.query_one(f"#{name}").display for name in ("traffic", "story", "prompt"))
+
     def _size_classes(self) -> dict[str, bool]:
         """Each class of `WIDTHS` and `HEIGHTS`, and whether the page has it at its size."""
         classes: dict[str, bool] = {}

@@ -89,6 +89,8 @@ class Traffic:
             return ((f" {self.action.short} failed: {self.problem}", "bad"),)
         head = f" $ {self.action.short}  " if self.running else " load ended  "
         tail = f"  {key} {'stops it' if self.running else 'starts it again'}"
-        tone = "bad" if counts.lost else "warn" if counts.unconfirmed else "good"
+        troubled = counts.unconfirmed or counts.failed or counts.failed_reads
+        tone = "bad" if counts.lost else "warn" if troubled else "good"
+        head = head if len(head + counts.text) <= width else " "
         fits = len(head + counts.text + tail) <= width
         return ((head, "accent"), (counts.text, tone), (tail * fits, "dim"))

@@ -44,12 +44,15 @@ class LoadCounts(Struct):
     """Writes that were not acknowledged."""
     lost_keys: tuple[str, ...] = ()
     """The first few."""
+    failed_reads: int = 0
+    """Reads that got no answer, mostly because they reached too few copies. They are made again."""
 
     @property
     def text(self) -> str:
         """The counts, for people."""
         more = f", {self.unconfirmed:,} unconfirmed" * bool(self.unconfirmed)
         more += f", {self.failed:,} refused or timed out" * bool(self.failed)
+        more += f", {self.failed_reads:,} reads failed" * bool(self.failed_reads)
         return (
             f"{self.acknowledged:,} acknowledged, {self.read_back:,} read back, "
             f"{self.lost:,} lost{more}"
@@ -138,6 +141,7 @@ class CheckedLoad:
             )
         except KvError:
             items = {}
+        self.counts.failed_reads += sum(not isinstance(items.get(key), Item) for key in keys)
         return [
             (write, _holds(item, write) if isinstance(item := items.get(write.key), Item) else None)
             for write in writes

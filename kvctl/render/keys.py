@@ -176,10 +176,10 @@ def receipt(written: Written) -> str:
     if written.story is None:
         return f"ok  acked by {tally(written.acked, 'node')}"
     text = f"ok  acked {written.acked} of {len(written.story.owners)} copies: "
-    text += ", ".join(map(show, holders(written.story))) or "none at its owner yet"
-    hints = [f"{show(h.owner)} on {show(h.holder)}" for h in written.story.hinted]
-    if hints:
-        text += f"; hint{'s' if len(hints) > 1 else ''} for {', '.join(hints)}"
+    hints = [f"a hint for {show(h.owner)} on {show(h.holder)}" for h in written.story.hinted]
+    text += ", ".join((*map(show, holders(written.story)), *hints))
+    if not holders(written.story):
+        text += "; no owner has it yet" if hints else "none at its owner yet"
     # Every owner is sent the write, and the answer does not wait for the last one.
     known = {*holders(written.story), *(h.owner for h in written.story.hinted)}
     rest = [show(owner) for owner in written.story.owners if owner not in known]

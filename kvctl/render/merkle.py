@@ -115,11 +115,15 @@ def counted(number: int, one: str, many: str = "") -> str:
 
 def cost_text(trace: ExchangeTrace, keys: int) -> str:
     """What the whole exchange compared and sent. `keys`: about how many the partition has."""
-    hashes = counted(trace.nodes_compared, "hash", "hashes")
-    return (
-        f"{hashes} compared for about {counted(keys, 'key')}: "
-        f"{trace.keys_repaired:,} repaired, {size(trace.bytes_sent)} in {trace.took_ms:,.0f} ms"
-    )
+    done = f"{trace.keys_repaired:,} repaired, {size(trace.bytes_sent)} in {trace.took_ms:,.0f} ms"
+    for root in trace.branches[:1]:
+        for node, hashes in ((trace.node, root.ours), (trace.peer, root.theirs)):
+            if not any(hashes):
+                return f"{show(node)} had no keys here, so nothing could be skipped: {done}"
+    if trace.keys_repaired > 1 and 2 * trace.keys_repaired >= keys:
+        return f"Most keys differed, so next to nothing could be skipped: {done}"
+    hashes_compared = counted(trace.nodes_compared, "hash", "hashes")
+    return f"{hashes_compared} compared for about {counted(keys, 'key')}: {done}"
 
 
 def step_text(trace: ExchangeTrace, path: TreePath, step: int) -> str:

@@ -92,7 +92,20 @@ async def test_what_breaks_no_quorum_needs_the_button() -> None:
         assert app.feed.looked == 1, (
             "what was changed is looked at now, not at the end of the second"
         )
-        assert "done: kvctl fault kill n2" in screen_text(app)
+        assert "n2 was killed; H heals" in screen_text(app)
+
+
+@awaited
+async def test_the_result_of_a_typed_command_is_one_line_and_only_rows_to_read_get_a_box() -> None:
+    """The picture stays in sight, and the next key works."""
+    runner = Noted(SAFE, Outcome(0, "NODE  ORDER\nn1    done\n", ""))
+    async with opened(CALM, (80, 24), runner=runner) as (app, pilot):
+        await pilot.press("2", "colon", *"repair pause", "enter")
+        await until(pilot, lambda: "done: kvctl repair pause" in screen_text(app))
+        runner.ran = Outcome(0, "milk\n", "")
+        await pilot.press("colon", *"get cart", "enter")
+        await until(pilot, lambda: "kvctl get cart: milk" in screen_text(app))
+        assert len(app.screen_stack) == 1
 
 
 @awaited
@@ -262,9 +275,9 @@ async def test_read_only_has_no_keys_that_change_anything_and_runs_what_reads() 
     """Such keys are neither shown nor do they do anything. A typed command is refused by name, and
     commands that change nothing run.
     """
-    runner = Noted(SAFE, Outcome(0, "n1 up\n", ""))
+    runner = Noted(SAFE, Outcome(0, "n1 up\nn2 up\n", ""))
     async with opened(KILLED, readonly=True, runner=runner) as (app, pilot):
-        assert "READ-ONLY" in screen_text(app)
+        assert "VIEW ONLY" in screen_text(app)
         for screen, *keys in (("3", "ctrl+k", "R"), ("4", "d"), ("5", "r"), ("6", "H", "x", "n")):
             await pilot.press(screen)
             await settled(pilot)

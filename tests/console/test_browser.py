@@ -177,7 +177,7 @@ async def look(address: str, devtools: str) -> None:
             page = Page(socket)
             await page.call("Network.enable")
             await page.call("Page.navigate", url=f"http://{address}/")
-            await page.until("READ-ONLY.*READ-WRITE")
+            await page.until("VIEW ONLY.*READ-WRITE")
             await page.until("nothing is wrong")
             while await page.colours() < 4:
                 assert time.monotonic() < deadline + WAIT_S, "nothing was drawn"

@@ -109,7 +109,7 @@ def test_a_split_has_a_ring_for_each_side_with_its_own_nodes() -> None:
     rows = text(ring_lines(scene_of(SPLIT), BIG)).splitlines()
     halves = ["\n".join(row[:41] for row in rows), "\n".join(row[41:] for row in rows)]
     for half, side in zip(halves, view_of(SPLIT).quorums.sides, strict=True):
-        assert f"quorum for {side.served} of 256" in half
+        assert f"no quorum: {256 - side.served} of 256" in half
         assert {f"n{i}" for i in range(1, 6) if f" n{i} " in half} == set(side.nodes)
 
 
@@ -248,13 +248,13 @@ async def test_a_join_shows_what_will_move_and_then_what_is_left() -> None:
     app = Console(feed, runner=Noted(), asker=Planner(plan))
     async with app.run_test(size=(120, 36)) as pilot:
         await pilot.press("2")
-        await until(pilot, lambda: "to move: 3 partitions" in screen_text(app))
+        await until(pilot, lambda: "to move: 3 of 48 copies" in screen_text(app))
         assert "n5 staged" in screen_text(app) and "takes 3" in screen_text(app)
         owners = tuple(moves[0].owners if p == 1 else o for p, o in enumerate(ring.owners))
         sample = replace(view.sample, reports=(*view.sample.reports, report(n5, peers=())))
         feed.show(advance(view, sample, replace(after, owners=owners, moves=moves[1:])))
         await settled(pilot)
-        assert "moving 2 partitions" in screen_text(app)
+        assert "moving 2 of 48 copies" in screen_text(app)
     assert arc_tones(ring_lines(scene_of(feed.view), BIG), 16)[1] == f"{COLOURS[4]}/100"
 
 

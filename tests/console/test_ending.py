@@ -154,6 +154,15 @@ def test_a_signal_ends_the_console_and_the_shell_is_as_before(
     assert_restored(shell)
 
 
+def test_the_console_ends_when_its_terminal_is_gone(shells: list[Shell]) -> None:
+    """It is not the controlling terminal here, so the kernel sends no SIGHUP."""
+    shells.append(shell := Shell(REPLAY))
+    shell.read_until(b"overview", START_S)
+    with open(os.devnull) as nothing:
+        os.dup2(nothing.fileno(), shell.master)
+    assert shell.process.wait(END_S) == 128 + signal.SIGHUP
+
+
 def test_a_console_that_hangs_is_ended_too(shells: list[Shell]) -> None:
     """SIGTERM needs no help from a loop that stands still."""
     shells.append(shell := Shell([sys.executable, "-c", HANGS, str(STORY)]))

@@ -140,7 +140,7 @@ def test_the_console_in_a_browser_is_for_its_own_page_only(three: Kvctl) -> None
                     seen += (
                         message.data if isinstance(message.data, bytes) else message.data.encode()
                     )
-                    if b"READ-ONLY" in seen and b"3 up" in seen:
+                    if b"VIEW ONLY" in seen and b"3 up" in seen:
                         break
         return seen
 

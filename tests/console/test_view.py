@@ -257,7 +257,7 @@ def test_clients_at_the_front_doors_are_told_where_there_are_any() -> None:
     door = DoorView("redis", "127.0.0.1:8001", 2, 900, 40.0)
     view = seen(look(report(N1, doors=(door,)), report(N2), report(N3)))
     titles = [column.title for column in COLUMNS]
-    cells = [dict(zip(titles, row_of(view, i, WALL).cells, strict=True)) for i in (0, 1)]
+    cells = [dict(zip(titles, row_of(view, i, "", WALL).cells, strict=True)) for i in (0, 1)]
     assert [(row["CLIENTS"], row["COMMANDS/S"]) for row in cells] == [("2", "40"), ("", "")]
     told = "".join(str(line) for line in fact_lines(view.rows[0], WALL, 200))
     assert "127.0.0.1:8001, 2 clients, 40 commands/s" in told

@@ -21,6 +21,7 @@ from kvctl.console.model.sample import NodeProcess, Sample, cluster_report
 from kvctl.facts.faults import Told
 from kvctl.facts.health import DOWN, UP, Held, held, sights
 from kvctl.facts.quorums import Quorums, quorums_of
+from kvctl.facts.shape import settled
 from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
@@ -137,6 +138,16 @@ class SeenTrace(Struct, frozen=True):
     """About how many keys its partition had at that time."""
 
 
+class Reshaping(Struct, frozen=True):
+    """The last change of members that was seen under way."""
+
+    ring: Ring
+    """The first ring that was seen with its moves."""
+    since_ms: int | None
+    """None if it was under way when the console opened."""
+    until_ms: int | None = None
+
+
 class ClusterView(Struct, frozen=True, kw_only=True):
     """Everything the pages show."""
 
@@ -156,6 +167,7 @@ class ClusterView(Struct, frozen=True, kw_only=True):
     last_reports: Mapping[NodeId, LastReport] = {}
     traces: tuple[SeenTrace, ...] = ()
     """Exchanges that repaired keys, oldest first; while there are none, the last other one."""
+    reshaping: Reshaping | None = None
 
     @property
     def problem(self) -> str:
@@ -211,7 +223,21 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
         points=(*view.points[-most + 1 :], point),
         last_reports=kept,
         traces=_traces(view.traces, sample, ring),
+        reshaping=_reshaping(view, ring, sample.at_ms),
     )
+
+
+def _reshaping(view: ClusterView, ring: Ring, at_ms: int) -> Reshaping | None:
+    """Follow a change of members. One that was cancelled is forgotten."""
+    last = view.reshaping
+    if last is None or last.until_ms is not None:
+        return Reshaping(ring, at_ms if view.seen_ms else None) if ring.moves else last
+    goals = settled(last.ring), settled(ring)
+    if ring.q != last.ring.q or any(
+        set(goals[0].owner_ids(p)) != set(goals[1].owner_ids(p)) for p in range(ring.q)
+    ):
+        return Reshaping(ring, at_ms) if ring.moves else None
+    return last if ring.moves else msgspec.structs.replace(last, until_ms=at_ms)
 
 
 def _traces(old: tuple[SeenTrace, ...], sample: Sample, ring: Ring) -> tuple[SeenTrace, ...]:

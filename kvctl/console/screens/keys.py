@@ -1,8 +1,8 @@
 """Keys: a search by prefix, page by page, and the values of the selected key. Enter opens a key.
 
-Promises: the first keys are there when the screen opens; a search that ended early says so, and so
-does one that found not all owners of the keys; terminal controls in keys and values are shown as
-text. Never: scans more than one page at a time, or scans again by itself.
+Promises: the keys are fetched whenever the screen opens, and it says when; a search that ended early
+says so, and so does one that found not all owners of the keys; terminal controls in keys and values
+are shown as text. Never: scans more than it shows, or scans again by itself while it is open.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from textual import work
 from textual.binding import BindingType
 from textual.containers import Horizontal
 from textual.content import Content
+from textual.events import ScreenResume
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
@@ -23,7 +24,9 @@ from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
+from kvctl.console.questionpage import AGAIN
 from kvctl.console.screens.key import KeyPage, arg_of, chopped
+from kvctl.console.text.figures import age, clock
 from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import Form
 from kvctl.console.widgets.pane import Pane, Text
@@ -67,6 +70,7 @@ ACTS = (
         about="list all keys",
         show=True,
     ),
+    AGAIN,
 )
 
 
@@ -91,19 +95,30 @@ class Keys(Page):
             yield Pane(id="value")
 
     def on_mount(self) -> None:
-        """Show the first page of all keys."""
+        """Set the title."""
         self.query_one("#keys").border_title = "Keys"
         self._items: list[Item] = []
         self._raw: dict[str, bytes] = {}
-        self._prefix: str | None = None
+        self._prefix = ""
         self._told: Line = ()
         self._more = False
+        self._asked_ms = 0
         super().on_mount()
-        self.action_search("")
+
+    def on_screen_resume(self, event: ScreenResume) -> None:
+        """Search when the screen opens, and when it is returned to."""
+        self.action_again()
+
+    def action_again(self) -> None:
+        """Repeat the search, with as many pages as there are."""
+        self._scan(max(1, -(-len(self._items) // PAGE)) * PAGE)
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show the keys found. They change only with the next search."""
-        self.query_one("#searched", Text).show([self._told])
+        asked = f"  asked {clock(self._asked_ms)}, {age(now_ms - self._asked_ms)} ago"
+        self.query_one("#searched", Text).show(
+            [(*self._told, (asked * bool(self._asked_ms), "dim"))]
+        )
         self._raw = {show(item.key): item.key for item in self._items}
         self.query_one("#keys", KeyTable).show([row_of(view, item) for item in self._items])
         self._show_selected()
@@ -140,12 +155,12 @@ class Keys(Page):
 
     def action_more(self) -> None:
         """Fetch the next page."""
-        if self._more and self._prefix is not None:
+        if self._more:
             self._scan(len(self._items) + PAGE)
 
     @work(exclusive=True, group="ask")
     async def _scan(self, limit: int) -> None:
-        prefix = (self._prefix or "").encode("utf-8", "surrogateescape")
+        prefix = self._prefix.encode("utf-8", "surrogateescape")
         name = f" with the prefix {show(prefix)}" if prefix else ""
         self._told = ((f" searching keys{name} ...", "dim"),)
         self.renew()
@@ -161,7 +176,7 @@ class Keys(Page):
         except KvError as error:
             self._told, self._more = ((f" keys{name}: {error.message}", "bad"),), False
         else:
-            self._more = len(self._items) >= limit
+            self._more, self._asked_ms = len(self._items) >= limit, self.board.now_ms()
             more = "; press m for more" if self._more else ""
             keys = "1 key" if len(self._items) == 1 else f"{len(self._items)} keys"
             self._told = (f" {keys}{name}{more}", (warning, "warn"))
@@ -189,7 +204,8 @@ class Keys(Page):
         form = await self.app.push_screen_wait(Form("Put", fields, "Put"))
         if form and form["key"]:
             mode = ("--mode", form["mode"]) if form["mode"] else ()
-            self.board.act(Action(("put", *mode, "--", form["key"], form["value"])))
+            await self.board.act(Action(("put", *mode, "--", form["key"], form["value"]))).wait()
+            self.action_again()
 
 
 def value_lines(item: Item, width: int) -> list[Line]:

@@ -19,14 +19,13 @@ from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.console.page import Page
 from kvctl.console.screens.node import NodePage, glance
 from kvctl.console.screens.overview import fault_text, side_cell, state_cell, worst_first
-from kvctl.console.text import matrix
+from kvctl.console.text import cells, matrix
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.figures import count, rate, share, size, span, took
 from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import spark
-from kvctl.output import show
+from kvctl.console.widgets.tones import Cell, spark
 
 SPARK = 8
 FRAME = 2
@@ -37,7 +36,7 @@ DETAILS_WIDTH_MIN = 42
 EVENTS_HEIGHT_MIN = 4
 COLUMNS = (
     Column("ST"), Column("NODE", most=20), Column("SIDE", right=True, rare=True),
-    Column("KEYS", right=True, rank=2), Column("LOAD", right=True, rank=4),
+    Column("KEYS", right=True, rank=2), Column("DATA", right=True, rank=4),
     Column("HINTS", right=True), Column("FOR IT", right=True, rank=1), Column("OPS/S", right=True),
     Column("", rank=7), Column("P99", right=True), Column("ERR/S", right=True, rank=7),
     Column("SEEN", right=True), Column("PHI", right=True, rank=8),
@@ -75,7 +74,9 @@ class Nodes(Page):
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
         nodes = self.query_one("#all", KeyTable)
-        nodes.show([row_of(view, view.rows.index(row), now_ms) for row in worst_first(view)])
+        names = cells.name_cells([row.id for row in view.rows], colour=not self.app.no_color)
+        rows = worst_first(view)
+        nodes.show([row_of(view, view.rows.index(row), names[row.id], now_ms) for row in rows])
         nodes.border_title = f"Nodes  {total_text(view)}"
         self._share_out(view)
         sight, events = self.query_one("#matrix", Pane), self.query_one("#lately", Text)
@@ -128,7 +129,7 @@ class Nodes(Page):
             self.board.act(Action(("fault", kind, node)))
 
 
-def row_of(view: ClusterView, index: int, now_ms: int) -> table.Row:
+def row_of(view: ClusterView, index: int, name: Cell, now_ms: int) -> table.Row:
     """Return the table row of a node. A silent node has no figures."""
     assert view.ring is not None
     row = view.rows[index]
@@ -146,7 +147,7 @@ def row_of(view: ClusterView, index: int, now_ms: int) -> table.Row:
         key=row.id,
         cells=(
             state_cell(row),
-            show(row.id),
+            name,
             side_cell(row),
             count(keys),
             size(load) if load is not None else "-",

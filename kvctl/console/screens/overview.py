@@ -30,7 +30,7 @@ from kvctl.console.text import cells
 from kvctl.console.text.events import event_lines
 from kvctl.console.text.figures import count, rate, size, took
 from kvctl.console.text.ringscene import DOZEN, RingScene
-from kvctl.console.text.status import TONES, WIDE, answer_of
+from kvctl.console.text.status import TONES, answer_of
 from kvctl.console.widgets import table
 from kvctl.console.widgets.dialogs import TextDialog, fact_table
 from kvctl.console.widgets.drawing import RingDrawing
@@ -38,20 +38,20 @@ from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.plot import Plot, Series, picture_of
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line
-from kvctl.output import show
 
 PLOT_MS = 60_000
-TALL = 30
-"""The height from which events have a frame of their own."""
-TROUBLES_MOST = 9
-TROUBLES_BELOW_RING = 6
+TROUBLES_LEAST, TROUBLES_MOST = 3, 7
+AROUND = 4
+"""Lines of the page outside its body."""
 AROUND_RING = 15
-"""Lines that the rest of the page needs above and below the circle, without the answer."""
+"""Lines that the rest of a tall page needs above and below the circle, without the answer."""
 RING_MOST = 24
 ANSWER_LINES_LOW = 2
 """Lines of the answer on a very low terminal: the word is in the first one."""
-MIDDLE = {"-wide": (8, 10), "-narrow": (5, 8)}
-"""The least and the greatest height of the nodes and the plot."""
+RING_LEAST = 12
+"""The height of the small circle with its frame."""
+NODES_LEAST, NODES_MOST = 8, 10
+"""The height of the nodes above the plot."""
 NODE_COLUMNS = (
     Column("ST"),
     Column("NODE", most=16),
@@ -61,14 +61,14 @@ NODE_COLUMNS = (
     Column("HINTS", right=True),
     Column("SEEN", right=True),
     Column("KEYS", right=True, rank=3),
-    Column("LOAD", right=True, rank=4),
+    Column("DATA", right=True, rank=4),
     Column("FAULT", flex=True, rank=2),
 )
 TROUBLE_COLUMNS = (
-    Column("", most=8),
-    Column("WHAT", most=44),
-    Column("WHY", flex=True, rank=1),
-    Column("ENDS", most=32),
+    Column("", most=8, rank=1),
+    Column("WHAT", most=40),
+    Column("WHY", flex=True, rank=2),
+    Column("ENDS", most=28),
 )
 LEVEL_TONES = {CRITICAL: "bad", DEGRADED: "warn"}
 STATE_TONES = {"up": "good", "suspect": "warn"}
@@ -96,22 +96,19 @@ class Overview(Page):
     def body(self) -> Iterable[Widget]:
         """The answer, the ring, the nodes with a plot, the troubles, the events."""
         yield Text(id="verdict")
-        yield Text(id="strip", classes="frame")
         with Horizontal(id="middle"):
-            yield RingDrawing(self.board.picture_ms, id="circle")
-            with Horizontal(id="figures"):
+            yield RingDrawing(self.board.picture_ms, id="circle", bare=True)
+            with Vertical(id="figures"):
                 yield KeyTable(
                     NODE_COLUMNS, id="nodes", empty="no node has answered yet", opens="node"
                 )
                 yield Plot(took, id="plot", empty="no requests")
         yield KeyTable(TROUBLE_COLUMNS, id="troubles", empty="nothing is wrong", opens="details")
-        with Vertical(id="below"):
-            yield Text(id="events", classes="frame")
+        yield Text(id="events", classes="frame")
 
     def on_mount(self) -> None:
         """Set the titles."""
         for name, title in (
-            ("strip", "Ring"),
             ("nodes", "Nodes"),
             ("plot", "Latency, log scale"),
             ("troubles", "What is wrong, and when it ends"),
@@ -123,8 +120,9 @@ class Overview(Page):
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the cluster."""
-        self._show_answer(view)
-        rows = [node_row(row) for row in worst_first(view)]
+        below = self._show_answer(view)
+        names = cells.name_cells([row.id for row in view.rows], colour=not self.app.no_color)
+        rows = [node_row(row, names[row.id]) for row in worst_first(view)]
         self.query_one("#nodes", KeyTable).show(rows)
         self._show_ring(view)
         troubles = troubles_of(view, now_ms)
@@ -132,26 +130,24 @@ class Overview(Page):
         listed = self.query_one("#troubles", KeyTable)
         listed.show([trouble_row(trouble) for trouble in troubles])
         # The events get the lines that the troubles do not need.
-        tall = self.size.height >= TALL
-        most = TROUBLES_BELOW_RING if self._roomy else TROUBLES_MOST
-        listed.styles.height = min(len(troubles) + 3, most) if tall else "1fr"
+        listed.set_class(not troubles, "empty")
+        frame = 3 if self.has_class("-tall") else 2
+        needed = min(len(troubles) + frame, TROUBLES_MOST, below) if troubles else 1
+        listed.styles.height = "1fr" if self.has_class("-low") else needed
         events = self.query_one("#events", Text)
+        events.display = below - needed >= frame and not self.has_class("-low")
         events.show(event_lines(self.board.all_events(), max(1, events.size.height)))
-        if self.size.width >= WIDE:
+        if self._roomy:
             self._show_latency(view)
 
     @property
     def _roomy(self) -> bool:
-        """Whether there is room for the ring as a circle."""
+        """Whether there is room for a large circle and the plot."""
         return self.has_class("-wide", "-tall")
 
     def _show_ring(self, view: ClusterView, *, later: bool = False) -> None:
-        """Show the ring as a circle, or else as a line."""
-        circle, strip = self.query_one(RingDrawing), self.query_one("#strip", Text)
-        if not self._roomy:
-            strip.show(strip_lines(view, strip.size.width))
-            strip.border_subtitle = cells.scale(view, strip.size.width)
-        elif view.ring is None:
+        circle = self.query_one(RingDrawing)
+        if view.ring is None:
             circle.draw(None)
         else:
             nodes = self.query_one("#nodes", KeyTable)
@@ -163,8 +159,8 @@ class Overview(Page):
         if event.table.id == "nodes" and len(self.board.view.rows) > DOZEN:
             self._show_ring(self.board.view, later=True)
 
-    def _show_answer(self, view: ClusterView) -> None:
-        """Show the availability, and give the nodes as many lines as they need."""
+    def _show_answer(self, view: ClusterView) -> int:
+        """Show the availability, and size the ring and the nodes. Returns the lines below them."""
         known = answer_of(self.board.state, view, self.board.now_ms())
         lines = answer_lines(known, self.size.width)
         if self.has_class("-low"):
@@ -172,11 +168,13 @@ class Overview(Page):
         answer = self.query_one("#verdict", Text)
         answer.show(lines)
         answer.styles.height = len(lines)
-        least, most = MIDDLE["-wide" if self.has_class("-wide") else "-narrow"]
-        nodes = min(max(least, len(view.rows) + 3), most)
+        nodes = min(max(NODES_LEAST, len(view.rows) + 3), NODES_MOST)
         circle = min(self.size.height - AROUND_RING - len(lines), RING_MOST)
-        self.query_one("#middle").styles.height = circle if self._roomy else nodes
+        body = self.size.height - AROUND - len(lines) - self.footnotes
+        middle = circle if self._roomy else min(RING_LEAST, body - TROUBLES_LEAST)
+        self.query_one("#middle").styles.height = max(0, middle)
         self.query_one("#nodes").styles.height = nodes if self._roomy else "1fr"
+        return body - middle
 
     def _show_latency(self, view: ClusterView) -> None:
         since_ms = max(view.at_ms - PLOT_MS, 0)
@@ -231,29 +229,6 @@ def answer_lines(availability: Availability, width: int) -> list[Line]:
     return [first, *((" " * len(head), part) for part in parts[1:])]
 
 
-def strip_lines(view: ClusterView, width: int) -> list[Line]:
-    """Show the ring: first owners, live replicas, the letters, and the counts of quorums."""
-    if view.ring is None:
-        return [(("the ring is not known yet", "dim"),)]
-    room = width - cells.LABEL
-    return [
-        (("owner   ", "dim"), *cells.owners_line(view, room)),
-        (("live    ", "dim"), *cells.live_line(view, room)),
-        (" " * cells.LABEL, *cells.legend(view, room)),
-        (" " * cells.LABEL, *_quorum_counts(view, view.ring.q)),
-    ]
-
-
-def _quorum_counts(view: ClusterView, q: int) -> Line:
-    quorums = view.quorums
-    if not quorums.live:
-        return (("no node answers: live replicas are not known", "warn"),)
-    return (
-        (f"quorums of {q} partitions:  ", "dim"),
-        (quorums.counts, "bad" if quorums.lost else "plain"),
-    )
-
-
 def state_cell(row: NodeRow) -> Cell:
     """Return the state as nodetool writes it: `UN`, `SN`, `DN`; `?N` for a silent node."""
     if not row.fresh and row.state == "up":
@@ -263,7 +238,7 @@ def state_cell(row: NodeRow) -> Cell:
 
 def side_cell(row: NodeRow) -> Cell:
     """Return the number of the side on which a node is; nothing if the network is not split."""
-    return "" if row.side is None else (str(row.side), "warn")
+    return "" if row.side is None else (str(row.side), "bright")
 
 
 def fault_text(row: NodeRow) -> str:
@@ -276,7 +251,7 @@ def worst_first(view: ClusterView) -> list[NodeRow]:
     return sorted(view.rows, key=lambda row: not row.troubled)
 
 
-def node_row(row: NodeRow) -> table.Row:
+def node_row(row: NodeRow, name: Cell) -> table.Row:
     """Return the table row of a node."""
     report, point, fault = row.current, row.point, fault_text(row)
     hints = point.hints if report is not None else None
@@ -286,7 +261,7 @@ def node_row(row: NodeRow) -> table.Row:
         key=row.id,
         cells=(
             state_cell(row),
-            show(row.id),
+            name,
             side_cell(row),
             rate(point.ops_s),
             took(point.p99_ms),

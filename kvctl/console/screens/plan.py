@@ -6,55 +6,64 @@ commit names exactly the plan on the screen. Never: moves anything before a comm
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 from textual import work
 from textual.binding import BindingType
-from textual.containers import Horizontal
+from textual.containers import Horizontal, Vertical
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
 from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.model.view import ClusterView, NodeRow
+from kvctl.console.model.sample import cluster_report
+from kvctl.console.model.view import ClusterView
 from kvctl.console.orders import change_command, change_kinds
 from kvctl.console.questionpage import QuestionPage
-from kvctl.console.screens.node import NodePage, glance
+from kvctl.console.screens.node import NodePage
 from kvctl.console.text import cells
+from kvctl.console.text.change import cell_text, change_lines
 from kvctl.console.text.figures import count, size, span
-from kvctl.console.text.status import WIDE
+from kvctl.console.text.ringpicture import RingStyle
 from kvctl.console.widgets import table
 from kvctl.console.widgets.orderform import Draft, OrderForm
-from kvctl.console.widgets.pane import Pane, Text
+from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line, bar, wrapped
-from kvctl.facts.shape import Cost, Progress, cost, progress, progress_text
+from kvctl.facts.racks import RackLoss, rack_losses
+from kvctl.facts.shape import (
+    Cost,
+    cost,
+    progress,
+    replicas,
+    settled,
+    share_text,
+    transfers,
+)
 from kvctl.output import show, suggest
 from kvctl.render.shape import change_text, plan_head
 from kvnode.protocol.requests import ClusterReport, Plan
-from kvnode.protocol.ring import Ring
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.ring import Member, Ring
 
 AGAIN_S = 2.0
-HEAD_MOST = 5
+HEAD_MOST = 7
 """How many lines the plan in words can have."""
 FRAME = 2
 """Lines of a frame."""
+BAR = 24
+NOTHING_STAGED = "Nothing is staged. Press n to start a node or to stage a change."
 COLUMNS = (
     Column("NODE", most=20),
-    Column("MEMBER"),
-    Column("BEFORE", right=True),
+    Column("RACK", most=12, rare=True, rank=1),
+    Column("MEMBER", rank=3),
+    Column("BEFORE", right=True, rank=2),
     Column("AFTER", right=True),
-    Column("TAKES", right=True, rare=True),
-    Column("GIVES", right=True, rare=True),
+    Column("MOVES", right=True, rare=True),
     Column("TO TAKE", right=True, rank=1, rare=True),
-    Column("DONE", rank=3, rare=True),
-    Column("LEFT", right=True, rank=2, rare=True),
-    Column("RATE", right=True, rank=2, rare=True),
-    Column("TIME LEFT", right=True, rank=1, rare=True),
-    Column("WAITS FOR", flex=True, rank=4, rare=True),
 )
 ACTS = (
     Key(
@@ -93,18 +102,17 @@ ACTS = (
 
 
 class PlanDetails(Struct, frozen=True):
-    """What the page has fetched: the plan, its cost, and the progress of the last commit."""
+    """What the page has fetched: the plan, and its cost."""
 
     plan: Plan
     cost: Cost
-    progress: Progress
     report: ClusterReport
 
 
 def fetch_details(client: Client) -> PlanDetails:
     """Fetch the plan and the reports of all nodes."""
     report, plan = client.admin.status(), client.admin.plan()
-    return PlanDetails(plan, cost(plan, report), progress(report), report)
+    return PlanDetails(plan, cost(plan, report), report)
 
 
 class PlanScreen(QuestionPage[PlanDetails]):
@@ -116,19 +124,20 @@ class PlanScreen(QuestionPage[PlanDetails]):
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
 
     def body(self) -> Iterable[Widget]:
-        """The plan in words, the ring before and after it, the nodes, and the selected one."""
+        """The plan in words; below it the ring before and after, beside the nodes and racks."""
         yield Text(id="plan-head", classes="frame")
-        yield Text(id="plan-strip", classes="frame")
         with Horizontal():
-            yield KeyTable(COLUMNS, id="members", empty="no node has answered yet", opens="node")
-            yield Pane(id="one")
+            yield Text(id="rings", classes="frame")
+            with Vertical(id="holders"):
+                yield KeyTable(
+                    COLUMNS, id="members", empty="no node has answered yet", opens="node"
+                )
+                yield Text(id="racks", classes="frame")
 
     def on_mount(self) -> None:
         """Set the titles, and fetch the plan regularly."""
         self.query_one("#plan-head").border_title = "Plan"
-        self.query_one("#plan-strip").border_title = "Ring, before and after"
-        self.query_one("#plan-strip").add_class("same")
-        self.query_one("#members").border_title = "Nodes"
+        self.query_one("#members").border_title = "Copies of partitions"
         self._draft = Draft()
         super().on_mount()
         self.set_interval(AGAIN_S, self._fetch_again)
@@ -143,38 +152,44 @@ class PlanScreen(QuestionPage[PlanDetails]):
             self.action_again()
 
     def show(self, view: ClusterView, now_ms: int) -> None:
-        """Show the plan, and the nodes of this view."""
-        head, strip = self.query_one("#plan-head", Text), self.query_one("#plan-strip", Text)
+        """Show the plan that is staged, or else the last change, or else the ring as it is."""
         details = None if isinstance(self.answer, str) else self.answer
-        rows = [member_row(row, details) for row in view.rows]
-        if details is None:
-            head.show([((str(self.answer), "dim"),)])
-        else:
-            width = head.size.width
-            lines = [part for line in head_lines(details) for part in wrapped(line, width)]
-            head.show(lines)
-            head.styles.height = min(len(lines), HEAD_MOST) + FRAME
-            strip.set_class(not details.cost.transfers, "same")
-            strip.show(strip_lines(details.report.ring, details.cost, strip.size.width))
-            strip.border_subtitle = cells.scale(view, strip.size.width)
-            members = {row.id for row in view.rows}
-            waiting = (one.member.id for one in details.report.outside)
-            others = dict.fromkeys((*waiting, *details.cost.after))
-            rows += [new_row(node, details) for node in others if node not in members]
+        if details is not None and view.ring is not None and details.plan.epoch < view.ring.epoch:
+            details = replace(details, plan=replace(details.plan, changes=()))  # it is outdated
+        plan = details.plan if details is not None and details.plan.changes else None
+        staged = plan is not None and not plan.problem
+        lines = [] if staged else moving_lines(view, now_ms)
+        if details is not None and plan is not None:
+            lines += plan_lines(plan, details.cost)
+        elif view.ring is None or not view.ring.moves:
+            lines.append(((NOTHING_STAGED, "plain"),) if details else ((str(self.answer), "dim"),))
+        head = self.query_one("#plan-head", Text)
+        lines = [part for line in lines for part in wrapped(line, head.size.width)]
+        head.show(lines)
+        head.styles.height = min(len(lines), HEAD_MOST) + FRAME
+        last = view.reshaping.ring if view.reshaping is not None else view.ring
+        ring = plan.ring if plan is not None and staged else last
+        if ring is not None:
+            outside = [one.member for one in details.report.outside] if details else []
+            self._show_rings(ring, None if staged else share_done(view))
+            self._show_holders(view, ring, outside)
+
+    def _show_rings(self, ring: Ring, done: float | None) -> None:
+        rings = self.query_one("#rings", Text)
+        style = RingStyle(*rings.size, colour=not self.app.no_color, shades=not rings.few_colours)
+        rings.show(change_lines(ring, style, None if done == 1 else done))
+        title = "The ring before and after" if ring.moves else "Every copy on the ring"
+        title += ": what moves is bright" * bool(ring.moves and style.shades)
+        rings.entitle(title, cell_text(ring, style))
+
+    def _show_holders(self, view: ClusterView, ring: Ring, outside: Sequence[Member]) -> None:
+        rows = member_rows(view, ring, outside, colour=not self.app.no_color)
         self.query_one("#members", KeyTable).show(rows)
-        # While replicas move, the table needs the whole width.
-        moving = details is not None and (details.cost.transfers or progress_text(details.progress))
-        self.query_one("#one").display = not moving and self.size.width >= WIDE
-        self._show_selected()
-
-    def _show_selected(self) -> None:
-        """Show the selected node, if there is room for it."""
-        node = self.query_one("#members", KeyTable).cursor_key
-        glance(self.query_one("#one", Pane), self.board, node)
-
-    def on_key_table_row_highlighted(self) -> None:
-        """Show the node that is selected now."""
-        self._show_selected()
+        racks, losses = self.query_one("#racks", Text), rack_losses(settled(ring))
+        racks.display = bool(losses)
+        racks.entitle("Then, without rack" if ring.moves else "Without rack")
+        racks.show([rack_line(loss) for loss in losses])
+        racks.styles.height = min(len(losses), HEAD_MOST) + FRAME
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
         """Open the page of a member."""
@@ -230,104 +245,85 @@ class PlanScreen(QuestionPage[PlanDetails]):
 # ---- the plan in words -------------------------------------------------------------------------
 
 
-def head_lines(details: PlanDetails) -> list[Line]:
-    """Describe the plan, its problems, and the progress of the last commit."""
-    lines = _plan_lines(details) if details.plan.changes else [_nothing_staged()]
-    moving = progress_text(details.progress)
-    return [*lines, ((moving, "warn"),)] if moving else lines
-
-
-def _nothing_staged() -> Line:
-    text = "Nothing is staged. Press n to start a node or to stage a change."
-    return ((f"{text} Nothing moves before a commit.", "plain"),)
-
-
-def _plan_lines(details: PlanDetails) -> list[Line]:
-    plan = details.plan
-    staged = ", ".join(change_text(change) for change in plan.changes)
-    lines: list[Line] = [((f"staged: {staged}", "head"),)]
-    lines += [(line,) for line in plan_head(plan, details.cost)[1:]]
-    lines += [((f"! {warning}", "warn"),) for warning in details.cost.warnings[:2]]
+def plan_lines(plan: Plan, planned: Cost) -> list[Line]:
+    """Describe a staged plan, its warnings, and the command that commits it."""
+    staged = ", ".join(show(change_text(change)) for change in plan.changes)
     if plan.problem:
-        lines.append(((f"this plan cannot be committed: {plan.problem}", "bad"),))
-    else:
-        lines.append(((suggest("$ kvctl cluster commit {}", plan.id), "accent"),))
-    return lines
-
-
-def strip_lines(ring: Ring, planned: Cost, width: int) -> list[Line]:
-    """Show the first owners now and after the plan, with a mark where a replica moves."""
-    names = list(dict.fromkeys((*(member.id for member in ring.members), *planned.after)))
-    takers = {(t.partition, t.giver): t.taker for t in planned.transfers if t.taker is not None}
-    moving = {transfer.partition for transfer in planned.transfers}
-    before = after = marks = ""
-    for part in cells.parts(ring.q, width - cells.LABEL):
-        first = ring.owner_ids(part[0])[0]
-        before += cells.letter(names.index(first))
-        after += cells.letter(names.index(takers.get((part[0], first), first)))
-        marks += " " if moving.isdisjoint(part) else "^"
-    legend = [f"{cells.letter(i)} {show(name)}  " for i, name in enumerate(names[:12])]
+        problem = f"this plan cannot be committed: {plan.problem}"
+        return [((f"staged: {staged}", "head"),), ((problem, "bad"),)]
+    _, share, amount, quorums, *_ = plan_head(plan, planned)
     return [
-        (("before  ", "dim"), before),
-        (("after   ", "dim"), after),
-        (("moves   ", "dim"), (marks, "warn")),
-        (" " * 8, *legend),
+        ((f"staged: {staged}  ", "head"), (share, "bright")),
+        (amount,),
+        (quorums,),
+        *(((f"! {warning}", "warn"),) for warning in planned.warnings[:2]),
+        ((suggest("$ kvctl cluster commit {}", plan.id), "accent"), ("  C runs it", "dim")),
     ]
 
 
-# ---- the nodes ---------------------------------------------------------------------------------
+def share_done(view: ClusterView) -> float | None:
+    """How much of the last change is done; None if none was seen."""
+    if view.reshaping is None or view.ring is None:
+        return None
+    if view.reshaping.until_ms is not None:
+        return 1.0
+    pending = Counter(move.taker for move in transfers(view.ring) if move.taker)
+    for row in view.rows:  # a node has a partition some seconds before the ring says so
+        report = row.current
+        if report is not None and report.moves is not None and report.epoch == view.ring.epoch:
+            pending[row.id] = report.moves.partitions_left
+    total = sum(move.taker is not None for move in transfers(view.reshaping.ring))
+    return min(0.99, max(0.0, 1 - pending.total() / max(1, total)))
 
 
-def member_row(row: NodeRow, details: PlanDetails | None) -> table.Row:
-    """Return the table row of a member: its replicas before and after, and its transfers."""
-    member = row.current.member if row.current is not None else "-"
-    return table.Row(
-        row.id,
-        (
-            show(row.id),
-            (member, "plain" if member == "normal" else "warn"),
-            *_planned(row.id, details),
-            *_transfers(row),
-        ),
-    )
+def moving_lines(view: ClusterView, now_ms: int) -> list[Line]:
+    """Say how far the last change is, with its rate and the time left; or how long it took."""
+    last, done = view.reshaping, share_done(view)
+    if last is None or done is None or view.ring is None:
+        return []
+    if last.until_ms is not None:
+        ago = span(max(0, now_ms - last.until_ms))
+        took = f", after {span(last.until_ms - last.since_ms + 500)}" if last.since_ms else ""
+        return [((f"The last change ended {ago} ago{took}.", "good"),)]
+    share: Line = ((share_text(last.ring, tuple(transfers(last.ring))), "bright"),)
+    if len(view.sample.reports) != len(view.ring.members):
+        return [share, (("no node answers: how far it is, is not known", "warn"),)]
+    way = progress(cluster_report(view.ring, view.sample))
+    left = "" if way.bytes_left is None else f", {size(way.bytes_left)} left"
+    time = "" if way.left_ms is None else f", about {span(way.left_ms + 999)} to go"
+    figures = f" {done:.0%} at {size(round(way.bytes_per_s))}/s{left}{time}"
+    waits = [((f"{show(node)} waits: {show(why)}", "warn"),) for node, why in way.waiting.items()]
+    return [share, ((bar(done, BAR), "good"), figures), *waits]
 
 
-def _transfers(row: NodeRow) -> tuple[Cell, ...]:
-    """What a node still has to take: partitions, progress, bytes, rate, time, obstacle."""
-    moves = row.current.moves if row.current is not None else None
-    if moves is None:
-        return ("",) * 6
-    rate = f"{size(round(moves.bytes_per_s))}/s" if moves.bytes_per_s else ""
-    waiting: Cell = (moves.waiting, "warn") if moves.waiting else ""
-    if not moves.partitions_left:
-        return ("", "", "", "", "", waiting)
-    done = moves.partitions_taken / (moves.partitions_left + moves.partitions_taken)
-    return (
-        (count(moves.partitions_left), "warn"),
-        bar(done, 8),
-        size(moves.bytes_left),
-        rate,
-        span(moves.left_ms) if moves.left_ms is not None else "",
-        waiting,
-    )
+# ---- nodes and racks ---------------------------------------------------------------------------
 
 
-def new_row(node: str, details: PlanDetails) -> table.Row:
-    """Return the table row of a node that waits outside."""
-    return table.Row(node, (show(node), ("outside", "warn"), *_planned(node, details), *("",) * 6))
+def member_rows(
+    view: ClusterView, ring: Ring, outside: Sequence[Member], *, colour: bool
+) -> list[table.Row]:
+    """A row for each node: its copies before and after the moves of this ring."""
+    members = {member.id: member for member in (*ring.members, *outside)}
+    before, after = replicas(ring), replicas(settled(ring))
+    names, rows = cells.name_cells(list(members), colour=colour), []
+    for node, member in members.items():
+        row, gain = view.row(node), after.get(node, 0) - before.get(node, 0)
+        report = row.current if row is not None else None
+        state = "outside" if row is None else report.member if report is not None else "-"
+        left = report.moves.partitions_left if report is not None and report.moves else 0
+        figures: tuple[Cell, ...] = (
+            (state, "plain" if state == "normal" else "warn"),
+            count(before.get(node)),
+            count(after.get(node)),
+            (f"{gain:+,}", "bright") if gain else "",
+            (count(left), "warn") if left else "",
+        )
+        rows.append(table.Row(node, (names[node], show(member.rack), *figures)))
+    return rows
 
 
-def _planned(node: str, details: PlanDetails | None) -> tuple[Cell, Cell, Cell, Cell]:
-    """How many replicas a node has before and after the plan, and how many it takes and gives."""
-    if details is None:
-        return ("-", "-", "", "")
-    planned = details.cost
-    before, after = planned.before.get(NodeId(node)), planned.after.get(NodeId(node))
-    takes = sum(transfer.taker == node for transfer in planned.transfers)
-    gives = sum(transfer.giver == node for transfer in planned.transfers)
-    return (
-        count(before),
-        (count(after), "plain" if before == after else "accent"),
-        (f"+{takes}", "good") if takes else "",
-        (f"-{gives}", "warn") if gives else "",
-    )
+def rack_line(loss: RackLoss) -> Line:
+    """Say what the loss of one rack would cost."""
+    if not loss.without_quorum:
+        return (f"{loss.name}: ", ("every quorum holds", "good"))
+    return (f"{loss.name}: ", (f"{loss.without_quorum:,} quorums lost", "bad"))

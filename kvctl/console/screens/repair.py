@@ -157,9 +157,9 @@ class Repair(Page):
         """Show this view of the repair."""
         self.query_one("#progress", Text).show([progress_line(view, self.size.width)])
         if self.drawn:
-            rows = [trace_row(seen) for seen in reversed(view.traces)]
-            last = [trace_row(seen, LAST) for seen in view.traces[-1:]]
-            self.query_one("#traces", KeyTable).show([*last, *rows] if len(rows) > 1 else last)
+            newest_first = enumerate(reversed(view.traces))
+            rows = [trace_row(seen, "" if at else LAST) for at, seen in newest_first]
+            self.query_one("#traces", KeyTable).show(rows)
             self._show_trees()
         else:
             self._show_counters(view)
@@ -179,7 +179,9 @@ class Repair(Page):
         trace, paths = seen.trace, paths_of(seen.trace)
         at = self._path % len(paths)
         which = f"  path {at + 1} of {len(paths)}" if len(paths) > 1 else ""
-        title = f"Hash trees of partition {trace.partition}, {clock(trace.ended_ms)}"
+        end = "given up" if trace.problem else "repaired" if trace.keys_repaired else "compared"
+        ago = span(max(0, self.board.now_ms() - trace.ended_ms))
+        title = f"Hash trees of partition {trace.partition} as they were: {end} {ago} ago"
         trees.entitle(title, f"● differs  ○ equal{which}")
         trees.show(exchange_lines(seen, paths[at], self._step, *trees.size))
 
@@ -357,7 +359,7 @@ def trace_row(seen: SeenTrace, key: str = "") -> table.Row:
     return table.Row(
         key or trace_key(seen),
         (
-            (key, "accent") if key else clock(trace.ended_ms),
+            clock(trace.ended_ms),
             str(trace.partition),
             f"{show(trace.node)} > {show(trace.peer)}",
             count(trace.nodes_compared),

@@ -1,13 +1,13 @@
 """Ring: a circle with the nodes and the way of a key, or every partition as a cell.
 
 Promises: a key is marked while it is typed; each cell shows the figures of one partition; a
-legend explains letters and marks. Never:
+legend explains colours and marks. Never:
 hides a partition without a quorum: it has a mark, and the title counts it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import ClassVar
 
@@ -45,6 +45,7 @@ from kvnode.protocol.requests import Plan
 from kvnode.protocol.ring import SLOTS, Ring, partition_of
 
 MARKS = "ABC3 owners A, B and C; 3 are live   · one failure away   ! no quorum"
+BLOCK_MARKS = "a block for each owner   · it is out of reach   ××× no quorum"
 FRAME = 2
 """Lines of a frame, and its width."""
 PADDING = 2
@@ -57,7 +58,7 @@ ABOUT = 4
 PLAN_S = 3.0
 READING = (
     "The hash of a key is a place on this ring. The ring is cut into {q} partitions, and each has {n} "
-    "owners that keep its keys."
+    "owners. They come from a table, and are not the next nodes clockwise."
 )
 INVITE: Line = (
     *(("/  ", "head"), "type a key   "),
@@ -172,17 +173,18 @@ class RingScreen(Page):
         self.query_one("#way-line", Text).show([(" ", *line)])
 
     def _show_grid(self, view: ClusterView) -> None:
-        grid, ring = self.query_one(Cells), view.ring
+        grid, ring, colour = self.query_one(Cells), view.ring, not self.app.no_color
         if ring is None:
             grid.show(())
         else:
-            grid.show(tuple(cell_of(view, ring, each, self._only) for each in range(ring.q)))
+            tones = cells.colours([row.id for row in view.rows]) if colour else {}
+            grid.show(tuple(cell_of(view, ring, p, self._only, tones) for p in range(ring.q)))
             grid.border_subtitle = grid.seen + self._caption(view, ring)
         about = self.query_one("#about", Text)
-        if self._share_out(grid):
-            about.show(preview_lines(view, grid.cursor, self.size.width - 4))
-        else:
-            about.show(about_lines(view, grid.cursor, self.size.width - 4))
+        lines = preview_lines if self._share_out(grid) else about_lines
+        marks: Line = ((BLOCK_MARKS if colour else MARKS, "dim"),)
+        legend = cells.legend(view, self.size.width - 4, colour=colour)
+        about.show([*lines(view, grid.cursor), legend, marks])
 
     def _cursor(self, ring: Ring) -> int:
         return self.query_one(Cells).cursor % ring.q
@@ -319,42 +321,47 @@ def panel_lines(scene: RingScene, width: int) -> list[Line]:
     return [*lines, *legend_lines(scene)]
 
 
-def cell_of(view: ClusterView, ring: Ring, partition: int, only: str = "") -> PartitionCell:
-    """Return a cell such as `A3`, `B2·` or `C1!`; `A?` if no node answers."""
+def cell_of(
+    view: ClusterView, ring: Ring, partition: int, only: str, tones: Mapping[str, str]
+) -> PartitionCell:
+    """Return a block for each owner, in its tone. Without `tones` it is a cell such as `A3`, `B2·` or
+    `C1!`; `A?` if no node answers.
+    """
     owners = ring.owners[partition]
     letters = "".join(map(cells.letter, owners))
     if not view.quorums.live:
-        return PartitionCell(letters, "?", "dim")
+        return PartitionCell(letters, "?", "dim", (("?", "dim"),) * len(owners) * bool(tones))
     if only and not any(only in ring.members[owner].id for owner in owners):
         return PartitionCell("", "", "dim")
     live, need = view.quorums.live[partition], view.quorums.need[partition]
+    if tones:
+        rows = (view.rows[owner] for owner in owners)
+        blocks = [("▇", tones[r.id]) if r.fresh or r.state == "up" else ("·", "dim") for r in rows]
+        lost = [("×", "ground on red")] * len(owners)
+        return PartitionCell("", "", "plain", tuple(lost if live < need else blocks))
     mark = "!" if live < need else "·" if live == need else ""
     return PartitionCell(letters, f"{min(live, 9)}{mark}", cells.tone(live, need, len(owners)))
 
 
-def about_lines(view: ClusterView, partition: int, width: int) -> list[Line]:
-    """Describe the selected partition in two lines, followed by the legend."""
+def about_lines(view: ClusterView, partition: int) -> list[Line]:
+    """Describe the selected partition in two lines."""
     if view.ring is None:
         return [(("the ring is not known yet", "dim"),)]
     return [
         _owners_line(view, view.ring, partition),
         cells.quorum_line(view, partition),
-        cells.legend(view, width),
-        ((MARKS, "dim"),),
     ]
 
 
-def preview_lines(view: ClusterView, partition: int, width: int) -> list[Line]:
+def preview_lines(view: ClusterView, partition: int) -> list[Line]:
     """Describe the selected partition with a line for each owner."""
     if view.ring is None:
-        return about_lines(view, partition, width)
+        return about_lines(view, partition)
     return [
         (*_slots(view.ring, partition), *cells.quorum_line(view, partition)),
         (),
         *owner_lines(view, view.ring, partition),
         (),
-        cells.legend(view, width),
-        ((MARKS, "dim"),),
     ]
 
 
@@ -372,8 +379,7 @@ def _owners_line(view: ClusterView, ring: Ring, partition: int) -> Line:
         row = view.rows[owner]
         state = row.shown_state
         line += [
-            (cells.letter(owner), "head"),
-            f" {show(row.id)} ",
+            f"{show(row.id)} ",
             (state, "good" if state == "up" else "bad"),
             f" side {row.side}   " if row.side is not None else "   ",
         ]

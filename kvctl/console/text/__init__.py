@@ -4,9 +4,11 @@ status.py     the two status lines at the top of every page
 events.py     events, with similar ones folded into one line
 facts.py      one node in words
 matrix.py     how each node sees every other node
-cells.py      the ring as a line of cells
+cells.py      the colour and the letter of a node, and a quorum in words
 ringscene.py  what the drawn ring shows: its nodes, the way of a key, the moves
 ringpicture.py  that scene as a circle, on a `canvas.py` of half-blocks and braille
+bands.py      circular bands, and which partition an arc shows
+change.py     the ring before and after a change of members
 exchanges.py  the bar of the repair, and one exchange with its caption
 help.py       the keys of a page, and what its words mean, from `words.py`
 figures.py    numbers, sizes and times in the form people read

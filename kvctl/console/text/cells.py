@@ -1,42 +1,48 @@
-"""The ring as a line of cells: first owners, live replicas, legend. Pure functions.
+"""How nodes and partitions look on every screen: colours, letters, quorums. Pure functions.
 
-Promises: a cell that stands for several partitions shows the worst of them. Never: gives two
-members the same letter while there are letters left.
+Promises: a node has one colour, whoever joins or leaves. Never: shows its letter while there is
+colour; gives two members the same letter while there are letters left.
 """
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping, Sequence
 from string import ascii_lowercase, ascii_uppercase, digits
 
 from kvctl.console.model.view import ClusterView
-from kvctl.console.widgets.tones import Cell, Line, joined
+from kvctl.console.widgets.tones import COLOURS, Cell, Line
+from kvctl.output import show
 
 LETTERS = ascii_uppercase + ascii_lowercase + digits
 OTHER = "·"
-LABEL = 8
-"""The width of the name before a line of cells. It is the same on all screens, so that the same ring
-has the same cells.
-"""
+
+
+def colours(nodes: Sequence[str]) -> dict[str, str]:
+    """Node -> its colour. Numbered names decide it, so that it stays when another node leaves. With
+    more nodes than colours, none has one.
+    """
+    if len(nodes) > len(COLOURS):
+        return dict.fromkeys(nodes, "plain")
+    numbers = [re.search(r"[0-9]{1,9}$", node) for node in nodes]
+    places = [(int(number[0]) - 1) % len(COLOURS) for number in numbers if number]
+    if len(set(places)) < len(nodes):
+        return dict(zip(nodes, COLOURS, strict=False))
+    return {node: COLOURS[place] for node, place in zip(nodes, places, strict=True)}
+
+
+def name_cells(nodes: Sequence[str], *, colour: bool) -> Mapping[str, Cell]:
+    """Node -> its name for a table, with the colour or the letter that it has in the pictures."""
+    if len(nodes) > len(COLOURS):
+        return {node: show(node) for node in nodes}
+    if not colour:
+        return {node: f"{show(node)} {letter(i)}" for i, node in enumerate(nodes)}
+    return {node: (f"{show(node)} ▇▇", tone) for node, tone in colours(nodes).items()}
 
 
 def letter(index: int) -> str:
     """Return the letter of a member."""
     return LETTERS[index] if 0 <= index < len(LETTERS) else OTHER
-
-
-def parts(q: int, width: int) -> list[range]:
-    """Divide `q` partitions into at most `width` cells."""
-    cells = min(q, max(1, width))
-    return [range(c * q // cells, (c + 1) * q // cells) for c in range(cells)]
-
-
-def scale(view: ClusterView, width: int) -> str:
-    """Say for how many partitions a cell stands on a page of this width."""
-    if view.ring is None:
-        return ""
-    sizes = sorted({len(part) for part in parts(view.ring.q, width - LABEL)})
-    text = " or ".join(map(str, sizes))
-    return f"each cell stands for {text} partition{'' if text == '1' else 's'}"
 
 
 def tone(have: int, need: int, of: int) -> str:
@@ -62,41 +68,17 @@ def quorum_line(view: ClusterView, partition: int) -> Line:
     return (text, (word, tone(live, need, len(owners))))
 
 
-def owners_line(view: ClusterView, width: int) -> Line:
-    """Show the first owner of each cell. Owners that are down have another tone."""
-    assert view.ring is not None
-    down = {i for i, row in enumerate(view.rows) if not row.fresh or row.state == "down"}
+def legend(view: ClusterView, width: int, *, colour: bool) -> Line:
+    """Explain which colour or letter is which node."""
     spans: list[Cell] = []
-    for part in parts(view.ring.q, width):
-        first = view.ring.owners[part[0]][0]
-        spans.append((letter(first), "bad" if first in down else "plain"))
-    return joined(spans)
-
-
-def live_line(view: ClusterView, width: int) -> Line:
-    """Show how many owners of each cell are live."""
-    assert view.ring is not None
-    live, need = view.quorums.live, view.quorums.need
-    if not live:
-        return (("?" * len(parts(view.ring.q, width)), "dim"),)
-    spans: list[Cell] = []
-    for part in parts(view.ring.q, width):
-        worst = min(part, key=lambda partition: live[partition] - need[partition])
-        kind = tone(live[worst], need[worst], len(view.ring.owners[worst]))
-        spans.append((str(min(live[worst], 9)), kind))
-    return joined(spans)
-
-
-def legend(view: ClusterView, width: int) -> Line:
-    """Explain which letter is which node."""
-    spans: list[Cell] = []
-    used = 0
+    used, tones = 0, colours([row.id for row in view.rows])
     for i, row in enumerate(view.rows):
         away = "" if row.shown_state == "up" else f" {row.shown_state}"
-        text = f"{letter(i)} {row.id}{away}  "
-        if used + len(text) > width - 4:
+        text = f" {show(row.id)}{away}  "
+        if used + len(text) > width - 5:
             spans.append((f"+{len(view.rows) - i}", "dim"))
             break
-        used += len(text)
+        used += len(text) + 1
+        spans.append(("▇", tones[row.id]) if colour else letter(i))
         spans.append((text, "bad" if "down" in away else "warn" if away else "plain"))
     return tuple(spans)

@@ -1,12 +1,13 @@
 """The ring, drawn as a circle with its nodes. Pure.
 
 Promises: slot 0 is at the top, and slots grow clockwise; each arc has the colour of the first owner of
-one of its partitions, always the same; every partition without a quorum has a dot; without colour,
-letters and shapes say the same. Never: gives the place of a node a meaning: it owns arcs all around.
+one of its partitions, always the same; the red share of the ring is the share without a quorum, and
+one arc at least; without colour, letters and shapes say the same.
+Never: gives the place of a node a meaning: it owns arcs all around.
 
     outside   the letters of the arcs, the mark of a key, a thin arc for each replica that moves
-    band      the arcs; dark where the first owner is out of reach
-    inside    the nodes, the way of a key, hints on their way, dots for lost quorums
+    band      the arcs; dark where the first owner is out of reach, thick and red without a quorum
+    inside    the nodes, the way of a key, hints on their way
 
 While the network is split, each side has a ring of its own, as that side sees it. Where there is
 room for one ring only, each node has the number of its side.
@@ -16,10 +17,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
+from kvctl.console.text.bands import band_pixels, marked_arcs
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.text.figures import count
 from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, RingScene, Stop
@@ -29,7 +30,7 @@ from kvctl.output import show
 from kvctl.render.merkle import counted
 from kvnode.protocol.ring import SLOTS, hash_slot, majority
 
-RADIUS_MIN = 7
+RADIUS_MIN, NAMES_RADIUS_MIN = 7, 11
 SIDE_CELLS_MIN = 24
 """The least width of the ring of one side."""
 MARGIN = 2
@@ -43,8 +44,6 @@ ARCS_A_NODE = 7
 cut the ring anew."""
 PHASES = 3
 """Frames after which hints on their way are at the same places again."""
-SAMPLES = (0.125, 0.375, 0.625, 0.875)
-"""Where a pixel is probed, in both directions, to find how much of it the band covers."""
 
 
 class RingStyle(NamedTuple):
@@ -54,6 +53,10 @@ class RingStyle(NamedTuple):
     height: int
     colour: bool = True
     phase: int = 0
+    shades: bool = True
+    """Whether the terminal has shades of a colour, with which edges are smoothed."""
+    bare: bool = False
+    """Whether a table beside the ring names the nodes, so that a small ring need not."""
 
 
 class Circle(NamedTuple):
@@ -95,8 +98,9 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
     for circle in circles:
         cards = len(circles) == 1 and circle.x - circle.radius - MARGIN >= CARD
         way = scene.way(circle.reach)
-        _band(canvas, scene, circle, colour=style.colour)
-        _lost_quorums(canvas, scene, circle, by_side=len(circles) > 1)
+        _band(canvas, scene, circle, style, _lost(scene, circle, by_side=len(circles) > 1))
+        if circle.radius < NAMES_RADIUS_MIN and style.bare:
+            continue
         _hints(canvas, scene, circle, style.phase)
         if cards:  # first, so that they do not cover the name of the key
             _cards(canvas, scene, circle, way)
@@ -119,7 +123,8 @@ def arcs_of(scene: RingScene, radius: int) -> int:
 def scale_text(scene: RingScene, style: RingStyle) -> str:
     """Say what an arc stands for."""
     each = scene.ring.q // arcs_of(scene, _circles(scene, style)[0].radius)
-    return f"an arc is {each} partition{'s' * (each > 1)} of {scene.ring.q}"
+    text = f"an arc is {counted(each, 'partition')} of {scene.ring.q}"
+    return text if len(text) + 2 <= style.width else f"arc: {counted(each, 'partition')}"
 
 
 def flowing(scene: RingScene) -> bool:
@@ -149,51 +154,46 @@ def _circles(scene: RingScene, style: RingStyle) -> list[Circle]:
     ]
 
 
-@lru_cache(maxsize=16)
-def _band_pixels(inner: float, outer: float, arcs: int) -> list[tuple[int, int, int, float]]:
-    """The pixels between two radii: place, arc, and how much of the pixel is covered."""
-    found = []
-    span = range(-math.ceil(outer), math.ceil(outer))
-    for x in span:
-        for y in span:
-            if inner - 1 < math.hypot(x + 0.5, y + 0.5) < outer + 1:
-                hits = sum(
-                    inner <= math.hypot(x + i, y + j) < outer for i in SAMPLES for j in SAMPLES
-                )
-                turn = math.atan2(x + 0.5, -y - 0.5) / math.tau % 1
-                found.append((x, y, int(turn * arcs), hits / len(SAMPLES) ** 2))
-    return found
-
-
-def _band(canvas: Canvas, scene: RingScene, circle: Circle, *, colour: bool) -> None:
-    arcs = arcs_of(scene, circle.radius)
+def _band(
+    canvas: Canvas, scene: RingScene, circle: Circle, style: RingStyle, lost: Sequence[int]
+) -> None:
+    arcs, colour = arcs_of(scene, circle.radius), style.colour
     each = scene.ring.q // arcs
     shown = [arc * each + each // 4 for arc in range(arcs)]
-    if scene.partition is not None:
-        shown[scene.partition // each] = scene.partition
     if scene.large:  # a node has few partitions, and each of them counts
         own = scene.index[scene.selected]
         for partition, owners in enumerate(scene.ring.owners):
             if own in owners and scene.ring.owners[shown[partition // each]][0] != own:
                 shown[partition // each] = partition
+    red = set(marked_arcs(lost, scene.ring.q, arcs))
+    if scene.partition is not None:
+        shown[scene.partition // each] = scene.partition
+        (red.add if scene.partition in lost else red.discard)(scene.partition // each)
     looks = [_look(scene, circle, partition, colour=colour) for partition in shown]
-    for x, y, arc, cover in _band_pixels(circle.inner, circle.radius, arcs):
+    smooth = colour and style.shades
+    for x, y, arc, cover in band_pixels(circle.inner, circle.radius, arcs):
         tone, percent = looks[arc]
         if not colour and percent < 50:
             if cover > 0.5 and (percent > 30 or (x + y) % 2):
                 canvas.dot((circle.x + x + 0.5, circle.y + y + 0.5), "dim")
-        elif cover > (0.2 if colour else 0.5):
-            edge = 1 if cover > 0.7 or not colour else 0.65 if cover > 0.45 else 0.3
+        elif cover > (0.2 if smooth else 0.5):
+            edge = 1 if cover > 0.7 or not smooth else 0.65 if cover > 0.45 else 0.3
+            edge *= 0.6 if red and smooth and percent == 100 else 1
             canvas.pixels[circle.x + x, circle.y + y] = f"{tone}/{round(percent * edge)}"
+    for x, y, arc, cover in band_pixels(circle.inner - 1, circle.radius + 1, arcs) if red else ():
+        if arc in red and cover > 0.5:
+            canvas.pixels[circle.x + x, circle.y + y] = "red"
     for arc, partition in enumerate(shown):
         taker = scene.takers.get(partition)
-        for i in range(8 if taker else 0):
+        # One copy of the partition moves, and so the thin arc has that share of its length.
+        for i in range(round(8 / scene.ring.n) if taker else 0):
             for radius in (circle.radius + 1.2, circle.radius + 1.7):
                 canvas.dot(circle.at((arc + i / 8) / arcs, radius), scene.colour(taker or ""))
-        if not colour and not scene.large and not taker and arc % (arcs // 32 or 1) == 0:
+        if not colour and (arc in red or not (scene.large or taker or arc % (arcs // 32 or 1))):
             first = scene.ring.owner_ids(partition)[0]
             at = circle.at((arc + 0.5) / arcs, circle.radius + 1.4)
-            canvas.label(at, scene.letter(first), "plain" if first in circle.reach else "dim")
+            tone = "bad" if arc in red else "plain" if first in circle.reach else "dim"
+            canvas.label(at, "!" if arc in red else scene.letter(first), tone)
 
 
 def _look(scene: RingScene, circle: Circle, partition: int, *, colour: bool) -> tuple[str, int]:
@@ -211,20 +211,16 @@ def _look(scene: RingScene, circle: Circle, partition: int, *, colour: bool) -> 
     return scene.colour(node) if colour else "plain", percent
 
 
-def _lost_quorums(canvas: Canvas, scene: RingScene, circle: Circle, *, by_side: bool) -> None:
-    lost = scene.view.quorums.lost_partitions
-    if by_side:
-        reach = {scene.index[node] for node in circle.reach}
-        lost = [
-            partition
-            for partition, owners in enumerate(scene.ring.owners)
-            if len(reach.intersection(owners)) < majority(len(owners))
-        ]
-    dots = math.ceil(2 * math.tau * circle.inner / scene.ring.q)
-    for partition in lost:
-        for i in range(dots):
-            turn = (partition + (i + 0.5) / dots) / scene.ring.q
-            canvas.dot(circle.at(turn, circle.inner - 1.6), "red")
+def _lost(scene: RingScene, circle: Circle, *, by_side: bool) -> Sequence[int]:
+    """The partitions without a quorum: anywhere, or on the side of this ring."""
+    if not by_side:
+        return scene.view.quorums.lost_partitions
+    reach = {scene.index[node] for node in circle.reach}
+    return [
+        partition
+        for partition, owners in enumerate(scene.ring.owners)
+        if len(reach.intersection(owners)) < majority(len(owners))
+    ]
 
 
 def _hints(canvas: Canvas, scene: RingScene, circle: Circle, phase: int) -> None:
@@ -308,7 +304,7 @@ def _side_numbers(canvas: Canvas, scene: RingScene, circle: Circle) -> None:
         row = scene.rows.get(node)
         if row is not None and row.side is not None:
             text = f"side {row.side}" if len(circle.nodes) < circle.inner * 0.6 else str(row.side)
-            canvas.label(circle.place_of(node), text, "warn" if row.side % 2 else "accent", -1)
+            canvas.label(circle.place_of(node), text, "bright", -1)
 
 
 def _cards(canvas: Canvas, scene: RingScene, circle: Circle, way: Sequence[Stop]) -> None:
@@ -343,7 +339,7 @@ def _card(scene: RingScene, node: str, stop: Stop | None) -> list[list[tuple[str
             [("◆ " + _short(words, CARD - 3), "dim" if stop.role == FALLBACK else "bright")]
         )
     if row is not None and row.side is not None:
-        lines.append([(f"  side {row.side}", "warn")])
+        lines.append([(f"  side {row.side}", "bright")])
     if scene.hints(node):
         lines.append(
             [(f"{scene.hints(node):>{min(CARD - 1, len(scene.hints(node)) + 2)}}", "warn")]
@@ -362,14 +358,15 @@ def _sides(canvas: Canvas, scene: RingScene, circles: Sequence[Circle]) -> None:
     width = canvas.width // len(circles)
     for i, (circle, side) in enumerate(zip(circles, scene.view.quorums.sides, strict=True)):
         foot = (circle.x, circle.y + circle.radius + MARGIN + 1)
-        served = f"quorum for {side.served} of {scene.ring.q}"
+        lost = scene.ring.q - side.served
+        served = f"no quorum: {lost} of {scene.ring.q}" if lost else "a quorum everywhere"
         hints = sum(scene.rows[node].point.hints for node in side.nodes)
         names = ",".join(map(show, side.nodes))
-        canvas.label(foot, _short(f"side {i + 1}: {names}", width - 2), "head")
-        canvas.label(foot, served, "plain" if side.served == scene.ring.q else "warn", 1)
+        canvas.label(foot, _short(f"side {i + 1}: {names}", width - 2), "bright")
+        canvas.label(foot, served, "bad" if lost else "good", 1)
         canvas.label(foot, f"keeps {counted(hints, 'hint')}" if hints else "", "dim", 2)
         for row in range(canvas.height if i else 0):
-            canvas.text(i * width, row, "╲╱"[row % 2], "red")
+            canvas.text(i * width, row, "╲╱"[row % 2], "dim")
 
 
 def _short(text: str, width: int) -> str:

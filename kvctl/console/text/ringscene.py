@@ -6,7 +6,6 @@ anything is drawn: that is `ringpicture.py`.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 from functools import cached_property
 from typing import NamedTuple
@@ -92,12 +91,7 @@ class RingScene:
 
     @cached_property
     def _colours(self) -> dict[str, str]:
-        """Node -> its colour. Numbered names decide it, so that it stays when another node leaves."""
-        numbers = [re.search(r"[0-9]{1,9}$", node) for node in self.nodes]
-        places = [(int(number[0]) - 1) % DOZEN for number in numbers if number]
-        if len(set(places)) < len(self.nodes):
-            return dict(zip(self.nodes, COLOURS, strict=False))
-        return {node: COLOURS[place] for node, place in zip(self.nodes, places, strict=True)}
+        return cells.colours(self.nodes)
 
     def colour(self, node: str) -> str:
         """The tone of a node."""
@@ -205,11 +199,12 @@ def title_of(scene: RingScene) -> str:
     parts = [f"{show(scene.selected)} against the rest" if scene.selected else "Ring"]
     if scene.view.quorums.split:
         parts.append(f"{len(scene.view.quorums.sides)} sides")
-    if scene.takers:
-        verb = "to move:" if scene.staged else "moving"
-        parts.append(f"{verb} {count(len(scene.takers))} partitions")
     if scene.view.quorums.lost:
         parts.append(f"{count(scene.view.quorums.lost)} without a quorum")
+    if scene.takers:
+        verb = "to move:" if scene.staged else "moving"
+        copies = sum(map(len, scene.ring.owners))
+        parts.append(f"{verb} {count(len(scene.takers))} of {count(copies)} copies")
     return " · ".join(parts)
 
 
@@ -226,7 +221,7 @@ def legend_lines(scene: RingScene) -> list[Line]:
     if len(scene.live) < len(scene.rows) or view.quorums.split:
         marks.append(("░░", "faint", "that node is out of reach"))
     if view.quorums.lost or view.quorums.split:
-        marks.append(("⠒⠒", "red", "inside: no quorum"))
+        marks.insert(0, ("██", "red", "thick: no quorum here"))
     if scene.takers:
         marks.append(
             ("⠶⠶", scene.colour(next(iter(scene.takers.values()))), "outside: a copy moves")

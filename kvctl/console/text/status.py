@@ -101,8 +101,8 @@ def _members(view: ClusterView, ring: Ring) -> list[Part]:
 def _console(state: State, view: ClusterView, now_ms: int) -> list[Part]:
     """The state of the console, the time, and the age of the data."""
     parts: list[Part] = []
-    if state.readonly:
-        parts.append(Part(1, ("READ-ONLY  ", "warn")))
+    if state.readonly and state.position is None:  # READ-ONLY would be said of the cluster
+        parts.append(Part(1, ("VIEW ONLY  ", "warn")))
     if state.recording:
         parts.append(Part(3, (f"REC {age(now_ms - state.since_ms)}  ", "bad")))
     if state.position is not None:

@@ -17,22 +17,22 @@ COMMON = {
     "HINTS": "writes that a node keeps for owners that are out of reach.",
     "FOR IT": "writes that other nodes keep for this one.",
     "P99": "99 of 100 requests were faster. It covers the last second.",
-    "ERR/S": "requests that failed, per second.",
+    "ERR/S": "requests that failed, per second: mostly reads that reach too few copies.",
     "SEEN": "how many of the other nodes see it up: 2/4.",
     "PHI": "the suspicion level. From 8 on a node is suspected.",
     "KEYS": "how many keys the node has copies of.",
-    "LOAD": "the size of their values.",
+    "DATA": "the size of their values.",
     "CPU": "how much of one core the process uses. Known for nodes on this machine.",
     "OWNS": "the share of all partitions of which it has a copy.",
     "CLIENTS": "connections of Redis and memcached clients.",
     "COMMANDS/S": "what these clients ask, per second.",
     "FAULT": "what was broken on purpose. Screen 6 has the details.",
     "PART": "the number of the partition.",
-    "owner": "the letter of the first owner of each partition.",
-    "live": "how many owners of each partition can be reached.",
+    "arc": "a few partitions, in the colour of the first owner of one of them. It is dark while "
+    "that node is out of reach, and thick and red without a quorum.",
     "exchange": "two owners compare a partition and send each other what is missing.",
 }
-NODE = ("ST", "SIDE", "HINTS", "P99", "SEEN", "KEYS", "LOAD", "FAULT")
+NODE = ("ST", "SIDE", "HINTS", "P99", "SEEN", "KEYS", "DATA", "FAULT")
 
 
 def _of(*names: str, **others: str) -> dict[str, str]:
@@ -40,14 +40,12 @@ def _of(*names: str, **others: str) -> dict[str, str]:
 
 
 WORDS: Mapping[str, Mapping[str, str]] = {
-    "overview": _of("quorum", "owner", "live", *NODE),
-    "ring": _of("quorum", "owner", "live")
+    "overview": _of("quorum", "arc", *NODE),
+    "ring": _of("quorum", "arc")
     | {
-        "arc": "a few partitions, in the colour of the first owner of one of them.",
         "fallback": "a node that keeps a write as a hint while an owner is out of reach.",
         "to come": "hints that other nodes keep for this one.",
-    }
-    | {"ABC2·": "owners A, B and C, 2 of them live. · is one failure away, ! has no quorum."},
+    },
     "nodes": _of(*NODE, "FOR IT", "ERR/S", "PHI", "CPU", "OWNS", "CLIENTS", "COMMANDS/S"),
     "hints": {
         "HOLDER": "the node that keeps the hints.",
@@ -91,9 +89,10 @@ WORDS: Mapping[str, Mapping[str, str]] = {
     },
     "plan": {
         "BEFORE": "how many partitions a node has copies of now, and AFTER, once the plan is done.",
-        "TAKES": "partitions that it would get, and GIVES, those it would hand over.",
+        "MOVES": "how many more it has then, or fewer.",
         "TO TAKE": "partitions that are still on their way to it.",
-        "WAITS FOR": "what holds its transfers up.",
+        "RACK": "nodes that may fail together. It is set when a node starts.",
+        "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
     },
     "node": _of("HINTS", "P99", "PHI", "exchange")
     | {"avoids": "the nodes for which it does not wait at present."},

@@ -18,10 +18,10 @@ FRAME_MS = 250
 class RingDrawing(Text):
     """The drawn ring."""
 
-    def __init__(self, clock: Callable[[], int], id: str) -> None:
-        """`clock` gives the time in milliseconds by which hints move."""
+    def __init__(self, clock: Callable[[], int], id: str, *, bare: bool = False) -> None:
+        """`clock` gives the time in milliseconds by which hints move. `bare`: see `RingStyle`."""
         super().__init__(id=id, classes="frame")
-        self._clock = clock
+        self._clock, self._bare = clock, bare
         self._scene: RingScene | None = None
         self._style: RingStyle | None = None
         self._due = False
@@ -52,10 +52,18 @@ class RingDrawing(Text):
     def _paint(self, scene: RingScene) -> None:
         moving = flowing(scene)
         phase = self._clock() // FRAME_MS if moving else 0
-        style = RingStyle(*self.size, colour=not self.app.no_color, phase=phase)
+        style = RingStyle(
+            *self.size,
+            colour=not self.app.no_color,
+            phase=phase,
+            shades=not self.few_colours,
+            bare=self._bare,
+        )
         if style != self._style:
             self._style = style
             self.show(ring_lines(scene, style))
-            self.entitle(title_of(scene), scale_text(scene, style))
+            title = title_of(scene)
+            title = title if len(title) < style.width else title.removeprefix("Ring · ")
+            self.entitle(title, scale_text(scene, style))
         if moving:
             self._paint_soon()

@@ -3,8 +3,8 @@
 Promises: the cursor stays on its partition through every refresh; the mark says the same as the
 tone. Never: draws cells that are not on the screen.
 
-    A3    first owner A, 3 live owners         B2·  loses its quorum with one more failure       C1!  no quorum
-    ABC3  all owners, where there is room
+    ▇▇▇   its owners, in their colours         ▇·▇  one is out of reach        ×××  no quorum
+    ABC3  without colour: owners, and how many live     B2·  one failure from losing it     C1!  no quorum
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from kvctl.console.keymap import Key, bindings
-from kvctl.console.widgets.tones import Toned, fit
+from kvctl.console.widgets.tones import Span, Toned, fit
 
 GRID_KEYS = (
     Key(id="cell_left", keys="left", action="move(-1)", label="Left", about="previous partition"),
@@ -52,11 +52,13 @@ class PartitionCell(Struct, frozen=True, gc=False):
     """One letter for each owner. Only the first is shown where there is no room."""
     state: str
     tone: str
+    blocks: tuple[Span, ...] = ()
+    """One for each owner. They are shown in place of letters and state."""
 
 
-def _across(letters: int, width: int) -> int:
-    """How many partitions fit in a row with this many letters each: a multiple of 8 where possible."""
-    room = max(1, (width - LABEL) // (letters + STATE + 1))
+def _across(size: int, width: int) -> int:
+    """How many partitions of this width fit in a row: a multiple of 8 where possible."""
+    room = max(1, (width - LABEL) // (size + 1))
     return room // 8 * 8 if room >= 8 else room
 
 
@@ -85,7 +87,8 @@ class Cells(Toned, ScrollView, can_focus=True):
     def __init__(self, id: str | None = None) -> None:
         super().__init__(id=id)
         self._cells: tuple[PartitionCell, ...] = ()
-        self._letters = 1
+        self._wide = 1
+        """The width of a partition."""
         self.cursor = 0
         """The partition under the cursor."""
 
@@ -110,19 +113,20 @@ class Cells(Toned, ScrollView, can_focus=True):
     @property
     def across(self) -> int:
         """How many partitions are in a row."""
-        return _across(self._letters, self.scrollable_content_region.width)
+        return _across(self._wide, self.scrollable_content_region.width)
 
     @property
-    def _most_letters(self) -> int:
-        return max((len(cell.owners) for cell in self._cells), default=1)
+    def _widest(self) -> int:
+        return max((len(c.blocks) or len(c.owners) + STATE for c in self._cells), default=1)
 
     def rows_in(self, width: int) -> int:
         """Return how many rows there are in a grid of this width if all cells name all owners."""
-        return -(-len(self._cells) // _across(self._most_letters, width))
+        return -(-len(self._cells) // _across(self._widest, width))
 
     def _measure(self) -> None:
         region = self.scrollable_content_region
-        self._letters = self._most_letters if self.rows_in(region.width) <= region.height else 1
+        whole = self.rows_in(region.width) <= region.height or any(c.blocks for c in self._cells)
+        self._wide = self._widest if whole else 1 + STATE
         self.virtual_size = Size(self.size.width, -(-len(self._cells) // self.across))
 
     def on_resize(self) -> None:
@@ -143,16 +147,13 @@ class Cells(Toned, ScrollView, can_focus=True):
         if first >= len(self._cells):
             return Strip.blank(width)
         parts = [Segment(fit(str(first), LABEL - 1, right=True) + " ", self.tone("dim"))]
-        size = self._letters + STATE
         for at in range(first, min(first + across, len(self._cells))):
             cell = self._cells[at]
-            style = self.tone(cell.tone)
-            text = fit(cell.owners[: self._letters] + cell.state, size)
-            if at == self.cursor:
-                style = style + self.tone("cursor" if self.has_focus else "blur")
-                parts += [Segment(text, style), Segment("◂", self.tone("accent"))]
-            else:
-                parts.append(Segment(text + " ", style))
+            spans = cell.blocks or ((cell.owners[: self._wide - STATE] + cell.state, cell.tone),)
+            under = self.tone("cursor" if self.has_focus else "blur") if at == self.cursor else None
+            parts += [Segment(text, self.tone(tone) + under) for text, tone in spans]
+            gap = ("◂" if under else "").ljust(self._wide + 1 - sum(len(t) for t, _ in spans))
+            parts.append(Segment(gap, self.tone("bright")))
         return Strip(parts).adjust_cell_length(width)
 
     def render_line(self, y: int) -> Strip:
@@ -185,7 +186,7 @@ class Cells(Toned, ScrollView, can_focus=True):
         place = event.get_content_offset(self)
         if place is None or place.x < LABEL:
             return
-        column = (place.x - LABEL) // (self._letters + STATE + 1)
+        column = (place.x - LABEL) // (self._wide + 1)
         at = (place.y + round(self.scroll_offset.y)) * self.across + min(column, self.across - 1)
         if 0 <= at < len(self._cells):
             again = at == self.cursor and event.chain > 1

@@ -43,13 +43,13 @@ class KeyBar(Toned):
                 shown.setdefault(active.binding.action, active)
         ends = [shown.pop(action) for action in LAST if action in shown]
         right = [(self._called(a), a.binding.description, a.binding.key) for a in ends]
-        room = width - sum(cell_len(name) + cell_len(text) + 2 for name, text, _ in right)
+        room = width - sum(cell_len(name) + cell_len(text) + 3 for name, text, _ in right)
         parts: list[Segment] = []
         self._places = []
         at = 0
         for active in shown.values():
             name, text = self._called(active), _described(active)
-            if at + cell_len(name) + cell_len(text) + 2 > room:
+            if at + cell_len(name) + cell_len(text) + 3 > room:
                 break
             at = self._put(parts, at, name, text, active.binding.key)
         parts.append(Segment(" " * max(0, room - at)))
@@ -59,8 +59,8 @@ class KeyBar(Toned):
         return self.painted(Strip(parts).adjust_cell_length(width))
 
     def _put(self, parts: list[Segment], at: int, name: str, text: str, key: str) -> int:
-        size = cell_len(name) + cell_len(text) + 2
-        parts += [Segment(f"{name} ", self.tone("head")), Segment(f"{text} ", self.tone("plain"))]
+        size = cell_len(name) + cell_len(text) + 3
+        parts += [Segment(f" {name} ", self.tone("head")), Segment(f"{text} ", self.tone("plain"))]
         self._places.append((at, at + size, key))
         return at + size
 

@@ -251,6 +251,8 @@ class Plot(Toned):
 
     def _times(self, across: int) -> list[Segment]:
         seconds = max(1, (self._picture.until_ms - self._picture.since_ms) // 1000)
+        step = 30 if seconds > 270 else 10 if seconds > 55 else 1  # a cell has several seconds
+        seconds = round(seconds / step) * step
         left, middle = f"-{_ago(seconds)}", f"-{_ago(seconds // 2)}" * (seconds > 1)
         text = left + middle.rjust(across // 2 - len(left)) + "now".rjust(across - across // 2)
         return [

@@ -1,7 +1,7 @@
 """A short message over the page, at its lower right, for some seconds.
 
-Promises: it covers neither the names of the screens nor the keys; it takes at most `LINES_MAX` lines
-and half of a wide terminal. Never: takes the focus.
+Promises: it covers neither the names of the screens nor the keys; it takes one line if that is
+enough, and `LINES_MAX` at most. Never: takes the focus.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from textual.strip import Strip
 from kvctl.console.widgets.tones import Line, Toned, text_of, tone_of, width_of, wrapped
 
 LINES_MAX = 4
-WIDTH = 58
 BELOW = 2
 """The lines for the names of the screens and for the keys."""
 
@@ -31,7 +30,7 @@ class Toast(Toned):
             self.display = False
             self._said = ()
             return
-        room = max(1, min(WIDTH, width - 4))
+        room = max(1, width - 4)
         lines = wrapped(said, room)
         if len(lines) > LINES_MAX:
             lines = [

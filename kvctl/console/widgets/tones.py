@@ -19,6 +19,7 @@ from textual.color import Color
 from textual.strip import Strip
 from textual.widget import Widget
 
+from kvctl.console.themes import DARK_GREY, GREY, NODE_COLOURS, SIXTEEN
 from kvctl.output import escape
 
 Span: TypeAlias = tuple[str, str]
@@ -30,10 +31,7 @@ GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN = "good", "warn", "bad", "dim", "head"
 FAULT, ONE, TWO, THREE = "fault", "one", "two", "three"
 """Tones of plots: the time of a fault, and up to three series."""
 TONES = (GOOD, WARN, BAD, DIM, HEAD, ACCENT, PLAIN, FAULT, ONE, TWO, THREE)
-COLOURS = (
-    "#4e9ff5", "#f5a142", "#4fc98a", "#c583f0", "#f2709c", "#3ccfd9",
-    "#d9cf4a", "#8088ff", "#e8765a", "#9bcf53", "#c9a27e", "#8fb3c9",
-)  # fmt: skip
+COLOURS = tuple(NODE_COLOURS)
 """The tones of nodes. They are the same in every theme, and stand out on dark and light grounds."""
 INK = "#0f1419"
 """Text on the colour of a node."""
@@ -157,10 +155,11 @@ class Toned(Widget):
             )
         styles = self.screen.get_component_styles(f"tone--{name}")
         ground = self.background_colors[1] + styles.background
+        shaded = styles.has_rule("background") and not self.few_colours  # grey would hide the text
         return (
             Style(
                 color=(ground + styles.color).rich_color if styles.has_rule("color") else None,
-                bgcolor=ground.rich_color if styles.has_rule("background") else None,
+                bgcolor=ground.rich_color if shaded else None,
             )
             + styles.text_style
         )
@@ -175,7 +174,17 @@ class Toned(Widget):
             colour = Color.parse(base)
         else:
             colour = ground + self.screen.get_component_styles(f"tone--{base}").color
-        return ground.blend(colour, int(percent or 100) / 100)
+        strength = int(percent or 100)
+        if not self.few_colours:
+            return ground.blend(colour, strength / 100)
+        if strength >= 50:
+            return Color.parse(NODE_COLOURS[base]) if base in COLOURS else colour
+        return Color.parse(GREY if strength >= 40 else DARK_GREY) if strength >= 10 else ground
+
+    @property
+    def few_colours(self) -> bool:
+        """Whether the terminal has 16 colours, and so no shades of one."""
+        return self.app.theme == SIXTEEN.name
 
     def painted(self, strip: Strip) -> Strip:
         """Draw the widget's own colours behind a strip."""

@@ -268,7 +268,10 @@ def test_an_acknowledgement_says_which_owners_have_the_write_and_who_keeps_hints
 
     view = render.written_view("put", Written(b"cart:9", 3, 3, {}, story), best_effort=False)
 
-    assert shown(view, "table") == "ok  acked 3 of 3 copies: n6; hints for n2 on n4, n5 on n3\n"
+    assert (
+        shown(view, "table")
+        == "ok  acked 3 of 3 copies: n6, a hint for n2 on n4, a hint for n5 on n3\n"
+    )
     prompt = msgspec.structs.replace(story, hinted=())
     text = render.receipt(Written(b"cart:9", 1, 1, {}, prompt))
     assert text == "ok  acked 1 of 3 copies: n6 (n2, n5 will follow)"

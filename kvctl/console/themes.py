@@ -1,0 +1,46 @@
+"""The colours of the console: its own theme, and one for terminals with 16 colours.
+
+Promises: with 16 colours every tone is exactly one of them, so two tones that differ stay apart.
+Never: gives a node red, which means that something is lost.
+"""
+
+from __future__ import annotations
+
+from textual.theme import Theme
+
+NIGHT = Theme(
+    name="kvctl",
+    dark=True,
+    primary="#5fafff",
+    secondary="#5fd7d7",
+    accent="#d7afff",
+    success="#87d787",
+    warning="#ffc66d",
+    error="#ff5555",
+    foreground="#d8dee9",
+    background="#0f1419",
+    surface="#161c24",
+    panel="#1d2530",
+)
+SIXTEEN = Theme(
+    name="kvctl-16",
+    dark=True,
+    primary="#00aaaa",
+    secondary="#55ffff",
+    accent="#ff55ff",
+    success="#55ff55",
+    warning="#ffff55",
+    error="#ff5555",
+    foreground="#c8c8c8",
+    background="#000000",
+    surface="#000000",
+    panel="#000000",
+)
+"""Its values are those that Rich turns into the 16 codes without a choice."""
+NODE_COLOURS = {
+    "#4e9ff5": "#5555ff", "#f5a142": "#aa5500", "#4fc98a": "#00aa00", "#c583f0": "#aa00aa",
+    "#45dbe6": "#55ffff", "#f5f0b0": "#ffffff", "#f58fc4": "#ff55ff", "#a5d94a": "#55ff55",
+    "#d9c22e": "#ffff55", "#8088ff": "#0000aa", "#2a9d9d": "#00aaaa", "#c9a27e": "#aaaaaa",
+}  # fmt: skip
+"""The colour of each node, and what stands for it among 16 colours."""
+GREY, DARK_GREY = "#aaaaaa", "#555555"
