@@ -5,7 +5,7 @@ and names its schema. Control characters, escape sequences and direction marks i
 names are shown as text. Never: prints anything but data.
 
     View(command, data, table) ── table ─► aligned columns, on a terminal with colours and cut to its width
-                               ── tsv ──► a line for each row
+                               ── tsv, csv ─► a line for each row
                                ── json, yaml ─► data + "schema"     ── jsonl ─► an object for each row
                                ── name ─► the name of each row      ── '{id} {state}' ─► these fields of it
 """
@@ -18,13 +18,16 @@ import sys
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
+from itertools import chain
 from typing import Any, Generic, TextIO, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Struct
 
-FORMATS = ("table", "wide", "json", "jsonl", "yaml", "tsv", "name")
+FORMATS = ("table", "wide", "json", "jsonl", "yaml", "tsv", "csv", "name")
 """A text with fields in braces, such as `{id} {state}`, is a format, too."""
+TABULAR = ("table", "wide", "tsv", "csv")
+"""The formats that print the cells of a table."""
 NAMES = ("id", "key", "name", "node", "rule", "holder", "partition", "observer", "seed", "number")
 """The fields that name a row. The first one that a row has is its name."""
 FIELD = re.compile(r"\{(\w+(?:\.\w+)*)\}")
@@ -274,9 +277,8 @@ def write(
                 print(to_json({**line, "schema": schema(view.command)}), file=stream)
         case "yaml":
             print("\n".join(yaml({**view.data, "schema": schema(view.command)})), file=stream)
-        case "tsv":
-            for row in ((view.table.columns,) if header else ()) + view.table.rows:
-                print("\t".join(row), file=stream)
+        case "tsv" | "csv":
+            write_rows(view.table.columns, view.table.rows, form, stream, header=header)
         case "name":
             for name in names_of(view):
                 print(name, file=stream)
@@ -305,11 +307,9 @@ def write_stream(rows: Stream[T], form: str, stream: TextIO, *, header: bool | N
         write(View(rows.command, {}, table), form, stream, header=header)
     elif form in ("json", "yaml"):
         _write_document(rows.command, map(rows.line, rows.items), form, stream)
-    elif form == "tsv":
-        if header:
-            print("\t".join(rows.columns), file=stream)
-        for item in rows.items:
-            print("\t".join(rows.row(item)[: len(rows.columns)]), file=stream)
+    elif form in ("tsv", "csv"):
+        cut = (rows.row(item)[: len(rows.columns)] for item in rows.items)
+        write_rows(rows.columns, cut, form, stream, header=header)
     else:
         table = Table((), ())
         for number, item in enumerate(rows.items):
@@ -318,6 +318,22 @@ def write_stream(rows: Stream[T], form: str, stream: TextIO, *, header: bool | N
                 return problem
             write(view, form, stream)
     return ""
+
+
+def write_rows(
+    columns: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    form: str,
+    stream: TextIO,
+    *,
+    header: bool | None,
+) -> None:
+    """Print rows as CSV, which names its columns by default, or else as TSV."""
+    from kvctl.spreadsheet import csv_line
+
+    named = form == "csv" if header is None else header
+    for row in chain([columns] if named and columns else [], rows):
+        print(csv_line(row, columns) if form == "csv" else "\t".join(row), file=stream)
 
 
 def _write_document(

@@ -22,6 +22,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from kvnode.config.textfile import private
+
 POLL_S = 0.01
 PARENT_POLL_S = 0.1
 """How long a worker may outlive its parent."""
@@ -41,7 +43,7 @@ def spawn(
     """Start a process in a session of its own, so that neither Ctrl-C nor a hang-up here reaches
     it. `variables` are added to its environment.
     """
-    with stderr.open("wb") as sink:
+    with open(stderr, "wb", opener=private) as sink:
         child = subprocess.Popen(  # noqa: S603 -- our own command line
             command,
             cwd=cwd,

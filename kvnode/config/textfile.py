@@ -1,4 +1,5 @@
-"""Text files as editors and spreadsheets save them: which encoding, and whether they are text.
+"""Text files as editors and spreadsheets save them: which encoding, and whether they are text. And
+the one way to open a file that is to hold data or key names.
 
 Promises: UTF-8, UTF-16 and UTF-32 are told apart by the first bytes, with or without a byte order
 mark (BOM). Never: asks the locale, or guesses a legacy code page.
@@ -7,6 +8,9 @@ mark (BOM). Never: asks the locale, or guesses a legacy code page.
 from __future__ import annotations
 
 import codecs
+import os
+import stat
+from contextlib import suppress
 
 BOM = "\ufeff"
 _MARKS = (
@@ -51,3 +55,13 @@ def binary_format(head: bytes) -> str:
     if head[257:262] == b"ustar" and b"\x00" in head[:257]:
         return "a tar archive"
     return next((name for magic, name in _BINARY if head.startswith(magic)), "")
+
+
+def private(path: str | os.PathLike[str], flags: int) -> int:
+    """An `opener` for `open`: only its owner may read a file that it makes or overwrites."""
+    descriptor = os.open(path, flags | os.O_CLOEXEC, 0o600)
+    status = os.fstat(descriptor)
+    if flags & os.O_TRUNC and stat.S_ISREG(status.st_mode) and status.st_uid == os.geteuid():
+        with suppress(OSError):  # this file system has no modes
+            os.fchmod(descriptor, 0o600)
+    return descriptor

@@ -25,6 +25,7 @@ from pathlib import Path
 import msgspec
 
 from kvnode import config
+from kvnode.config.textfile import private
 from kvnode.protocol.requests import Event
 
 LEVELS = {name: getattr(logging, name.upper()) for name in ("debug", "info", "warning", "error")}
@@ -141,7 +142,7 @@ class LogWriter(logging.Handler):
 
     @staticmethod
     def _open(path: Path) -> int:
-        return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
+        return private(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 
 def node_log(node: str, handler: LogWriter, level: str = "info") -> logging.Logger:

@@ -17,7 +17,6 @@ from __future__ import annotations
 import gzip
 import hashlib
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator
@@ -32,6 +31,7 @@ from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.output import Json, Object, show, to_json, utc
 from kvnode import config
+from kvnode.config.textfile import private
 from kvnode.protocol.types import decode_record
 
 if TYPE_CHECKING:
@@ -135,9 +135,7 @@ def _replacing(path: str) -> Iterator[IO[bytes]]:
     target = Path(path).resolve()
     draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
     try:
-        with draft.open("xb") as file:
-            if target.exists():
-                shutil.copymode(target, draft)
+        with open(draft, "xb", opener=private) as file:
             yield file
             file.flush()
             os.fsync(file.fileno())

@@ -25,13 +25,17 @@ from kvnode.protocol.limits import meta_problem
 from kvnode.protocol.redis.kinds import KIND_NAMES
 from kvnode.protocol.types import FLAG_BITS, LEASE_BITS, pack_meta
 
+PAIR_CHARS_MAX = 6 * config.PAIR_BYTES_CEILING + 64 * 1024
+"""Longest text of one key and value: a byte takes at most six characters."""
 LINE_CHARS_MAX = 6 * config.FRAME_BYTES_MAX + 1024 * 1024
-"""No export has a longer line: a key's values fit into one frame, and a byte takes at most six
-characters."""
+"""Longest text of a key with siblings: they fit into one frame."""
+_SEVERAL = re.compile(r'(?i)"(siblings|beside)"\s*:\s*\[')
+_VALUE = re.compile(r'(?i)"value"')
 DEPTH_MAX = 64
 """How deep a value that is a JSON object or array may be nested."""
 EXCERPT = 60
 """How many characters of a bad line are shown."""
+BY_RECORDS = 'save it by rows; in pandas: df.to_json(FILE, orient="records")'
 VALUE_FIELDS = ("value", "encoding", "expires_at", "kind", "flags", "lease")
 COLUMNS = ("key", "key_encoding", "db", "register", *VALUE_FIELDS)
 FIELDS = (*COLUMNS, "siblings", "beside")
@@ -74,10 +78,31 @@ DECODER = json.JSONDecoder(
 )
 
 
+def check_length(text: str, line: int, start: int = 0) -> None:
+    """Raise `Invalid` if the record that begins at `start` is too long for any key already. Only one
+    with siblings may be longer than a pair, while further values keep coming.
+    """
+    length = len(text) - start
+    if length < PAIR_CHARS_MAX:
+        return
+    goes_on = _SEVERAL.search(text, start) and _VALUE.search(text, len(text) - PAIR_CHARS_MAX)
+    if not goes_on or length >= LINE_CHARS_MAX:
+        raise too_long(line, LINE_CHARS_MAX if goes_on else PAIR_CHARS_MAX)
+
+
+def too_long(
+    line: int, chars: int, hint: str = "delete that record, or split its value"
+) -> Invalid:
+    """The error for a record that no cluster could store."""
+    return Invalid(
+        f"line {line} begins a record of more than {chars:,} characters; a key and its value have "
+        f"at most {config.PAIR_BYTES_CEILING:,} bytes (`max_pair_bytes`)",
+        hint,
+    )
+
+
 def parse(text: str, wall_ms: int) -> Line:
     """Read a JSON object. Values that have expired by now are left out. Raises `Invalid`."""
-    if len(text) >= LINE_CHARS_MAX:
-        raise Invalid(f"this line is longer than {LINE_CHARS_MAX} characters: {excerpt(text)}")
     if not is_text(text):
         raise Invalid(f"this line is not UTF-8 text; save the file as UTF-8: {excerpt(text)}")
     try:
@@ -120,6 +145,8 @@ def from_fields(fields: Mapping[str, object], wall_ms: int) -> Line:
     """Read known fields by their names. None stands for one that is left out. Raises `Invalid`."""
     key = fields.get("key")
     if not isinstance(key, str):
+        if isinstance(key, Members | list):
+            raise Invalid(f"`key` holds several keys, as in a table by columns: {BY_RECORDS}")
         raise Invalid("it has no `key`" if key is None else "a key is text in quotes")
     try:
         return _line(key_bytes(_bytes(key, fields.get("key_encoding"), "key")), fields, wall_ms)

@@ -44,6 +44,12 @@ _SPACE = f" \t\r\n{BOM}\x1a\x1e"
 """What may stand between records: also the end-of-file mark of DOS, and the separator of RFC 7464."""
 _SPACES = re.compile(f"[{_SPACE}]*")
 _JSON = re.compile(r"""\{\s*(["'}\u201c]|\w+\s*:|$)|\[\s*([\[\]{"]|$)""")
+_BY_COLUMNS = re.compile(
+    r"""\{\s*("key"\s*:\s*[\[{] | "columns"\s*:\s*\[ | "schema"\s*:\s*\{\s*"fields"
+    | "\d+"\s*:\s*\{\s*"(key|value)")""",
+    re.VERBOSE,
+)
+"""How the forms of pandas' `to_json` begin that have no object for each row."""
 _FOREIGN = (
     (r"\*\d+\s+\$\d+\s", "Redis' protocol (RESP)", "redis-cli -p PORT --pipe < FILE"),
     (r"(set|add) \S+ \d+ \d+ \d+\s", "memcached's protocol", "nc HOST PORT < FILE"),
@@ -113,6 +119,8 @@ def _form(
         note("the file is empty")
         return _json_lines, False
     if _JSON.match(texts[0]):
+        if _BY_COLUMNS.match("".join(texts)):
+            raise Invalid("this JSON is a table by columns or by index", exportline.BY_RECORDS)
         if _is_document(texts):
             return _json_document, True
         if re.search(r'"schema": ?"kvctl\.', texts[0]) and not texts[0].startswith('{"key"'):
@@ -133,6 +141,11 @@ def _form(
         note("there is no header line: the first column is the key, the second one the value")
     elif layout.header > head[0][0]:
         note(f"the header is line {layout.header}: what stands above it is taken as a title")
+    if layout.indexed:
+        note("the first column has no name and holds the numbers of the rows: it is left out")
+    if importtable.is_unquoted(_lines(source.text()), layout):
+        note("not every quote encloses a cell, so all quotes are taken as a part of their cells")
+        layout = layout._replace(quoted=False)
     return lambda text: (ImportEntry(*row) for row in importtable.rows(_lines(text), layout)), True
 
 
@@ -146,20 +159,20 @@ def _is_document(texts: Sequence[str]) -> bool:
 
 
 def _lines(text: IO[str]) -> Lines:
-    """Every line with its number. Of one that is too long, only the beginning."""
-    number, most = 0, exportline.LINE_CHARS_MAX
-    while line := text.readline(most):
-        number += 1
+    """Every line with its number. Raises `Invalid` as soon as one is too long."""
+    number, most = 0, exportline.PAIR_CHARS_MAX
+    while piece := text.readline(most):
+        number, line = number + 1, piece
+        while len(piece) == most and not piece.endswith(("\n", "\r")):
+            exportline.check_length(line, number)
+            line += (piece := text.readline(most))
         yield number, line
-        while len(line) == most and not line.endswith(("\n", "\r")):
-            line = text.readline(most)
 
 
 def _json_lines(text: IO[str]) -> Iterator[ImportEntry]:
     seals = Seals()
     for number, line in _lines(text):
-        if len(line) < exportline.LINE_CHARS_MAX:
-            line = line.strip(_SPACE)
+        line = line.strip(_SPACE)
         if line and not seals.takes(number, line):
             yield ImportEntry(number, line)
     seals.end()
@@ -237,9 +250,8 @@ class _Document:
                 if isinstance(error, json.JSONDecodeError):
                     line += self._buffer.count("\n", self._at, error.pos)
                     cut = error.msg.startswith("Unterminated") or error.pos > len(error.doc) - 16
-                if cut and len(self._buffer) - self._at >= exportline.LINE_CHARS_MAX:
-                    most = exportline.LINE_CHARS_MAX
-                    raise Invalid(f"line {line}: an item has more than {most} characters") from None
+                if cut:
+                    exportline.check_length(self._buffer, self._line, self._at)
                 if not cut or not self._fill():
                     end_ = ", where the file ends: it may be cut off" * cut
                     raise Invalid(

@@ -1,7 +1,7 @@
 """CSV and TSV for `kvctl import`: finds the header and the delimiter, and reads the rows.
 
 Promises: a value is taken as it stands in its cell. A row that can be read in two ways is refused
-with the reason. Never: ignores a column or a cell; takes a header or a title for a key.
+with the reason. Never: ignores a column or a cell, but for row numbers; takes a header or a title for a key.
 
     Prices, March            lines above the header are a title
     Key;Value                any letter case and order; comma, semicolon or tab
@@ -17,13 +17,15 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.cli.keys.exportline import COLUMNS, LINE_CHARS_MAX, excerpt, is_text
+from kvctl.cli.keys import exportline
+from kvctl.cli.keys.exportline import COLUMNS, excerpt, is_text
 from kvctl.client.errors import Invalid
 from kvnode.config.textfile import BOM
 from kvnode.config.tomlfile import nearest
 
 DELIMITERS = "\t;,"
 ADD_HEADER = "make the first line the names of the columns: key,value"
+QUOTE_IT = 'put such a cell in quotes, and write each " in it as ""'
 _HEADINGS = {"key", "keys", "k", "name", "id", "value", "values", "v", "val", "data", "wert"}
 """A first row with one of these words is a header, if not the right one."""
 _SUM = re.compile("(Grand [Tt]otal|Total|TOTAL|Subtotal|Sum|SUM):?")
@@ -43,6 +45,16 @@ class TableLayout(NamedTuple):
     """Whether a space follows each delimiter."""
     maybe_scan: bool
     """Whether `kvctl scan` may have printed the file. In that a quote is a part of the value."""
+    indexed: bool = False
+    """Whether the first column has no name and numbers the rows, as pandas and R write it."""
+    quoted: bool = True
+    """Whether quotes enclose cells. If not, they are characters like any other."""
+    for_spreadsheets: bool = False
+    """Whether `-o csv` may have printed the file, which escapes and guards cells."""
+
+
+class BadQuote(Invalid):
+    """The file is no table with quotes as in RFC 4180."""
 
 
 def layout_of(head: Sequence[tuple[int, str]], name: str) -> TableLayout | None:
@@ -55,7 +67,16 @@ def layout_of(head: Sequence[tuple[int, str]], name: str) -> TableLayout | None:
             if "key" in names and "value" in names:
                 _check_columns(names, number)
                 spaced = f"{delimiter} " in line and delimiter != "\t"
-                return TableLayout(delimiter, names, number, spaced, line.strip() == "KEY\tVALUE")
+                below = [_cells(text, delimiter) for at, text in head if at > number]
+                return TableLayout(
+                    delimiter=delimiter,
+                    columns=names,
+                    header=number,
+                    spaced=spaced,
+                    maybe_scan=line.strip() == "KEY\tVALUE",
+                    indexed=_is_indexed(names, below, number),
+                    for_spreadsheets=line.strip() == '"KEY","VALUE"',
+                )
     (number, first), named = head[0], re.search(r"(?i)\.[ct]sv(\.gz)?$", name)
     for delimiter in DELIMITERS if named else "\t":
         cells = _cells(first, delimiter)
@@ -106,6 +127,30 @@ def _check_columns(names: Sequence[str], number: int) -> None:
             raise Invalid(f"line {number}: the column `{name}` is there twice")
 
 
+def _is_indexed(names: Sequence[str], below: Sequence[Sequence[str]], header: int) -> bool:
+    """Whether the first column numbers the rows. Raises `Invalid` for another column without a name
+    that all rows fill, so that it is told once.
+    """
+    indexed = not names[0] and bool(below) and below[0][0].strip().isdecimal()
+    for at in range(indexed, min(map(len, below)) if len(below) > 1 else 0):
+        if not (at < len(names) and names[at]) and all(row[at].strip() for row in below):
+            raise Invalid(
+                f"column {at + 1} has no name in line {header}, and holds `{excerpt(below[0][at])}`",
+                "name or delete it (in pandas: index=False), or put values with a delimiter in quotes",
+            )
+    return indexed
+
+
+def is_unquoted(lines: Iterable[tuple[int, str]], layout: TableLayout) -> bool:
+    """Whether a file is TSV whose writer knew no quoting: some quote in it encloses no cell."""
+    try:
+        for _ in rows(lines, layout) if layout.delimiter == "\t" else ():
+            continue
+    except BadQuote:
+        return True
+    return False
+
+
 def rows(
     lines: Iterable[tuple[int, str]], layout: TableLayout
 ) -> Iterator[tuple[int, dict[str, object] | Invalid]]:
@@ -113,28 +158,39 @@ def rows(
     the rest of the file cannot be trusted.
     """
     taken: list[str] = []
-    first = 0
+    first = size = 0
 
     def feed() -> Iterator[str]:
-        nonlocal first
+        nonlocal first, size
         for number, line in lines:
             if not is_text(line):
                 text = f"line {number} is not UTF-8 text; it may be Windows-1252 or Latin-1"
                 raise Invalid(text, 'save the file as UTF-8 ("CSV UTF-8" in Excel)')
             if number > layout.header:
                 if not taken:
-                    first, line = number, line.lstrip(BOM)
+                    first, size, line = number, 0, line.lstrip(BOM)
+                if (size := size + len(line)) >= exportline.PAIR_CHARS_MAX:
+                    hint = "close its quote, or delete that row"
+                    raise exportline.too_long(first, exportline.PAIR_CHARS_MAX, hint)
                 taken.append(line)
                 yield line
 
-    csv.field_size_limit(LINE_CHARS_MAX)
+    csv.field_size_limit(exportline.PAIR_CHARS_MAX)
     reader = csv.reader(
-        feed(), delimiter=layout.delimiter, skipinitialspace=layout.spaced, strict=True
+        feed(),
+        delimiter=layout.delimiter,
+        skipinitialspace=layout.spaced,
+        strict=True,
+        quoting=csv.QUOTE_MINIMAL if layout.quoted else csv.QUOTE_NONE,
     )
     try:
         for cells in reader:
             raw = "".join(taken)
             taken.clear()
+            if not layout.quoted and '"' in raw and len(cells) < 2:
+                raise BadQuote(
+                    f"line {first}: some quotes enclose cells, and some do not", QUOTE_IT
+                )
             again = layout.header and len(raw) < 1000 and _names(cells) == layout.columns
             if not again and any(cell.strip(" \t\xa0\x1a") for cell in cells):
                 problem = _row_problem(cells, raw, layout)
@@ -144,7 +200,7 @@ def rows(
                 )
     except csv.Error as error:
         text = f"line {first}: a quote is not closed, or text follows it ({error})"
-        raise Invalid(text, 'put such a cell in quotes, and write each " in it as ""') from None
+        raise BadQuote(text, QUOTE_IT) from None
 
 
 def _fields(cells: Sequence[str], layout: TableLayout) -> dict[str, object]:
@@ -155,13 +211,15 @@ def _fields(cells: Sequence[str], layout: TableLayout) -> dict[str, object]:
 def _row_problem(cells: Sequence[str], raw: str, layout: TableLayout) -> str:
     """Why a row cannot be taken as it stands; empty if it can."""
     columns = layout.columns
-    if len(raw) >= LINE_CHARS_MAX:
-        return f"this row is longer than {LINE_CHARS_MAX} characters"
     if raw.startswith("# "):
         return "this may be a comment: delete it, or put the key in quotes"
     if len(cells) <= max(columns.index("key"), columns.index("value")):
         return f"this row lacks the key or the value, with {layout.delimiter!r} between them"
-    if any(c.strip() for at, c in enumerate(cells) if at >= len(columns) or not columns[at]):
+    for at, cell in enumerate(cells[: len(columns)]):
+        numbers_row = layout.indexed and at == 0 and cell.strip().isdecimal()
+        if cell.strip() and not (columns[at] or numbers_row):
+            return f"a cell has no column: column {at + 1} has no name"
+    if any(cell.strip() for cell in cells[len(columns) :]):
         return f"a cell has no column: put a value that holds {layout.delimiter!r} in quotes"
     key = cells[columns.index("key")]
     if key != key.strip() and f'"{key}"' not in raw:
@@ -170,6 +228,13 @@ def _row_problem(cells: Sequence[str], raw: str, layout: TableLayout) -> str:
         return "this may be a spreadsheet's row of sums: delete it, or put the key in quotes"
     if layout.delimiter == "\t" and _ESCAPE.search(raw):
         return "in TSV a backslash may be an escape or itself: use CSV, or `kvctl export`"
+    if not layout.quoted and any(re.fullmatch(r'".*"".*"', cell) for cell in cells):
+        return "this cell is quoted, and others in the file are not: use CSV"
+    if layout.for_spreadsheets and re.search(r"""[";]'|\\| \| """, raw):
+        return (
+            "`kvctl scan -o csv` writes `'`, a backslash and ` | ` for spreadsheets: use `kvctl "
+            "export`, or write the header as key,value"
+        )
     if layout.maybe_scan and re.search(r'(^|\t)"| \| ', raw):
         return (
             "`kvctl scan` and spreadsheets mean different things by quotes and ` | `: use `kvctl "

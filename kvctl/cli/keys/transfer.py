@@ -66,7 +66,7 @@ def export(
         raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
     sources = list(databases(client)) if ctl.shared.db is None else [client]
-    if file is None and ctl.form_given in ("table", "wide", "tsv", "name"):
+    if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
             if any(other.scan(key_bytes(prefix), 1)):
                 ctl.note(f"database {other.db} is left out: a table shows one, as --db says")

@@ -30,7 +30,7 @@ OUTPUT = Annotated[
         "--output",
         "-o",
         metavar="FORMAT",
-        help="table, wide, json, jsonl, yaml, tsv, name, or '{id} {state}'.",
+        help="table, wide, json, jsonl, yaml, tsv, csv, name, or '{id} {state}'.",
     ),
 ]
 JSON = Annotated[bool, typer.Option("--json", help="The same as -o json.")]

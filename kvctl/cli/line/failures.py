@@ -17,6 +17,7 @@ from kvctl import output
 from kvctl.client.endpoints import home
 from kvctl.client.errors import KvError
 from kvnode import __version__
+from kvnode.config.textfile import private
 
 BUG = 70
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
@@ -92,7 +93,8 @@ def bug(error: Exception, argv: list[str]) -> Bug:
     try:
         path = home() / "reports" / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, errors="backslashreplace")
+        with open(path, "w", errors="backslashreplace", opener=private) as file:
+            file.write(text)
         where = f"the report is {path}"
     except (OSError, KvError) as problem:
         where = f"the report could not be written ({problem})"

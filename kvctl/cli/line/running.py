@@ -120,7 +120,7 @@ class Ctl:
     @property
     def wants_story(self) -> bool:
         """Whether the format has a place for the story of a request."""
-        return self.form not in ("table", "wide", "tsv")
+        return self.form not in output.TABULAR
 
     @property
     def asks_story(self) -> bool:

@@ -188,7 +188,7 @@ def rekey(
     if cluster is None:
         ctl.note(f"next: {AFTER_REKEY[step]}")
     elif step == "switch":
-        ctl.note("next: kvctl node restart NODE for one after the other; kvctl auth rekey finish")
+        ctl.note("next: stop and start one node after the other. Then: kvctl auth rekey finish")
     else:
         put_in_force(ctl, keys, cluster)
 
@@ -209,7 +209,9 @@ def require_switched(cluster: Cluster) -> None:
     for report in reports:
         if any(each.name == CLUSTER_KEY and each.value != wanted for each in report.settings):
             text = f"{report.id} still answers with the old key, and nobody could reach it"
-            raise Refused(text, suggest("kvctl node restart {}", report.id))
+            raise Refused(
+                text, suggest("kvctl node stop {} && kvctl node start {}", *[report.id] * 2)
+            )
 
 
 def keys_of(ctl: Ctl, directory: str | None) -> tuple[KeyDirectory, Cluster | None]:

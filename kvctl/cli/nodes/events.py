@@ -97,26 +97,27 @@ def _follow(
     told again.
     """
     from kvctl.facts.happenings import SAME_MS, happenings
-    from kvctl.output import schema, to_json
+    from kvctl.output import TABULAR, schema, to_json, write_rows
     from kvctl.render.cluster import event_json, events_view, happening_row, last_of
 
     # A node counts its events from 1 again when it restarts, so the number alone is not enough.
     seen = {(e.node, e.number, e.wall_ms) for e in found}
     told: dict[str, int] = {}
     last = last_of(limit)
-    if ctl.shared.header and ctl.form in ("table", "wide", "tsv"):
-        print("\t".join(events_view(()).table.columns))
+    columns = events_view(()).table.columns
+    if ctl.form in TABULAR:
+        write_rows(columns, (), ctl.form, sys.stdout, header=ctl.shared.header)
     while True:
         if ctl.form in ("json", "jsonl"):
             for event in found[last]:
                 print(to_json({**event_json(event), "schema": schema("events")}))
-        elif ctl.form not in ("table", "wide", "tsv"):
+        elif ctl.form not in TABULAR:
             if found[last]:
                 ctl.show(events_view(found[last]))
         else:
             for one in happenings(found)[last]:
                 if any(one.at_ms - told.get(fact, 0) > SAME_MS for fact in one.facts):
-                    print("\t".join(happening_row(one)))
+                    write_rows(columns, [happening_row(one)], ctl.form, sys.stdout, header=False)
                 told |= dict.fromkeys(one.facts, one.at_ms)
         sys.stdout.flush()
         time.sleep(pause_s)

@@ -14,6 +14,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.client.errors import Refused
+from kvnode.config.textfile import private
 
 if TYPE_CHECKING:
     from kvctl.console.text.summary import Summary
@@ -46,7 +47,9 @@ def report(
     if out.exists() and not force:
         raise Refused(f"{out} exists", "--force, or --html OTHER")
     found = summarise(Recording(file))
-    out.write_text(html_of(found), encoding="utf-8")
+    page = html_of(found)
+    with open(out, "w", encoding="utf-8", opener=private) as written:
+        written.write(page)
     if found.notice:
         ctl.note(f"{file}: {found.notice}")
     ctl.note(f"written: {out}")

@@ -23,6 +23,7 @@ from msgspec import Struct
 from kvctl.client.errors import Invalid, Refused
 from kvctl.console.model.sample import Sample
 from kvnode import __version__
+from kvnode.config.textfile import private
 from kvnode.protocol.ring import Ring
 
 VERSION = 1
@@ -65,7 +66,7 @@ class Recorder:
     def __init__(self, path: Path) -> None:
         """Create the file. Raises `Refused` if it exists, and `OSError`."""
         try:
-            self._file = path.open("xb")
+            self._file = open(path, "xb", opener=private)  # noqa: SIM115 -- see `close`
         except FileExistsError:
             raise Refused(
                 f"{path} exists already, and a recording never overwrites a file",

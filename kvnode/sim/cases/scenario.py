@@ -164,6 +164,11 @@ def parse(text: str) -> Scenario:
     if not isinstance(listed, list):
         raise ScenarioWrong("fault: each one is a table of its own, [[fault]]")
     scenario = _read(raw, Scenario, "")
+    # A default gives way to what the file says.
+    if "quiet" not in raw and scenario.quiet > scenario.seconds:
+        scenario = msgspec.structs.replace(scenario, quiet=scenario.seconds // 2)
+    if "n" not in raw and scenario.n > scenario.nodes:
+        scenario = msgspec.structs.replace(scenario, n=scenario.nodes)
     lines = [number for number, line in enumerate(text.splitlines(), 1) if _FAULT.match(line)]
     for place, one in enumerate(listed):
         where = (

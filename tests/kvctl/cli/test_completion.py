@@ -38,7 +38,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("fault kill ", "n1 n2 n3"),
         ("fault partition n1,", "n1,n2 n1,n3"),
         ("get k --via n", "n1 n2 n3"),
-        ("get -o ", "table wide json jsonl yaml tsv name"),
+        ("get -o ", "table wide json jsonl yaml tsv csv name"),
         ("-o j", "json jsonl"),
         ("get --mode=s", "--mode=strong"),
         ("get -r ", "one quorum all"),

@@ -7,8 +7,10 @@ showed is printed in each format. Any other command is run for each format.
 
 from __future__ import annotations
 
+import csv
 import io
 import json
+import re
 from collections.abc import Iterator
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
@@ -223,6 +225,9 @@ def test_a_command_prints_every_format(command: str, runner: Runner) -> None:
     assert bool(rows) == bool(out["tsv"]) == bool(objects)
     assert header not in rows + out["tsv"], "the columns are named once, and only when asked"
     assert all(row.count("\t") == header.count("\t") for row in rows)
+    names, *cells = csv.reader(out["csv"])
+    assert names == header.split("\t") and bool(cells) == bool(rows)
+    assert all(len(row) == len(names) and not re.match("[=+@]", row[0]) for row in cells)
     if command != "export":  # without -o it prints JSON Lines, which have no header
         assert runner.again(line, None, header=True)[0] == header
 

@@ -37,6 +37,9 @@ FORMS = {
     "csv with spaces": 'key, value\na:1, Grüße\na:2, "two; or 2,5"\n',
     "spreadsheet": 'Prices, March\n\n;VALUE;Key;\n;Grüße;a:1;\n;;;\n;"two; or 2,5";a:2;\n',
     "two files joined": "key\tvalue\na:1\tGrüße\n\ufeffkey\tvalue\na:2\ttwo; or 2,5\n",
+    "pandas": ',key,value\n0,a:1,Grüße\n7,a:2,"two; or 2,5"\n',
+    "R": '"","key","value"\n"1","a:1","Grüße"\n"2","a:2","two; or 2,5"\n',
+    "scan -o csv": '"KEY","VALUE"\n"a:1","Grüße"\n"a:2","two; or 2,5"\n',
     "tsv without a header": "a:1\tGrüße\t\na:2\ttwo; or 2,5\n",
 }
 
@@ -69,6 +72,13 @@ def test_each_form_is_read_however_it_was_saved(form: str) -> None:
         (gzip.compress(f"{ONE}\n".encode() * 9, mtime=0)[:-9], "gzip file was cut off"),
         (b"key,value\na,1\nb,Gr\xfc\xdfe\n", "line 3 is not UTF-8"),
         (b'key,value\na,1\nb,"2\nc,3\n', "line 3: a quote is not closed"),
+        (b'key\tvalue\na\t"1\n2"\nb\t"3" 4\n', "line 3: some quotes enclose cells"),
+        (b",key,value\nx,a,1\ny,b,2\n", "column 1 has no name in line 1"),
+        (b"key,value\n1,a,1\n2,b,2\n", "column 3 has no name in line 1"),
+        (b'{"key":{"0":"a"},"value":{"0":"1"}}', "table by columns"),
+        (b'{\n "key": [\n "a"],"value":["1"]}', "table by columns"),
+        (b'{"columns":["key","value"],"index":[0],"data":[["a","1"]]}', "table by columns"),
+        (b'{"0":{"key":"a","value":"1"}}', "by index"),
         (b"key,value,expires\na,1,\n", "unknown column `expires` .*`expires_at`"),
         (b"key,value,Value\na,1,2\n", "`value` is there twice"),
         (b"name\tvalue\na\t1\n", "no line names the columns"),
@@ -91,6 +101,8 @@ def test_what_is_wrong_with_a_whole_file_is_one_error_before_any_key(
     ("table", "cause"),
     [
         ("key,value\na,1,5", "a cell has no column"),
+        (",key,value\nx,a,1", "column 1 has no name"),
+        ('"KEY","VALUE"\n"a","\'=1+1"', "for spreadsheets"),
         ("key,value\nTotal", "lacks the key or the value"),
         ("key,value\na ,1", "space"),
         ("key,value\n# tea, milk", "comment"),
@@ -155,12 +167,58 @@ def test_a_value_that_is_no_string_is_stored_as_its_json_text() -> None:
     assert pairs_in(data) == [("7", "1.50"), ("o", '{"N":[1e400,true,null,"ü"]}')]
 
 
-def test_a_bad_line_costs_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(exportline, "LINE_CHARS_MAX", 100)
-    data = f"nonsense\n{ONE}\n{'x' * 205}\n".encode() + b'{"key":"\xfc"}\n' + TWO.encode()
-    first, one, long, latin, two = pairs_in(data)
+def test_a_bad_line_costs_one_line() -> None:
+    data = f"nonsense\n{ONE}\n".encode() + b'{"key":"\xfc"}\n' + TWO.encode()
+    first, one, latin, two = pairs_in(data)
     assert [one, two] == PAIRS
-    assert "not valid JSON" in first and "longer than 100" in long and "not UTF-8" in latin
+    assert "not valid JSON" in first and "not UTF-8" in latin
+
+
+@pytest.mark.parametrize(
+    ("start", "filler"),
+    [
+        ('key,value\na,"', "x"),
+        ('key,value\na,"', "a line of a cell\n" + "x" * 999),
+        ("key\tvalue\na", "\t"),
+        (f'{ONE}\n{{"key":"a","value":"', "x"),
+        (f'{ONE}\n{{"key":"a","siblings":[{{"value":"', "x"),
+        ('[\n{"key":"a","value":"', "x"),
+    ],
+    ids=["cell", "cell of lines", "row", "line", "sibling", "item"],
+)
+def test_a_record_far_beyond_any_pair_is_refused_before_its_end(
+    start: str, filler: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exportline, "PAIR_CHARS_MAX", 100_000)
+    data = (start + filler * (20_000_000 // len(filler))).encode()
+    piece = gzip.compress(data[-1_000_000:], 1)
+    for whole in (data, gzip.compress(data[:1_000_000], 1) + piece * 500):
+        file = io.BytesIO(whole)
+        with pytest.raises(Invalid, match="line 2 begins a record of more than 100,000 char"):
+            next(entries(file, "f", lambda _: None))
+        assert file.tell() < len(whole) / 4
+
+
+def test_a_key_with_siblings_may_be_longer_than_a_pair(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exportline, "PAIR_CHARS_MAX", 100_000)
+    line = json.dumps({"key": "a", "siblings": [{"value": c * 90_000} for c in "abcdef"]})
+    for text in (line, f"[{line}]"):
+        (entry,) = entries(io.BytesIO(text.encode()), "f", lambda _: None)
+        assert [each.value[:1] for each in entry.parsed(WALL).values] == [
+            b"a",
+            b"b",
+            b"c",
+            b"d",
+            b"e",
+            b"f",
+        ]
+
+
+def test_quotes_of_a_tsv_without_quoting_belong_to_their_cells() -> None:
+    rows = [("a", '"Hi"'), ("b", '"Hi" she said'), ("c", '5" disk'), ("d", '"open')]
+    for some in (rows, rows[1:2], rows[3:]):
+        assert pairs_in(("key\tvalue\n" + "".join(f"{k}\t{v}\n" for k, v in some)).encode()) == some
+    assert pairs_in(b'key\tvalue\na\t"""Hi"" she\nsaid"\n') == [("a", '"Hi" she\nsaid')]
 
 
 def test_an_array_is_read_across_the_pieces_in_which_it_comes() -> None:
@@ -227,7 +285,7 @@ def test_an_export_that_fails_leaves_the_earlier_file(tmp_path: Path) -> None:
         raise Unavailable("no quorum")
 
     path = tmp_path / "all.jsonl.gz"
-    path.touch(0o600)
+    path.touch(0o644)
     write_export(str(path), b"", [{"key": "a", "value": "1"}])
     with pytest.raises(Unavailable):
         write_export(str(path), b"", failing())

@@ -311,3 +311,10 @@ def test_the_shipped_ones_are_listed(capsys: pytest.CaptureFixture[str]) -> None
         "message-chaos",
         "everything",
     } <= {scenario["name"] for scenario in told}
+
+
+def test_a_default_gives_way_in_a_scenario_that_is_shorter_or_smaller() -> None:
+    short = parse('about = "short"\nnodes = 2\nseconds = 2\n')
+    assert (short.quiet, short.n) == (1, 2)
+    with pytest.raises(ScenarioWrong, match=r"quiet must be 0\.\.2, not 3"):
+        parse('about = "short"\nseconds = 2\nquiet = 3\n')
