@@ -369,8 +369,8 @@ class AsyncOperations:
             kv.convert("leader", keep="strong")    drops a value of mode "eventual" beside it
 
         Different values raise `Conflict`, unless `keep` is "strong", or "eventual" for the last one
-        of that mode. So does a value that is written meanwhile: it is not lost. `timeout` is for
-        all steps together.
+        of that mode. So does a value that is written meanwhile: it is not lost. A delete that
+        comes meanwhile is carried out. `timeout` is for all steps together.
         """
         from kvctl.client.admin import conversion
 
@@ -378,19 +378,15 @@ class AsyncOperations:
             raise no_such_option(AsyncOperations.convert, misspelt)
         conversion.check_keep(keep)
         left = Budget(self._timeout if timeout is None else requests.seconds_of(timeout))
-        raw, done = requests.key_bytes(key), None
+        steps = conversion.steps(requests.key_bytes(key), keep)
+        request = next(steps)
         while True:
-            versions = requests.item_of(await self._do(None, left(), conversion.read_versions, raw))
-            register = await self.fetch(raw, mode="strong", timeout=left())
-            if not versions.found:
-                return done or conversion.Converted(raw, register.value, (), changed=False)
-            new, result = conversion.choose(versions, register, None if done else keep)
-            if new is not None:
-                requests.written_of(
-                    await self._do(None, left(), conversion.write_register, register, new)
-                )
-            requests.written_of(await self._do(None, left(), conversion.delete_versions, versions))
-            done = done or result
+            call = await self._do(None, left(), request)
+            try:
+                request = steps.send(call)
+            except StopIteration as end:
+                converted: Converted = end.value
+                return converted
 
     # ---- many keys -------------------------------------------------------------------------
 

@@ -146,7 +146,7 @@ def modes(strays: Sequence[bytes], unseen: str = "", db: int = 0) -> Finding:
     if not strays:
         return Finding("modes", OK, f"no strong key has a value of mode eventual beside it{rest}")
     names = ", ".join(map(show, strays[:STRAYS_NAMED])) + ", ..." * (len(strays) > STRAYS_NAMED)
-    text = f"values of mode eventual stand beside {tally(len(strays), 'strong key')}: {names}{rest}"
+    text = f"values or deletes of mode eventual stand beside {tally(len(strays), 'strong key')}: {names}{rest}"
     option = f" --db {db}" if db else ""
     return Finding("modes", WARN, text, suggest("kvctl convert {}" + option, strays[0]))
 

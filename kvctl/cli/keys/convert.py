@@ -39,8 +39,8 @@ def convert(
 ) -> None:
     """Give keys mode strong, which INCR, locks and transactions need. All owners must be up.
 
-    The same command resolves a value of mode eventual that stands beside a strong key, which `check`
-    names. Exit 7 if a key has different values and --keep does not say which one stays.
+    The same command resolves a value or a delete of mode eventual that stands beside a strong key,
+    which `check` names. Exit 7 if a key has different values and --keep does not say which one stays.
     """
     if bool(keys) == (prefix is not None):
         raise Usage("convert takes keys, or --prefix P", "kvctl convert KEY")

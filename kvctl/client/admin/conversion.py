@@ -1,27 +1,40 @@
-"""Conversion of a key to mode `strong`: its requests, and the choice of the value that stays.
+"""Conversion of a key to mode `strong`: its steps, and the choice of the value that stays.
 
 Promises: a value is dropped only if it equals the one that stays, or if the caller has said which to
-keep. Never: sends anything. `Operations.convert` takes the steps:
+keep. No write or delete of another client is undone. Never: sends anything: a client, or the
+simulator, sends each request that `steps` yields.
 
-    1 read the versions from all owners, and the register
-    2 write the register, if it is still as it was read
-    3 delete the versions that were read, at all owners
+    1 read the register, then the versions from all owners
+    2 mark the version that is to be copied, at all owners
+    3 write the register, if it is still as it was read
+    4 delete the versions that were read, and the mark, at all owners; then begin again
 
-A client that dies after step 2 leaves equal values on both sides, and the next conversion finishes.
-A put that arrives after step 1 is not deleted by step 3: it stays beside the register.
+The mark is a tombstone beside the version. Its author is derived from the version's dot, and its causal
+history names the register as it was read. So the run after an interrupted one sees whether the value
+has been copied. The register is read first: whoever sees the copy sees the mark, too.
+
+What arrives after step 1 is not deleted by step 4. A put stays beside the register. A delete of the
+copied version is carried out on the register.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Callable, Generator
+from functools import partial
+from hashlib import blake2b
+from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from kvctl.client import requests
+from kvctl.client.call import Call
 from kvctl.client.errors import Conflict, Invalid
-from kvctl.client.items import Item, Sibling
+from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.session import Session
+from kvnode.protocol.context import decode_context, encode_context, join
+from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import Get, Put
+from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, missed_deletes
 
 KEEPS = ("strong", "eventual")
 SHOWN_BYTES_MAX = 60
@@ -39,24 +52,120 @@ class Converted(NamedTuple):
     """False if the key had no value of mode `eventual`."""
 
 
+Request: TypeAlias = Callable[[Session, int], Get | Put]
+"""Makes a request from a session and a timeout in milliseconds."""
+
+
+def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
+    """The requests of a conversion. Each is answered with its finished call. Raises `KvError`."""
+    done: Converted | None = None
+    copy: tuple[Sibling, Past] | None = None
+    while True:
+        register = requests.item_of((yield partial(requests.get, key=key, mode="strong")))
+        versions = requests.item_of((yield partial(read_versions, key=key)))
+        seen = join(versions.record)
+        if versions.found:
+            new, result = choose(versions, register, None if done else keep)
+            if new is not None:
+                mark, written = yield from _copy(register, new)
+                seen, copy = seen | mark, (new, written)
+        elif not missed_deletes(versions.record, register.record):
+            return done or Converted(key, register.value, (), changed=False)
+        else:
+            result = yield from _settle_delete(versions, register, None if done else keep, copy)
+            done = done and result._replace(dropped=done.dropped)
+        requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
+        done = done or result
+
+
+def _copy(register: Item, new: Sibling) -> Generator[Request, Call, tuple[Past, Past]]:
+    """Steps 2 and 3. Ends with the causal histories that cover the mark, and the copy."""
+    key = register.key
+    marked = requests.written_of((yield partial(write_mark, register=register, value=new)))
+    mark = _past_of(marked)
+    try:
+        written = requests.written_of((yield partial(write_register, register=register, value=new)))
+    except Conflict as error:
+        if _is_strong(register, new) and error.applied == "no":
+            # The next run would take the write that came between for one over the copy.
+            requests.written_of((yield partial(delete_versions, key=key, seen=mark)))
+        raise
+    return mark, _past_of(written)
+
+
+def _settle_delete(
+    versions: Item, register: Item, keep: str | None, copy: tuple[Sibling, Past] | None
+) -> Generator[Request, Call, Converted]:
+    """Carry out or drop a delete in mode `eventual` that has missed the register. Raises `Conflict`.
+
+    copy: the version that this run has copied, and the causal history of the copy.
+    """
+    key, value = register.key, register.value
+    assert value is not None
+    if keep == "strong":
+        return Converted(key, value, (), changed=True)
+    deleted = join(missed_deletes(versions.record, register.record))
+    raced = (
+        copy is not None
+        and deleted.get(copy[0].actor, 0) >= copy[0].time
+        and copy[1].get(register.record[0].actor) == register.record[0].time
+    )
+    if not raced and keep is None:
+        text = f"the key has {_shown(value)} in mode strong, and was deleted in mode eventual"
+        error = Conflict(
+            f"{text}: keep strong, or keep eventual", "kvctl convert KEY --keep strong"
+        )
+        raise error.about(key)
+    requests.written_of((yield partial(write_register, register=register, value=None)))
+    return Converted(key, None, () if raced else (value,), changed=not raced)
+
+
 def read_versions(session: Session, timeout_ms: int, key: bytes) -> Get:
-    """The request of step 1."""
+    """The second request of step 1."""
     return replace(requests.get(session, timeout_ms, key, "all", "quorum"), force=True)
 
 
-def write_register(session: Session, timeout_ms: int, register: Item, value: Sibling) -> Put:
+def write_mark(session: Session, timeout_ms: int, register: Item, value: Sibling) -> Put:
     """The request of step 2."""
+    key, seen = register.key, register.context
+    put = requests.put(session, timeout_ms, key, None, "all", "quorum", context=seen)
+    return replace(put, force=True, author=_marker(value, stray=_is_strong(register, value)))
+
+
+def write_register(session: Session, timeout_ms: int, register: Item, value: Sibling | None) -> Put:
+    """The request of step 3."""
     key, seen = register.key, register.context
     put = requests.put(session, timeout_ms, key, value, mode="strong", if_match=seen)
     return replace(put, force=True)
 
 
-def delete_versions(session: Session, timeout_ms: int, versions: Item) -> Put:
-    """The request of step 3."""
-    put = requests.put(
-        session, timeout_ms, versions.key, None, "all", "quorum", context=versions.context
-    )
+def delete_versions(session: Session, timeout_ms: int, key: bytes, seen: Past) -> Put:
+    """The request of step 4."""
+    context = encode_context(stored_key(session.db, key), seen)
+    put = requests.put(session, timeout_ms, key, None, "all", "quorum", context=context)
     return replace(put, force=True)
+
+
+def _past_of(written: Written) -> Past:
+    return decode_context(stored_key(written.db, written.key), written.context.encode())
+
+
+def _marker(version: Sibling, *, stray: bool) -> Actor:
+    """The author of the mark of a version. stray: whether its key was strong already."""
+    name = b"%d %d %d" % (version.actor, version.time, stray)
+    return int.from_bytes(blake2b(name, digest_size=8).digest()) | AUTHOR_BIT
+
+
+def _written_since_mark(versions: Item, register: Item, *, stray: bool) -> bool:
+    """Whether the newest version has a mark of this kind, and the register has changed since."""
+    author = _marker(versions.siblings[-1], stray=stray)
+    seen = join(tuple(version for version in versions.record if version.author == author))
+    return bool(seen) and any(v.time > seen.get(v.actor, 0) for v in register.record)
+
+
+def _is_strong(register: Item, newest: Sibling) -> bool:
+    """Whether the register is a side to keep. A deletion is one only if it came after the versions."""
+    return register.found or any(version.time >= newest.time for version in register.record)
 
 
 def check_keep(keep: str | None) -> None:
@@ -68,15 +177,25 @@ def check_keep(keep: str | None) -> None:
 def choose(versions: Item, register: Item, keep: str | None) -> tuple[Sibling | None, Converted]:
     """The value to write to the register, if any, and the result. Raises `Conflict`."""
     key, newest = versions.key, versions.siblings[-1]
-    # A deletion in mode strong is a side to keep only if it came after the versions.
-    strong = register.found or any(v.time >= newest.time for v in register.record)
-    values = dict.fromkeys([register.value] * strong + [s.value for s in versions.siblings])
+    # Only a conversion writes the register of an eventual key. All later writes stand over the copy.
+    copied = _written_since_mark(versions, register, stray=False)
+    strong = copied or _is_strong(register, newest)
+    weak = [sibling.value for sibling in versions.siblings if not (copied and sibling is newest)]
+    values = dict.fromkeys([*[register.value] * strong, *weak])
     if keep == "strong" and not strong:
         error = Conflict("the key has no value of mode strong", "kvctl convert KEY --keep eventual")
         raise error.about(key)
     if keep is None and len(values) > 1:
         raise _undecided(versions, register if strong else None).about(key)
-    stays = strong and keep != "eventual"
+    stays = copied or (strong and keep != "eventual")
+    if not stays and _written_since_mark(versions, register, stray=True):
+        if register.value != newest.value:
+            text = (
+                f"an interrupted conversion may have kept {_shown(newest.value)} already, and the "
+                "key was written since: keep strong, and put that value if you still want it"
+            )
+            raise Conflict(text, "kvctl convert KEY --keep strong").about(key)
+        stays = True
     value = register.value if stays else newest.value
     dropped = tuple(other for other in values if other is not None and other != value)
     return None if stays else newest, Converted(key, value, dropped, changed=True)

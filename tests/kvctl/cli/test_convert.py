@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -110,6 +111,89 @@ def test_a_put_in_the_middle_of_a_conversion_is_not_lost(
     with pytest.raises(Conflict, match="'second' in mode eventual"):
         kv.convert("race", keep="eventual")
     assert kv.convert("race", keep="eventual").value == b"second"
+
+
+def before(monkeypatch: pytest.MonkeyPatch, step: str, act) -> None:
+    """Have something happen once, just before a request of a conversion is made."""
+    make = getattr(conversion, step)
+
+    def act_then_make(*args: object, **more: object) -> object:
+        monkeypatch.undo()
+        act()
+        return make(*args, **more)
+
+    monkeypatch.setattr(conversion, step, act_then_make)
+
+
+def interrupt() -> None:
+    raise KeyboardInterrupt
+
+
+@pytest.mark.parametrize("step", ["write_mark", "write_register"])
+def test_a_delete_in_the_middle_of_a_conversion_is_carried_out(kv, monkeypatch, step) -> None:
+    key = f"session {step}"
+    kv.put(key, b"logged in", w="all")
+    before(monkeypatch, step, lambda: kv.delete(key))
+
+    assert kv.convert(key).value is None
+
+    assert not kv.exists(key)
+    kv.put(key, b"again", mode="strong")
+    assert key.encode() not in kv.admin.strays()[0]
+
+
+@pytest.mark.parametrize("keep", [None, "eventual", "strong"])
+def test_the_run_after_an_interrupted_one_keeps_the_strong_writes(kv, monkeypatch, keep) -> None:
+    key = f"counter {keep}"
+    kv.put(key, b"10", w="all")
+    write = conversion.write_register
+
+    def write_then_die(*args: object, **more: object) -> object:
+        before(monkeypatch, "delete_versions", interrupt)
+        return write(*args, **more)
+
+    monkeypatch.setattr(conversion, "write_register", write_then_die)
+    with pytest.raises(KeyboardInterrupt):
+        kv.convert(key, keep="eventual")
+    assert kv.incr(key) == 11
+
+    assert kv.convert(key, keep=keep) == (key.encode(), b"11", (), True)
+    assert kv.get(key, mode="eventual").value == b"11"
+
+
+def test_a_stray_is_kept_over_later_strong_writes_unless_it_may_have_been(kv, monkeypatch) -> None:
+    """A write between the steps makes a run fail, and does not stop the next one."""
+    kv.put("visits", b"1", mode="strong")
+    put_stray(kv, "visits", b"50")
+    before(monkeypatch, "write_register", lambda: kv.incr("visits"))
+    with pytest.raises(Conflict, match="has changed"):
+        kv.convert("visits", keep="eventual")
+    assert kv.convert("visits", keep="eventual").value == b"50"
+
+    put_stray(kv, "visits", b"70")
+    before(monkeypatch, "write_register", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        kv.convert("visits", keep="eventual")
+    kv.incr("visits")
+    with pytest.raises(Conflict, match="an interrupted conversion may have kept '70'"):
+        kv.convert("visits", keep="eventual")
+    assert kv.convert("visits", keep="strong") == (b"visits", b"51", (b"70",), True)
+
+
+@pytest.mark.parametrize(("keep", "left"), [("strong", b"valid"), ("eventual", None)])
+def test_a_delete_that_has_missed_a_strong_key_is_named_and_resolved(kv, keep, left) -> None:
+    key = f"token {keep}"
+    kv.put(key, b"valid", mode="strong")
+    delete = partial(requests.put, key=key, value=None, w="all", mode="eventual")
+    kv._do(None, None, lambda *args: replace(delete(*args), force=True, follow=True))
+    assert key.encode() in kv.admin.strays()[0]
+    with pytest.raises(Conflict, match="was deleted in mode eventual"):
+        kv.convert(key)
+
+    assert kv.convert(key, keep=keep).value == left
+
+    assert kv.fetch(key).value == left
+    assert key.encode() not in kv.admin.strays()[0]
 
 
 def test_every_method_follows_the_key_unless_it_names_a_mode(three: Kvctl, kv: Client) -> None:
