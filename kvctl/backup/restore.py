@@ -3,7 +3,10 @@
 Promises: nothing is written into a cluster that has live keys. No node serves a client until every
 node has every block. The same call goes on after any interruption, by what the nodes have noted.
 
-    AskRestore ─► BeginRestore ─► RestoreBlock, RestoreBlock, ... ─► EndRestore     each to all members
+    AskRestore ─► BeginRestore ─► both again ─► RestoreBlock, ... ─► EndRestore     each to all members
+
+The second pair dates the restore once no node serves, so that it is later than all that clients have
+done, and finds what they have written meanwhile.
 """
 
 from __future__ import annotations
@@ -131,7 +134,7 @@ def restore(
     """
     ring, progress = plan.ring, plan.progress
     if not progress.finished:
-        _begin(members, plan)
+        plan = _begin(members, plan)
     limit, expired = RateLimit(members, bytes_per_s), 0
     try:
         for number, block in enumerate(blocks):
@@ -149,16 +152,22 @@ def restore(
     return expired
 
 
-def _begin(members: MemberAccess, plan: RestorePlan) -> None:
+def _begin(members: MemberAccess, plan: RestorePlan) -> RestorePlan:
+    """Have all members refuse clients. Returns the plan with its final date."""
     progress = plan.progress
     try:
         _ask_all(members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress))
+        if not progress.loading:
+            states = _ask_all(members, plan.ring, RestoreState, lambda rid, _: AskRestore(rid))
+            progress = replace(progress, time=max(state.time for state in states.values()))
+            _ask_all(members, plan.ring, Done, lambda rid, _: BeginRestore(rid, progress))
     except KvError as error:
         if not progress.loading:
             nodes = [member.id for member in plan.ring.members]
             members.ask(lambda rid, _: EndRestore(rid, progress.stamp), nodes, config.BACKUP_STEP_S)
         error.message = f"nothing was written. {error.message}"
         raise
+    return plan._replace(progress=progress)
 
 
 def _send(

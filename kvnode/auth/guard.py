@@ -17,12 +17,17 @@ import msgspec
 
 from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
-from kvnode.auth.roles import NEEDS, Action, Role, action_name, needed
+from kvnode.auth.roles import NEEDS, UNLOGGED, Action, Role, action_name, needed
+from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
 
 ROUTINE = {
-    role: frozenset(action for action, least in NEEDS.items() if least <= min(role, Role.WRITE))
+    role: frozenset(
+        action
+        for action, least in NEEDS.items()
+        if least <= role and (least <= Role.WRITE or action in UNLOGGED)
+    )
     for role in Role
 }
 """Role -> the actions that it may do and that are not logged: those of nearly every request."""
@@ -50,7 +55,7 @@ class Guard:
         if who.role < least:
             self.refuse("role", denial(who, action))
             return False
-        if least == Role.ADMIN:
+        if least == Role.ADMIN and action not in UNLOGGED:
             self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
         return True
 
@@ -110,12 +115,16 @@ def denial(who: Principal, action: Action) -> str:
 
 
 def _details(order: Message) -> str:
-    """The arguments of an order, as JSON."""
+    """The arguments of an order, as JSON, without the number of a backup or a restore."""
+    if isinstance(order, UNLOGGED):
+        return ""
     fields = msgspec.structs.asdict(order)
+    if isinstance(order, BeginRestore):
+        fields = {"backup": order.progress.backup, "blocks": order.progress.blocks}
     shown = {
         name: repr(value) if isinstance(value, msgspec.Struct) else getattr(value, "name", value)
         for name, value in fields.items()
-        if name not in ("rid", "timeout_ms", "deadline")
+        if name not in ("rid", "timeout_ms", "deadline", "snapshot", "stamp")
     }
     return msgspec.json.encode(shown).decode() if shown else ""
 

@@ -38,14 +38,15 @@ Action: TypeAlias = type | tuple[str, str]
 
 REDIS, MEMCACHED = "redis", "memcached"
 
+UNLOGGED = (snapshots.ReadSnapshot, snapshots.ReleaseSnapshot, restores.RestoreBlock)
+"""The further steps of a backup or a restore. Only its beginning is logged. They also need the random
+number with which it was begun, which no event shows: they belong to whoever began it."""
+
 _MESSAGES: dict[Role, tuple[type, ...]] = {
-    # The steps of a backup or a restore need the random number with which an admin has begun it.
-    Role.READ: (
-        *(m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
-        *(snapshots.ReadSnapshot, snapshots.ReleaseSnapshot),
-    ),
-    Role.WRITE: (m.Put, m.Transact, restores.RestoreBlock),
+    Role.READ: (m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
+    Role.WRITE: (m.Put, m.Transact),
     Role.ADMIN: (
+        *UNLOGGED,
         *(m.DeliverHints, m.DropHints, m.ThrottleHints, m.RunRepair, m.PauseRepair, m.WaiveVotes),
         *(m.SetFault, m.HealFault),
         *(snapshots.OpenSnapshot, restores.AskRestore, restores.BeginRestore, restores.EndRestore),

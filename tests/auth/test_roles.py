@@ -15,6 +15,8 @@ from kvnode.fronts.memcached import connection as memcached
 from kvnode.fronts.memcached import text as memctext
 from kvnode.fronts.memcached.meta import META
 from kvnode.protocol import messages as m
+from kvnode.protocol.backup.restores import BeginRestore, EndRestore, RestoreBlock, RestoreProgress
+from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
 from tests.harness.fronts.logins import (
     PASSWORD,
     PEOPLE,
@@ -38,6 +40,28 @@ def test_a_reader_may_get_and_is_told_why_it_may_not_put() -> None:
     assert refusal.message == "read-user has the role read, and Put needs write"
     assert guard.counters == {"denied_role": 1}
     assert guard.take_events(0) == [("refused", f"refused: {refusal.message}")]
+
+
+@pytest.mark.parametrize(
+    "step", [ReadSnapshot(1, 77, b""), ReleaseSnapshot(1, 77, True), RestoreBlock(1, 77, 0, ())]
+)
+def test_only_an_admin_takes_a_step_of_a_backup_or_a_restore(step) -> None:
+    guard = new_guard()
+    assert guard.screen(USERS[Role.ADMIN], [step]) == ([step], [])
+    assert guard.take_events(0) == []
+    for role in (Role.READ, Role.WRITE):
+        passed, (refusal,) = guard.screen(USERS[role], [step])
+        assert not passed and refusal.message.endswith("needs admin")
+
+
+def test_no_event_shows_the_number_of_a_backup_or_a_restore() -> None:
+    """With it another admin could take its steps."""
+    guard, number = new_guard(), 123456789
+    progress = RestoreProgress("ab", number, 1, 1)
+    orders = [OpenSnapshot(1, number, 9), BeginRestore(2, progress), EndRestore(3, number)]
+    guard.screen(USERS[Role.ADMIN], orders)
+    events = guard.take_events(0)
+    assert len(events) == 3 and str(number) not in str(events)
 
 
 # ---- the table ---------------------------------------------------------------------------------

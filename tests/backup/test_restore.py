@@ -117,6 +117,50 @@ def test_a_key_that_is_written_at_the_last_moment_stops_it_and_the_cluster_serve
     assert values_of(back_up(world)) == {"mine": ["1"]}
 
 
+def test_keys_that_transactions_have_locked_are_restored_too() -> None:
+    """An application looks for its keys in the empty cluster, until it is refused."""
+    world = world_of(3)
+
+    def look(wire, *command: bytes) -> None:
+        wire.send([command], lambda reply: "no such key" in reply.text and look(wire, *command))
+
+    for n in range(10):
+        look(world.node(f"n{n % 3 + 1}").door.connect(), b"RENAME", b"k%02d" % n, b"k1%d" % n)
+    world.run(100)
+
+    load(world, ENTRIES)
+
+    assert back_up(world) == ENTRIES
+    assert ask(world, "n1", *[f"GET k{n:02d}" for n in range(20)]) == [b"%d" % n for n in range(20)]
+
+
+def test_a_delete_at_the_last_moment_hides_no_restored_key() -> None:
+    world, lines = world_of(3), ["SET k01 x", "DEL k01"]
+
+    def delete(requests) -> None:
+        if isinstance(requests["n1"], BeginRestore) and lines:
+            ask(world, "n1", lines.pop(0))
+            ask(world, "n1", lines.pop(0))
+            world.run(50)
+
+    load(SimMembers(world, delete), ENTRIES)
+
+    assert ask(world, "n2", "GET k01") == [b"1"]
+
+
+def test_a_key_that_is_written_by_way_of_a_new_disk_meanwhile_stops_it() -> None:
+    """That node knows nothing of the interrupted restore, and serves."""
+    world = world_of(3)
+    with pytest.raises(Interrupted):
+        load(SimMembers(world, at_block(1, interrupt)), ENTRIES)
+    world.wipe("n1")
+    world.restart("n1")
+    world.run_until(lambda: ask(world, "n1", "INCR k18") == [1], 120_000)
+
+    with pytest.raises(Refused, match="a client has written b'k18' since the restore began"):
+        load(world, ENTRIES)
+
+
 def test_after_an_interruption_nothing_is_served_and_the_same_call_goes_on() -> None:
     world = world_of(3)
     with pytest.raises(Interrupted):

@@ -2,7 +2,7 @@
 
 Promises: from the beginning of a restore to its end the node serves no client, whatever restarts come
 between. A block and the note of it are one commit. Every owner makes the same versions of a key, however
-often it is sent. Never: begins on a node that has live keys.
+often it is sent. A block is stored whole, or refused. Never: begins on a node that has live keys.
 Input: AskRestore, BeginRestore, RestoreBlock, EndRestore.
 
 No round of consensus chooses a restored register. None is needed: all owners accept the same value,
@@ -37,12 +37,18 @@ from kvnode.protocol.backup.restores import (
     RestoreState,
 )
 from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import Ballot, ClientId, Version, decode_record, encode_record
 
 RESTORE = "restore"
 """The name of the fact that keeps the progress, and of the reason for which clients are refused."""
 UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
+NO_VALUE = BackupValue(None, 0, 0)
+
+
+class WrittenMeanwhile(Exception):
+    """A client has written a key since the restore began, by way of a node that knew nothing of it."""
 
 
 class Restorer:
@@ -107,6 +113,9 @@ class Restorer:
             self._store(ask.entries, progress)
         except Unreadable:
             return self._refuse(client, ask.rid, "its disk has a damaged row")
+        except WrittenMeanwhile as error:
+            why = f"a client has written {client_key(error.args[0])!r} since the restore began"
+            return self._refuse(client, ask.rid, f"{why}: start all nodes on empty directories")
         local.counters["restored"] += len(ask.entries)
         self._note(replace(progress, blocks=max(progress.blocks, ask.number + 1), loading=True))
         return self._outbox.ack(client, Done(ask.rid, len(ask.entries)))
@@ -134,25 +143,31 @@ class Restorer:
                     outbox.write(entry.key, held)
                 else:
                     outbox.merge(entry.key, held.blob)
-            if entry.register is not None:
-                # It is dated after the key's siblings: a deleted register has to hide them.
-                version = _version(entry.register, progress, config.SIBLINGS_CAP)
-                if new:
-                    ballot, record = Ballot(version.time, version.actor), encode_record((version,))
-                    outbox.keep_register(
-                        entry.key, encode_register(Register(ballot, ballot, record))
-                    )
-                else:
-                    self._replace_register(entry.key, version)
+            # It is dated after the key's siblings: a deleted register has to hide them.
+            value = entry.register
+            version = None if value is None else _version(value, progress, config.SIBLINGS_CAP)
+            if not new:
+                self._replace_register(entry.key, version, progress)
+            elif version is not None:
+                ballot, record = Ballot(version.time, version.actor), encode_record((version,))
+                outbox.keep_register(entry.key, encode_register(Register(ballot, ballot, record)))
 
-    def _replace_register(self, key: bytes, version: Version) -> None:
-        """Accept a value over a tombstone or a promise."""
+    def _replace_register(
+        self, key: bytes, version: Version | None, progress: RestoreProgress
+    ) -> None:
+        """Accept a value over a tombstone, a lock or a promise. Without a version the key is eventual,
+        and nothing in its register may hide or lock it. Raises `WrittenMeanwhile`.
+        """
         register = for_ballots(self._outbox, self._local.routes.partition(key), key)
-        if register.value and not vacant(decode_record(register.value)):
-            return  # this block has come before
-        record = encode_record((version,))
+        old = decode_record(register.value)[0] if register.value else None
+        own = _version(NO_VALUE, progress, config.SIBLINGS_CAP)
+        if old and old.value is not None and old.time > progress.time and old.actor != own.actor:
+            raise WrittenMeanwhile(key)
+        if version is None and (old is None or (old.time < progress.time and vacant((old,)))):
+            return
+        record = encode_record((version or Version(0, 0, {}, None),))
         if record != register.value:
-            ballot = Ballot(max(version.time, register.promised.time + 1), version.actor)
+            ballot = Ballot(max(own.time, register.promised.time + 1), own.actor)
             self._outbox.keep_register(key, encode_register(Register(ballot, ballot, record)))
 
     def on_end(self, client: ClientId, ask: EndRestore) -> None:
