@@ -44,6 +44,7 @@ from kvctl.output import suggest
 if TYPE_CHECKING:
     from kvctl.client.blocking import Client
     from kvctl.local.keydir import KeyDirectory
+    from kvnode.protocol.requests import ClusterReport
 
 NODES_IDENTITY = "nodes"
 """The name of the key that all nodes of a local cluster with keys have."""
@@ -397,17 +398,39 @@ class Cluster:
             self.save()
 
     def wait_serves(self, name: str, process: Process) -> None:
-        """Wait until a node that was just started sees all others that run.
+        """Wait until a node that was just started sees all others that run, and that no fault cuts
+        off from it.
 
         Raises `LaunchFailed`.
         """
         held = {n for n in self.running() if (p := self.process(n)) and processes.stopped(p)}
         others = set(self.running()) - held
+        others -= self._cut_off(name, others - {name})
         self.wait_sees(name, others | {name}, {name: process}, time.monotonic() + START_S)
         if all(node.name != name for node in self.spec.nodes):
             raise LaunchFailed(
                 f"{name} has left the cluster, and its disk never returns", "kvctl node add"
             )
+
+    def _cut_off(self, name: str, others: set[str]) -> set[str]:
+        """Those of the other nodes that have a partition between themselves and this one."""
+        from kvnode.protocol.faults import FaultList, ListFaults
+        from kvnode.protocol.types import NodeId
+
+        if not others:
+            return set()
+        try:
+            with self.client([self.node(other).address for other in others]) as client:
+                answers = client.admin.ask_each(lambda rid, _: ListFaults(rid), others, 1.0)
+        except KvError:
+            return set()
+        started = NodeId(name)
+        return {
+            other
+            for other, answer in answers.items()
+            if isinstance(answer, FaultList)
+            and any(f.cuts(other, started) or f.cuts(started, other) for f in answer.faults)
+        }
 
     def wait_sees(
         self, name: str, wanted: set[str], started: dict[str, Process], deadline: float
@@ -431,7 +454,7 @@ class Cluster:
             try:
                 with self.client([self.node(name).address]) as client:
                     # On a busy machine half a second may never be enough for all reports.
-                    told = client.admin.status(0.5 + (time.monotonic() - began) / 10)
+                    told = _status_by(client, name, 0.5 + (time.monotonic() - began) / 10)
             except KvError as error:
                 # An empty founder can do no more while the nodes that it waits for are stopped.
                 if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
@@ -450,6 +473,22 @@ class Cluster:
                     f"{name} did not see {', '.join(sorted(wanted))} within {START_S:.0f} s",
                     f"see {self.path}/*/log",
                 )
+
+
+def _status_by(client: Client, name: str, wait_s: float) -> ClusterReport:
+    """The status of the cluster. Any node gives it; if that one does not reach this member, the
+    member is asked itself. Raises `KvError`.
+    """
+    from kvnode.protocol.requests import ClusterReport, Status
+
+    status = client.admin.status(wait_s)
+    pairs = zip(status.ring.members, status.reports, strict=True)
+    if all(report is not None for member, report in pairs if member.id == name):
+        return status
+    own = client.admin.ask_each(
+        lambda rid, _: Status(rid, round(wait_s * 1000)), [name], 2 * wait_s
+    )
+    return next((answer for answer in own.values() if isinstance(answer, ClusterReport)), status)
 
 
 def cluster_path(name: str) -> Path:
