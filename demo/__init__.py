@@ -19,6 +19,7 @@ from . import (
     redis,
     register,
     replace,
+    scale,
     transfer,
 )
 from .stage import Stage
@@ -35,12 +36,13 @@ STORIES: dict[str, ModuleType] = {
     "merkle": merkle,
     "crash": crash,
     "grow": grow,
+    "scale": scale,
     "replace": replace,
     "backup": backup,
 }
 
 
-TOUR = [name for name in STORIES if name not in ("lock", "grow", "replace", "backup")]
+TOUR = [name for name in STORIES if name not in ("lock", "grow", "scale", "replace", "backup")]
 """Those of failure, told together on five nodes. The others need redis-py, or change which nodes
 there are and take their time."""
 

@@ -22,7 +22,7 @@ class Writer:
 
     def __init__(self, client: Client, prefix: bytes, pause_s: float = 0.0) -> None:
         self._client = client
-        self._pause_s = pause_s
+        self.pause_s = pause_s
         self._prefix = prefix
         self.acknowledged: dict[bytes, bytes] = {}
         self.failed = 0
@@ -43,7 +43,7 @@ class Writer:
                 else:
                     assert isinstance(key, bytes)
                     self.acknowledged[key] = batch[key]
-            time.sleep(self._pause_s)
+            time.sleep(self.pause_s)
 
 
 @contextmanager

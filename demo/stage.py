@@ -9,7 +9,10 @@ from __future__ import annotations
 
 import os
 import socket
+import subprocess
+import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -126,6 +129,36 @@ class Stage:
             if ran.exit:
                 self._console.print(Text(f"  (exit {ran.exit})", "dim"))
         return ran
+
+    @contextmanager
+    def running(self, *args: str) -> Iterator[list[str]]:
+        """Run a command that has no end during the `with` block. Its lines are shown as they come,
+        and are added to the list.
+        """
+        self._console.print(Text(f"$ kvctl {' '.join(args)} &", "cyan"), soft_wrap=True)
+        process = subprocess.Popen(  # noqa: S603 -- our own command
+            [sys.executable, "-m", "kvctl", *args],
+            env=self._sandbox.env,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        lines: list[str] = []
+
+        def show() -> None:
+            for line in process.stdout or ():
+                lines.append(line)
+                self.say(f"  {line.rstrip()}")
+
+        reader = threading.Thread(target=show)
+        with process:
+            reader.start()
+            try:
+                yield lines
+            finally:
+                process.terminate()
+                reader.join()
 
     def _pause(self, args: tuple[str, ...]) -> None:
         """Wait for enter, but not while a fault is in force that ends by itself: the story would find
