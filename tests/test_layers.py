@@ -54,6 +54,8 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
         case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", "entries.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
+        case ["kvctl", "facts", "schemes.py"]:
+            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.placement")
         case ["kvctl", "client" | "local" | "credentials.py", *_] | [
             "kvctl",
             "cli",

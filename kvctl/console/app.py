@@ -34,7 +34,7 @@ from kvctl.console.model.asker import Asker, Mute
 from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
-from kvctl.console.screens import SCREENS
+from kvctl.console.screens import SCREENS, SUBPAGES
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.node import NodePage
 from kvctl.console.text.help import help_lines
@@ -424,6 +424,9 @@ class Console(App[None]):
             self.action_go(word)
         elif word in SCREENS and rest.startswith("/"):
             self.action_go(word)
+            self.call_after_refresh(self._filter, rest[1:])
+        elif word in SUBPAGES and rest[:1] in ("", "/"):
+            self.push_screen(SUBPAGES[word](self))
             self.call_after_refresh(self._filter, rest[1:])
         elif word == "key" and rest:
             self.push_screen(KeyPage(self, rest.encode("utf-8", "surrogateescape")))

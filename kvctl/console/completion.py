@@ -26,6 +26,8 @@ LINES_MAX = 200
 OWN_WORDS = (
     ("key", "open the page of a key"),
     ("node", "open the page of a node, or run a command for nodes"),
+    ("gossip", "see how the news of a dead or restarted node has spread"),
+    ("vnodes", "compare modulo, one point, virtual nodes and partitions"),
     ("help", "show the keys of this screen, and what the words mean"),
     ("quit", "close the console"),
 )

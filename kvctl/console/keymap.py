@@ -358,6 +358,22 @@ NODE_KEYS = (
         show=True,
     ),
 )
+GOSSIP = Key(
+    id="gossip",
+    keys="w",
+    action="subpage('gossip')",
+    label="Gossip",
+    about="see how the news of a dead or restarted node has spread, round by round",
+    show=True,
+)
+VNODES = Key(
+    id="vnodes",
+    keys="V",
+    action="subpage('vnodes')",
+    label="Vnodes",
+    about="why partitions: the same keys placed by modulo, one point, and virtual nodes",
+    show=True,
+)
 OTHER_VIEW = Key(
     id="other_view",
     keys="v",

@@ -170,6 +170,10 @@ class Page(Screen[None]):
         at = panels.index(self.focused) if self.focused in panels else -1
         self._focus_on(panels[(at + 1) % len(panels)])
 
+    def action_subpage(self, name: str) -> None:
+        """Open a page that has no number."""
+        self.board.command(name)
+
     def _focus_on(self, panel: Widget) -> None:
         self._panel = panel
         panel.focus()

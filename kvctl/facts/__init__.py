@@ -15,6 +15,8 @@ guards.py        what must hold before the shape is changed
 stopping.py      whether nodes can be stopped now
 autoscale.py     when to grow and when to shrink
 happenings.py    what the events of all nodes come to, one line for each fact
+news.py          how one of those facts spread from node to node
+schemes.py       the same keys placed by modulo, by points on a ring, and by partitions
 faults.py        the faults that nodes tell of
 blast.py         what a fault would cost, before it is set
 repair.py        the progress of one `repair run`

@@ -34,7 +34,7 @@ LIVENESS, AWAY, BACK = "liveness", "cannot be reached", "can be reached again"
 LINKS = (AWAY, BACK)
 NOTICED = (
     ("liveness", re.compile(r"(\S+): \S+ -> (up|suspect|down)\b.*"), ""),
-    ("incarnation", re.compile(r"(\S+) began incarnation \d+()"), UP),
+    ("incarnation", re.compile(r"(\S+) began incarnation \d+()(?: \(told by \S+\))?"), UP),
     ("suspect", re.compile(r"(\S+) has been silent for .*()"), SUSPECT),
     ("avoided", re.compile(r"(\S+) (?:cannot be reached|did not answer).*()"), AWAY),
     ("heard", re.compile(r"(\S+) answers again()"), BACK),

@@ -17,6 +17,8 @@ from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
 from kvctl.facts.conditions import CONDITIONS
 from kvctl.facts.health import held, reports_of, states
+from kvctl.facts.news import news_of
+from kvctl.facts.schemes import SCHEMES, compared
 from kvctl.labs.script import UNKNOWN
 from kvctl.operate.look import look
 from kvctl.operate.replicas import explain_sides
@@ -158,6 +160,13 @@ class Measurement:
         """Seconds since the first node has had news of the second."""
         return f"{self._view(observer, node).silent_ms / 1000:.1f}"
 
+    def told_by(self, observer: str, node: str) -> str:
+        """From whom the first node has heard of the last restart of the second."""
+        restarts = [
+            n for n in news_of(self._client.admin.events()) if n.restart and n.about == node
+        ]
+        return {step.node: step.sources[0] for step in restarts[-1].steps}[observer]
+
     def keys(self, node: str) -> int:
         """How many keys with a value a node holds."""
         return sum(report.keys for report in self._reports(node))
@@ -192,6 +201,11 @@ class Measurement:
         return _percent(
             slot % int(before) != slot % int(after) for slot in map(hash_slot, self._keys)
         )
+
+    def scheme(self, name: str, figure: str) -> int:
+        """The imbalance of a way to place keys, or the share that a join moves, in percent."""
+        placed = compared(self._ring)[name]
+        return placed.imbalance if figure == "imbalance" else placed.moved_percent
 
     def receivers(self) -> int:
         """How many nodes have got partitions since the mark."""
@@ -271,6 +285,7 @@ FACTS = {
     "state": Fact("NODE", Measurement.state, "{0}"),
     "sees": Fact("NODE NODE", Measurement.sees, "{0}'s view of {1}"),
     "silence": Fact("NODE NODE", Measurement.silence, "{1}'s silence to {0}, in s,"),
+    "told-by": Fact("NODE NODE", Measurement.told_by, "who told {0} of {1}'s restart"),
     "keys": Fact("NODE|all", Measurement.keys, "the number of keys on {0}"),
     "hints": Fact("NODE|all", Measurement.hints, "the number of hints for {0}"),
     "reached": Fact("|".join(CONDITIONS), Measurement.reached, "{0}"),
@@ -278,6 +293,7 @@ FACTS = {
     "spread": Fact("TEXT", Measurement.spread, "the number of nodes with {0}"),
     "moved": Fact("", Measurement.moved, "the share of moved keys, in %,"),
     "modulo": Fact("NUMBER NUMBER", Measurement.modulo, "the share that modulo moves, in %,"),
+    "scheme": Fact(f"{'|'.join(SCHEMES)} imbalance|moved", Measurement.scheme, "{0}: {1}, in %,"),
     "receivers": Fact("", Measurement.receivers, "the number of nodes that got partitions"),
     "differing": Fact("", Measurement.differing, "the number of differing partitions"),
     "outlier": Fact("", Measurement.outlier, "the node that differs"),

@@ -84,7 +84,8 @@ class Comparison(Struct, frozen=True):
     def holds(self, lookup: Lookup) -> bool:
         """Whether it is true now."""
         left, right = self.left.filled(lookup), self.right.filled(lookup)
-        if UNKNOWN in (left, right):
+        parts = (*self.left.parts, *self.right.parts)
+        if UNKNOWN in (left, right, *(lookup(p) for p in parts if isinstance(p, Reference))):
             return False
         if self.operator == "has":
             return right in left

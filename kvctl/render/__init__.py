@@ -4,6 +4,7 @@ keys.py       get, put, delete, scan
 collections.py  hashes, lists, sets and sorted sets as JSON text
 explain.py    where a key lives and what each copy holds; `register.py` is its part for mode `strong`
 why.py        the same copies as sentences with their evidence; `dots.py` names versions for both
+vectors.py    two vector clocks, entry by entry
 cluster.py    status, check, nodes, events
 node.py       one node: info and stats
 liveness.py   which node sees which

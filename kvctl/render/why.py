@@ -29,6 +29,7 @@ from kvctl.render.explain import (
 )
 from kvctl.render.keys import cut
 from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines, register_read
+from kvctl.render.vectors import comparison, vector_of
 from kvnode.core.values.versions import covers, live, merge
 from kvnode.protocol.requests import Explained
 from kvnode.protocol.types import NodeId, Record, Version, time_to_wall
@@ -36,6 +37,13 @@ from kvnode.protocol.types import NodeId, Record, Version, time_to_wall
 VERSIONS_SHOWN, PARENTS_SHOWN, VALUE_CELLS = 12, 4, 24
 """The graph has so many of the newest versions, so many writes before each, and so much of a value."""
 VALUE, GRAPH, COPIES, TOMBSTONE, READS = "value", "graph", "copies", "tombstone", "reads"
+VECTORS = "vectors"
+DRAWN = (GRAPH, VECTORS)
+"""The topics whose evidence is a drawing."""
+SHORT = (
+    "Clocks stay short: nodes have entries, clients have none, and an old entry is dropped once no copy "
+    "or hint can hold what it covers."
+)
 _JOINTS = {
     # (a line to the left, to the right): the first row, one in the middle, the last row
     (True, True): "┬┼┴",
@@ -129,7 +137,7 @@ def reasons(key: bytes, sides: Sequence[Explained], wall_ms: int) -> list[Reason
     found = [_value_reason(key, history)]
     if history.versions:
         text = "An arrow leads from what a writer had seen to what it wrote."
-        found.append(Reason(GRAPH, text, tuple(_graph(history))))
+        found += [Reason(GRAPH, text, tuple(_graph(history))), *_vectors(history)]
     return [*found, _copies(history, sides), *_tombstone(history), _reads(sides, wall_ms)]
 
 
@@ -151,7 +159,8 @@ def why_view(key: bytes, sides: Sequence[Explained], wall_ms: int, width: int = 
     ]
     paragraphs = ["\n".join(reason_lines(reason, width)) for reason in found]
     if history.versions:
-        paragraphs.append(LEGEND)
+        vectors = any(reason.topic == VECTORS for reason in found)
+        paragraphs.append("\n".join((LEGEND, *wrap(SHORT * vectors, max(20, width)))))
     return View(
         command="why",
         data={**key_fields(key), "reasons": lines, "versions": versions},
@@ -165,12 +174,12 @@ def why_view(key: bytes, sides: Sequence[Explained], wall_ms: int, width: int = 
 
 
 def reason_lines(reason: Reason, width: int) -> list[str]:
-    """A reason as lines of text. Its evidence is indented, and a graph is never wrapped."""
+    """A reason as lines of text. Its evidence is indented, and a drawing is never wrapped."""
     width = max(20, width)
     lines = wrap(reason.text, width)
     for line in reason.evidence:
         wrapped = wrap(line, width, initial_indent="  ", subsequent_indent="    ")
-        lines += [f"  {line}"] if reason.topic == GRAPH else wrapped
+        lines += [f"  {line}"] if reason.topic in DRAWN else wrapped
     return lines
 
 
@@ -271,7 +280,8 @@ def _graph(history: KeyHistory) -> Iterator[str]:
                 version = children[row]
                 label, holders = history.label(version), history.holders[dot_of(version)]
                 line += f"─► {label}{' ' * (label_cells - cells(label))}"
-                line += f"  {history.status(version)}, on {', '.join(holders)}"
+                by = " by its writer" * (version in history.hidden)
+                line += f"  {history.status(version)}{by}, on {', '.join(holders)}"
             yield line
 
 
@@ -280,6 +290,29 @@ def _parent_names(history: KeyHistory, parents: Sequence[Dot]) -> list[str]:
     if len(names) <= PARENTS_SHOWN:
         return names
     return [f"{len(names) - PARENTS_SHOWN + 1} more", *names[1 - PARENTS_SHOWN :]]
+
+
+def _vectors(history: KeyHistory) -> Iterator[Reason]:
+    """Compare the newest version with the one before it, or else with what its writer had seen."""
+    *others, newest = history.merged if len(history.merged) > 1 else history.versions
+    name = history.names.of(newest)
+    if not others:
+        rows = [("its writer had seen", seen_by(newest))]
+        verdict = f"{name} is behind in no entry, so it replaces what its writer had seen"
+    else:
+        other = others[-1]
+        rows = [(history.label(other), vector_of(other))]
+        if covers(newest.past, other):
+            verdict = f"{name} has reached the entry of {history.names.of(other)}, and replaces it"
+        elif covers(other.past, newest):
+            verdict = f"{history.names.of(other)} has reached the entry of {name}, and replaces it"
+        else:
+            verdict = "each is ahead in an entry, so they are concurrent"
+            hidden = other in history.hidden or newest in history.hidden
+            verdict += ". But one client wrote both, and its later write counts" * hidden
+    if rows[0][1]:
+        lines = comparison([*rows, (history.label(newest), vector_of(newest))], history.names)
+        yield Reason(VECTORS, f"Vector clocks, as [node, counter] pairs: {verdict}.", tuple(lines))
 
 
 # ---- copies, tombstones, reads -------------------------------------------------------------
@@ -337,9 +370,9 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
     if len(by_r[0]) == 1 and all(results.keys() == by_r[0].keys() for results in by_r):
         return Reason(READS, f"A read with R=1 {_returning(*by_r[0])}, as does any other R.")
     if len(by_r[0]) > 1:
-        text = "What a read with R=1 returns depends on the node that answers."
+        text = "In mode eventual, what a read with R=1 returns depends on the node that answers."
     elif by_r[0]:
-        text = f"A read with R=1 {_returning(*by_r[0])}."
+        text = f"In mode eventual, a read with R=1 {_returning(*by_r[0])}."
     else:
         text = "A read fails, even with R=1: no copy can be reached."
     owners = set(sides[0].owners)
@@ -347,7 +380,8 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
     def source(nodes: tuple[NodeId, ...], results: int) -> str:
         """Who gives a result: if there are others, or if only the hints of one side make it up."""
         by_hints = len(sides) > 1 and not owners.issuperset(nodes)
-        return f" from {'+'.join(map(show, nodes))}" if results > 1 or by_hints else ""
+        named = (show(node) + " (hint)" * (node not in owners) for node in nodes)
+        return f" from {' + '.join(named)}" if results > 1 or by_hints else ""
 
     evidence = [
         f"R={r}: "
@@ -357,6 +391,8 @@ def _reads(sides: Sequence[Explained], wall_ms: int) -> Reason:
         )
         for r, results in enumerate(by_r, 1)
     ]
+    if any(not owners.issuperset(nodes) for results in by_r for nodes in results.values()):
+        evidence.append("mode quorum counts no hint: it needs a majority of the owners, or refuses")
     return Reason(READS, text, tuple(evidence))
 
 

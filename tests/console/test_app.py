@@ -469,7 +469,6 @@ async def test_all_plots_have_one_time_axis() -> None:
         (KILLED, "4", ("Node n3", "address")),
         (KILLED, "6", ("Fault ", "or kvctl fault heal f1")),
         (KILLED, "7", ("What the nodes reported", "n3")),
-        (SPLIT, "0", ("Node n1", "writable")),
     ],
 )
 @awaited

@@ -24,10 +24,10 @@ LEARN = [sys.executable, "-m", "kvctl", "learn"]
 OUTCOMES = {
     "cap": "cbaca",
     "merkle": "cacc",
-    "gossip": "bcac",
+    "gossip": "bcabc",
     "incident": "*cb",
     "hints": "bcba",
-    "hashing": "cbcac",
+    "hashing": "cbcbac",
     "quorums": "abcca",
     "clocks": "acab",
     "deletes": "cabb",
@@ -100,7 +100,7 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
     text, count = learner.transcript, len(OUTCOMES[name])
     assert re.findall(r"(?m)^(?:Right:|Not quite: it was) .\)", text) == verdicts, text
     assert score == Score(right=count - count // 2, wrong=count // 2, finished=True), text
-    assert not re.search(r"\bunknown\b", text), text
+    assert not re.search(r"\bunknown\b|did not see", text), text
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,8 @@ events.py      the events of all nodes
 plots.py       latency, throughput, errors and hints over time
 keys.py        a search for keys; `key.py` for one
 plan.py        changes of members
+gossip.py      how news spreads; it has no number, like the next one
+vnodes.py      four ways to place the same keys
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from __future__ import annotations
 from kvctl.console.page import Page
 from kvctl.console.screens.events import Events
 from kvctl.console.screens.faults import Faults
+from kvctl.console.screens.gossip import GossipPage
 from kvctl.console.screens.hints import Hints
 from kvctl.console.screens.keys import Keys
 from kvctl.console.screens.nodes import Nodes
@@ -25,6 +28,7 @@ from kvctl.console.screens.plan import PlanScreen
 from kvctl.console.screens.plots import Plots
 from kvctl.console.screens.repair import Repair
 from kvctl.console.screens.ring import RingScreen
+from kvctl.console.screens.vnodes import VirtualNodes
 
 SCREENS: dict[str, type[Page]] = {
     page.NAME: page
@@ -41,3 +45,5 @@ SCREENS: dict[str, type[Page]] = {
         PlanScreen,
     )
 }
+SUBPAGES: dict[str, type[Page]] = {page.NAME: page for page in (GossipPage, VirtualNodes)}
+"""The pages that are opened by name, over the screen that is open."""

@@ -37,7 +37,18 @@ from kvctl.render.collections import as_json, readable
 from kvctl.render.dots import DotNames, dots_in, seen_by
 from kvctl.render.explain import digest_text, dot_names, explain_view, record_of, replaced, state_of
 from kvctl.render.register import ANSWERED, ballot_names, is_register, register_lines
-from kvctl.render.why import GRAPH, READS, VALUE, Reason, combined, reason_lines, reasons
+from kvctl.render.why import (
+    DRAWN,
+    GRAPH,
+    READS,
+    SHORT,
+    VALUE,
+    VECTORS,
+    Reason,
+    combined,
+    reason_lines,
+    reasons,
+)
 from kvnode.protocol import requests as m
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import Version, expired, time_to_wall
@@ -224,8 +235,20 @@ def key_lines(key: bytes, details: KeyDetails, width: int, *, low: bool = False)
         (),
     ]
     why = reasons(key, details.sides or (explained,), details.wall_ms)
-    value, graph = (why_lines([r for r in why if r.topic == t], width) for t in (VALUE, GRAPH))
-    lines = [*graph, *value, *place] if low else [*place, *value, *graph]
+    value, graph, vectors = (
+        why_lines([r for r in why if r.topic == topic], width) for topic in (VALUE, GRAPH, VECTORS)
+    )
+    short = [*wrapped(((SHORT, "dim"),), width), ()] if vectors else []
+    if low:  # the graph comes without its caption
+        lines = [
+            *(line for line in graph if line and tone_of(line[0]) != "dim"),
+            *vectors,
+            *value,
+            *place,
+            *short,
+        ]
+    else:
+        lines = [*place, *value, *graph, *vectors, *short]
     lines += [sameness(explained), ()]
     names = ballot_names(explained), dot_names(explained)
     each = max(24, min(COLUMN, (width - 2) // max(1, len(explained.replicas))))
@@ -234,7 +257,7 @@ def key_lines(key: bytes, details: KeyDetails, width: int, *, low: bool = False)
     for first in range(0, len(columns), together):
         lines += side_by_side(columns[first : first + together], each)
         lines.append(())
-    below = [r for r in why if r.topic not in (VALUE, GRAPH) and (r.evidence or r.topic == READS)]
+    below = [r for r in why if r.topic not in (VALUE, *DRAWN) and (r.evidence or r.topic == READS)]
     lines += why_lines(below, width)
     if is_register(explained):
         lines += [part for line in read_lines(key, details)[1:] for part in wrapped(line, width)]
@@ -245,7 +268,7 @@ def why_lines(why: Iterable[Reason], width: int) -> list[Line]:
     """Return the sentences of `kvctl why`, each with its evidence and an empty line."""
     lines: list[Line] = []
     for reason in why:
-        tone = "accent" if reason.topic == GRAPH else "plain"
+        tone = "accent" if reason.topic in DRAWN else "plain"
         head = "dim" if reason.topic == GRAPH else "head"
         lines += [
             ((line, tone if line.startswith(" ") else head),)

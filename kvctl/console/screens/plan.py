@@ -178,7 +178,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
         rings = self.query_one("#rings", Text)
         style = RingStyle(*rings.size, colour=not self.app.no_color, shades=not rings.few_colours)
         rings.show(change_lines(ring, style, None if done == 1 else done))
-        title = "The ring before and after" if ring.moves else "Every copy on the ring"
+        title = "Before and after" if ring.moves else "Every copy on the ring"
         title += ": what moves is bright" * bool(ring.moves and style.shades)
         rings.entitle(title, cell_text(ring, style))
 

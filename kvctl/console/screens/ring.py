@@ -20,7 +20,7 @@ from textual.widgets import Input
 
 from kvctl.client.errors import KvError
 from kvctl.console.actions import Action
-from kvctl.console.keymap import OTHER_VIEW, REPAIR_PARTITION, Key, bindings
+from kvctl.console.keymap import OTHER_VIEW, REPAIR_PARTITION, VNODES, Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.screens.key import KeyPage
@@ -97,7 +97,9 @@ class RingScreen(Page):
     NAME = "ring"
     FOCUS = "#grid"
     INVITES_TRAFFIC = True
-    BINDINGS: ClassVar[list[BindingType]] = bindings((FIND, OTHER_VIEW, *MOVES, REPAIR_PARTITION))
+    BINDINGS: ClassVar[list[BindingType]] = bindings(
+        (FIND, OTHER_VIEW, VNODES, *MOVES, REPAIR_PARTITION)
+    )
 
     def body(self) -> Iterable[Widget]:
         """The circle with the way of a key; the cells with the selected partition."""

@@ -59,7 +59,7 @@ def change_lines(ring: Ring, style: RingStyle, done: float | None = None) -> lis
     stages = {"before" if done is None else "now": made, "after": moving} if moving else {"": []}
     canvas, width = Canvas(style.width, style.height), style.width // len(stages)
     depth = max(len(places[p]) for p in shown)
-    radii = (radius - min(radius - 3, depth * max(1, round(radius / 7))), radius)
+    radii = (radius - min(radius - 3, max(3, depth * round(radius / 7))), radius)
     for at, (title, arrived) in enumerate(stages.items()):
         rows = [_tones(ring, places[p], style, arrived=p in arrived) for p in shown]
         lanes = [[row[lane] if lane < len(row) else "" for row in rows] for lane in range(depth)]

@@ -94,12 +94,27 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "RACK": "nodes that may fail together. It is set when a node starts.",
         "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
     },
+    "gossip": {
+        "reporter": "a node that finds another silent for too long, and says so in its heartbeats.",
+        "round": "up to 32 nodes send each other a heartbeat four times a second. Once a second "
+        "each tells a few others all that it has heard: that is how news passes a broken link.",
+        "MS": "milliseconds after the first step, by the clock of the node that took this one.",
+        "KNOWN TO": "the nodes that call it down, or know of its restart.",
+    },
+    "vnodes": {
+        "virtual node": "one of many points that a node has on the ring. A key goes to the next point.",
+        "partition": "one of the equal arcs of this store's ring: a virtual node of fixed size.",
+        "fullest": "how many more keys the fullest node has than the average.",
+        "a join moves": "the share of the keys whose first owner changes when one more node joins.",
+    },
     "node": _of("HINTS", "P99", "PHI", "exchange")
     | {"avoids": "the nodes for which it does not wait at present."},
     "partition": _of("quorum")
     | {"TREE ROOT": "a hash of all that an owner holds here. Equal roots mean equal data."},
     "key": {
         "siblings": "values written at the same time, none of which replaces another.",
+        "vector clock": "for each node the last of its writes that a version has seen. A letter stands "
+        "for a node, which takes a new one at each start and for each fork that it makes.",
         "context": "what was read. A write with it replaces exactly that.",
     },
 }

@@ -226,7 +226,7 @@ class Membership:
         if seen is not None and alive.incarnation < seen.alive.incarnation:
             # It has forgotten one of its lives: its disk is a new one, or a copy from the past.
             self._local.outbox.tell(sender, Gossip((seen.alive,)))
-        return self._take(alive)
+        return self._take(alive, sender)
 
     def on_gossip(self, sender: NodeId, gossip: Gossip) -> None:
         """A member sends its table."""
@@ -234,11 +234,11 @@ class Membership:
             if alive.node == self._local.me:
                 self._defend(alive)
             else:
-                self._take(alive, relayed=alive.node != sender)
+                self._take(alive, sender)
 
-    def _take(self, alive: Alive, *, relayed: bool = False) -> None:
+    def _take(self, alive: Alive, sender: NodeId) -> None:
         local = self._local
-        node = alive.node
+        node, relayed = alive.node, alive.node != sender
         seen = self._seen.get(node)
         if seen is None:
             return local.ignore("gossip_of_a_stranger")
@@ -253,7 +253,8 @@ class Membership:
             # believed about whom it suspects.
             alive = msgspec.structs.replace(alive, suspects=known.suspects)
         if known.incarnation and alive.incarnation != known.incarnation:
-            local.event("incarnation", f"{node} began incarnation {alive.incarnation}")
+            by = f" (told by {sender})" if relayed else ""
+            local.event("incarnation", f"{node} began incarnation {alive.incarnation}{by}")
             seen.set_by = None
             self._next_beat = 0.0  # it needs this node's clock before it judges a time to live
         seen.alive = alive

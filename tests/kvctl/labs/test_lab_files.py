@@ -13,6 +13,7 @@ from kvctl import cli, labs
 from kvctl.cli.programs.learn import line_problem
 from kvctl.client.errors import Invalid
 from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.screens import SUBPAGES
 from kvctl.labs.facts import FACTS, SIGNATURES
 from kvctl.labs.lab import SCREENS
 from kvctl.labs.script import ScriptReader
@@ -131,7 +132,7 @@ def test_the_shipped_labs_are_listed_and_packaged(capsys: pytest.CaptureFixture[
     assert all(5 <= labs.load(name, line_problem).minutes <= 10 for name in labs.COURSE)
     setup = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]
     assert "*.toml" in setup["package-data"]["kvctl.labs"]
-    assert tuple(tab.name for tab in SCREEN_TABS) == SCREENS
+    assert (*(tab.name for tab in SCREEN_TABS), *SUBPAGES) == SCREENS
     assert cli.run(["learn", "quorum"]) == 5
     assert "did you mean `quorums`" in capsys.readouterr().err
 

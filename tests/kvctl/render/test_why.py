@@ -85,7 +85,24 @@ def test_a_read_that_only_the_hints_of_one_side_make_up_names_them() -> None:
         for node, owner in ((N4, N1), (NodeId("n5"), N2))
     )
     text = why(side((EGGS,), (EGGS,), None), side(None, None, (MILK,), hints=hints))
-    assert 'R=3: "milk" from n3+n4+n5' in text
+    assert 'R=3: "milk" from n3 + n4 (hint) + n5 (hint)' in text
+    assert "In mode eventual, what a read" in text and "mode quorum counts no hint" in text
+
+
+def test_two_vector_clocks_are_written_out_and_compared_entry_by_entry() -> None:
+    """Concurrent ones, one that replaces another, and a single version beside what it had seen."""
+    assert (
+        "each is ahead in an entry, so they are concurrent.\n"
+        '  a:2 "eggs"   [a, 2]  [b, 0]\n'
+        '  b:3 "bread"  [a, 1]  [b, 3]\n'
+        "                 >       <\n"
+    ) in why(side(*[(EGGS, BREAD)] * 3))
+    text = why(side((BREAD,), (BREAD,), (MILK,)))
+    assert "b:2 has reached the entry of a:1, and replaces it" in text
+    assert re.search(r"\[a, 1\]  \[b, 0\]\n.*\[a, 1\]  \[b, 2\]\n +=  +<\n", text)
+    text = why(side(*[(EGGS,)] * 3))
+    assert 'its writer had seen  [a, 1]\n  a:2 "eggs"           [a, 2]' in text
+    assert "Clocks stay short" in text and "Vector" not in why(side(*[(MILK,)] * 3))
 
 
 def test_two_writes_of_one_actor_show_different_digests() -> None:
@@ -133,6 +150,7 @@ def test_two_writes_of_one_writer_are_no_siblings() -> None:
     text = why(side(*[(left, right)] * 3))
     assert 'cart is "bread"' in text
     assert 'a:2 "eggs" is hidden: its writer wrote again' in text
+    assert 'a:2 "eggs"   replaced by its writer' in text and "one client wrote both" in text
 
 
 def test_a_register_is_explained_by_its_ballots() -> None:

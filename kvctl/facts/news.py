@@ -1,0 +1,116 @@
+"""News: how one fact about a node went from member to member, by their own events. Pure.
+
+Promises: every step is an event of the member that took it, with the sources that it named. Never:
+corrects their clocks, so steps of different members may be out of order by their skew.
+
+    n1: n3 has been silent for 1720 ms                    n1 is a reporter
+    n2: n3: up -> suspect (suspected by n1)          ─►   n2 has heard of one reporter
+    n2: n3: suspect -> down (suspected by n1, n4)         n2 knows of two, and calls n3 down
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+
+from kvctl.facts.health import DOWN, SUSPECT
+from kvnode.config import BEAT_MS, DIRECT_BEATS_MAX, GOSSIP_MS
+from kvnode.protocol.requests import Event
+
+REPORTS, RESTARTED = "reports", "restarted"
+PAUSE_MS = 10_000
+"""After a longer pause, what is said of a node is new news."""
+SILENT = re.compile(r"(\S+) has been silent for .*")
+VERDICT = re.compile(r"(\S+): \S+ -> (up|suspect|down)(?: \(suspected by (.*)\))?")
+BEGAN = re.compile(r"(\S+) began incarnation \d+(?: \(told by (\S+)\))?")
+
+
+class NewsStep(Struct, frozen=True):
+    """A member notices or learns something."""
+
+    at_ms: int
+    node: str
+    what: str
+    """`reports` for its own suspicion, its verdicts `suspect` and `down`, or `restarted`."""
+    sources: tuple[str, ...] = ()
+    """The reporters that it knows of, or the member that told it of the restart."""
+
+
+class News(Struct):
+    """A silence or a restart of one node, and the steps by which it became known."""
+
+    about: str
+    steps: list[NewsStep]
+
+    @property
+    def restart(self) -> bool:
+        """Whether it is of a restart."""
+        return self.steps[0].what == RESTARTED
+
+    @property
+    def knowing(self) -> set[str]:
+        """The members that know of the restart, or call the node down."""
+        return {step.node for step in self.steps if step.what in (DOWN, RESTARTED)}
+
+    @property
+    def text(self) -> str:
+        """The news in a few words."""
+        state = "has restarted" if self.restart else "is down" if self.knowing else "is suspected"
+        return f"{self.about} {state}"
+
+    def round_ms(self, members: int) -> float:
+        """How often members pass it on: suspicions go with the heartbeats of a small cluster, and
+        all that is relayed goes with its gossip.
+        """
+        relayed = self.restart and any(step.sources != (self.about,) for step in self.steps)
+        return GOSSIP_MS if relayed or members > DIRECT_BEATS_MAX else BEAT_MS
+
+    def rounds(self, members: int) -> list[int]:
+        """The round of each step, from 1. What is relayed arrives a round after its source knew it."""
+        knew: dict[str, int] = {}
+        numbers = [1]
+        for step in self.steps:
+            timed = 1 + int((step.at_ms - self.steps[0].at_ms) // self.round_ms(members))
+            relayed = 1 + knew.get(step.sources[0], 0) if self.restart else 1
+            numbers.append(max(numbers[-1], timed, relayed))
+            knew[step.node] = numbers[-1]
+        return numbers[1:]
+
+
+def news_of(events: Iterable[Event]) -> list[News]:
+    """All news in these events, the oldest first."""
+    found: list[News] = []
+    current: dict[tuple[str, bool], News] = {}
+    # Within one millisecond a report comes before what follows from it.
+    for about, step in sorted(_steps(events), key=lambda s: (s[1].at_ms, s[1].what != REPORTS)):
+        subject = about, step.what == RESTARTED
+        news = current.get(subject)
+        if step.what not in (REPORTS, SUSPECT, DOWN, RESTARTED):
+            current.pop(subject, None)
+        elif news is None or _is_over(news, step):
+            found.append(news := News(about, [step]))
+            current[subject] = news
+        else:
+            news.steps.append(step)
+    return found
+
+
+def _is_over(news: News, step: NewsStep) -> bool:
+    again = step.what == RESTARTED and step.node in news.knowing
+    return again or step.at_ms - news.steps[-1].at_ms > PAUSE_MS
+
+
+def _steps(events: Iterable[Event]) -> Iterator[tuple[str, NewsStep]]:
+    """Each step, and the node that it is about."""
+    for event in events:
+        at_ms, node = event.wall_ms, event.node
+        if event.kind == "suspect" and (said := SILENT.fullmatch(event.text)):
+            yield said[1], NewsStep(at_ms, node, REPORTS)
+        elif event.kind == "incarnation" and (said := BEGAN.fullmatch(event.text)):
+            yield said[1], NewsStep(at_ms, node, RESTARTED, (said[2] or said[1],))
+        elif event.kind == "liveness" and (said := VERDICT.fullmatch(event.text)):
+            reporters = tuple(said[3].split(", ")) if said[3] else ()
+            if (said[2], reporters) != (SUSPECT, (node,)):  # that is its own report once more
+                yield said[1], NewsStep(at_ms, node, said[2], reporters)
