@@ -34,6 +34,8 @@ class Run(Struct, frozen=True, gc=False):
     mode: int = STRONG
     more: tuple[bytes, ...] = ()
     """The further keys of RENAME and the like, which only a `Together` can carry out."""
+    force: bool = False
+    """Of a write in a weaker mode: act on the versions, whatever mode the key has."""
 
 
 class Together(Struct, frozen=True, gc=False):

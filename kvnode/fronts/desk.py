@@ -309,6 +309,7 @@ class Desk:
             if content.expires_at
             else 0,
             story=self._remembers,
+            force=run.force,
             db=STORED,
         )
 

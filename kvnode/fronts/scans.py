@@ -6,7 +6,7 @@ or keeps anything between two commands: a cursor names a key (`core/values/curso
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from kvnode import config
 from kvnode.core.functions import Problem, Reply
@@ -16,6 +16,7 @@ from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.asking import Ask, Fan, Known, Request, Run, Then, Walk, first_problem, in_part
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.ring import SLOTS, hash_slot
+from kvnode.protocol.types import EVENTUAL
 
 Args = Sequence[bytes]
 
@@ -121,12 +122,21 @@ def flush(db: int) -> Request:
 
 
 def _flush_from(walk: Walk) -> Request:
+    """Deletes the keys of a page, each in its own mode. Then it reads the page again: what is left of
+    them are values of mode `eventual` beside strong keys, which keep a cluster from being empty.
+    """
+
     def delete(page: Reply) -> Request:
         match page:
             case (bytes(after), tuple(found)):
-                keys = [stored_key(walk.db, key) for key in found if isinstance(key, bytes)]
+                keys = {key: stored_key(walk.db, key) for key in found if isinstance(key, bytes)}
                 rest = _flush_from(walk._replace(after=after)) if after else Known(OK)
-                return _delete_all(keys, rest) if keys else rest
+                again = Then(walk, lambda page: _delete_strays(page, keys, rest))
+                return (
+                    _delete_all([Run(key, b"DEL") for key in keys.values()], again)
+                    if keys
+                    else rest
+                )
             case Problem() if walk.after:
                 return Known(in_part(page))
             case _:
@@ -135,13 +145,24 @@ def _flush_from(walk: Walk) -> Request:
     return Then(walk, delete)
 
 
-def _delete_all(keys: Sequence[bytes], rest: Request) -> Request:
-    """Deletes these keys, each in its own mode, then goes on with the rest."""
+def _delete_strays(page: Reply, deleted: Mapping[bytes, bytes], rest: Request) -> Request:
+    """Deletes the versions of those keys that a page still shows. deleted: key -> its stored key."""
+    match page:
+        case (bytes(), tuple(found)):
+            left = [deleted[key] for key in found if isinstance(key, bytes) and key in deleted]
+            runs = [Run(key, b"DEL", mode=EVENTUAL, force=True) for key in left]
+            return _delete_all(runs, rest) if runs else rest
+        case _:
+            return Known(in_part(page) if isinstance(page, Problem) else page)
+
+
+def _delete_all(runs: Sequence[Run], rest: Request) -> Request:
+    """Carries out these deletes, then goes on with the rest."""
 
     def check(problem: Reply) -> Request:
         return Known(in_part(problem)) if isinstance(problem, Problem) else rest
 
-    return Then(Fan(tuple(Run(key, b"DEL") for key in keys), first_problem), check)
+    return Then(Fan(tuple(runs), first_problem), check)
 
 
 def randomkey(args: Args, db: int) -> Request:

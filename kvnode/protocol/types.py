@@ -158,13 +158,18 @@ Record: TypeAlias = Annotated[tuple[Version, ...], Meta(max_length=config.SIBLIN
 
 def missed_deletes(versions: Record, register: Record) -> Record:
     """The deletes of clients in a weaker mode that have missed the value of a register: those that are
-    dated after it, and those that a conversion has not seen, so that they stand beside its tombstone.
+    dated after it, and those that stand beside a tombstone of the conversion that has written it.
     """
     if not register or register[0].value is None:
         return ()
-    converted = any(v.value is None and v.author and not (v.meta or v.expires_at) for v in versions)
-    deletes = (v for v in versions if v.value is None and v.meta == CLIENT_DELETE)
-    return tuple(v for v in deletes if converted or v.time > register[0].time)
+    written, tombstones = register[0].time, [v for v in versions if v.value is None]
+    about = written - (config.SKEW_MS << 16)
+    converted = any(
+        v.author and v.time >= about and not (v.meta or v.expires_at) for v in tombstones
+    )
+    return tuple(
+        v for v in tombstones if v.meta == CLIENT_DELETE and (converted or v.time > written)
+    )
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -270,23 +270,24 @@ def test_nonsense_is_answered_and_ends_the_connection() -> None:
 
 
 def test_all_keys_are_deleted_where_the_operator_allows_it() -> None:
-    """Page by page."""
+    """Page by page. What a page still shows afterwards is an eventual value beside a strong key."""
     connection = RedisConnection(1)
     connection.receive(b"FLUSHALL\r\n")
-    asked: list[Question] = []
-    answers = {
-        Ask(b"FLUSHALL"): OK,
-        Walk(STORED, most=config.FLUSH_KEYS): (b"b", (b"a", b"b")),
-        Run(b"a", b"DEL"): 1,
-        Run(b"b", b"DEL"): 1,
-        Walk(STORED, b"b", most=config.FLUSH_KEYS): (b"", ()),
-    }
+    dialogue: list[tuple[Question, Reply]] = [
+        (Ask(b"FLUSHALL"), OK),
+        (Walk(STORED, most=config.FLUSH_KEYS), (b"b", (b"a", b"b"))),
+        (Run(b"a", b"DEL"), 1),
+        (Run(b"b", b"DEL"), 1),
+        (Walk(STORED, most=config.FLUSH_KEYS), (b"c", (b"b", b"c"))),
+        (Run(b"b", b"DEL", mode=EVENTUAL, force=True), 1),
+        (Walk(STORED, b"b", most=config.FLUSH_KEYS), (b"", ())),
+    ]
     while not (due := connection.take()).output:
         for number, question in due.questions:
-            asked.append(question)
-            connection.answer(number, answers[question])
-    assert due.output == b"+OK\r\n"
-    assert asked == list(answers)
+            expected, answer = dialogue.pop(0)
+            assert question == expected
+            connection.answer(number, answer)
+    assert (due.output, dialogue) == (b"+OK\r\n", [])
 
 
 def test_a_flush_that_fails_after_its_first_page_does_not_say_that_nothing_was_done() -> None:

@@ -36,9 +36,11 @@ from kvnode.protocol.replication import ReplicaRefused
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
 
-SettleRows = Callable[[Address, Scanned, dict[bytes, Record], Callable[[Scanned], Scanned]], None]
+SettleRows = Callable[
+    [Address, Scanned, dict[bytes, Record], Callable[[Scanned], Scanned], Millis], None
+]
 """Sends a page once the rows that transactions have locked are read anew. It is given their keys, the
-versions of other modes beside each register, and what makes the client's page of the result."""
+versions of other modes beside each register, what makes the client's page of the result, and the deadline."""
 
 
 class ScanPage(Struct, gc=False):
@@ -226,7 +228,7 @@ class Scanner:
             )
             return outbox.send(page.client, failed)
         if locked:
-            return self._settle(page.client, reply, locked, shown)
+            return self._settle(page.client, reply, locked, shown, page.deadline)
         return outbox.reply(page.client, shown(reply), volatile=page.volatile)
 
     def _gap(self, page: ScanPage) -> str:

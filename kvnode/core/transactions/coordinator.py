@@ -151,11 +151,11 @@ class Transactions:
         page: Scanned,
         locked: Mapping[bytes, Record],
         shown: Callable[[Scanned], Scanned],
+        deadline: Millis,
     ) -> None:
         """Send what `shown` makes of a page of a scan, once its locked rows are read anew."""
 
         def steps() -> Steps[None]:
-            deadline = self._local.now + config.FRONT_TIMEOUT_MS
             result = yield from Snapshots(self._local, self._rids, deadline).settled(page, locked)
             reply = replace(result, rid=page.rid) if isinstance(result, Failed) else shown(result)
             self._local.outbox.ack(client, reply)

@@ -77,6 +77,14 @@ def test_a_delete_that_a_minority_has_acknowledged_is_reported() -> None:
     assert strays(world) == []
 
 
+def test_a_flush_deletes_the_eventual_value_beside_a_strong_key_too(world: World) -> None:
+    """Otherwise the cluster would never be empty, and refuse a restore."""
+    ask(world, "n1", "SET k strong")
+    put(world, "k", "stray", force=True, w=ALL)
+
+    assert ask(world, "n2", "FLUSHALL", "KEYS *") == [b"OK", []]
+
+
 def test_a_delete_before_a_key_becomes_strong_is_no_stray(world: World) -> None:
     put(world, "cart", "milk")
     put(world, "cart", None)
