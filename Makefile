@@ -160,6 +160,10 @@ test-kills: setup
 test-seeds: setup
 	$(BIN)/python -m bench.seeds $(FOR)
 
+# 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): a second each.
+test-mixed: setup
+	$(BIN)/python -m bench.mixed $(FOR)
+
 bench-healing: setup
 	$(BIN)/python -m bench.healing
 

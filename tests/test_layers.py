@@ -50,6 +50,9 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return (*below, "kvnode.auth", "kvnode.net", f"kvnode.{side}")
         case ["kvnode", *_]:
             return ("kvnode",)
+        case ["kvctl", "scenarios", "tools.py"]:
+            scripts = ("kvnode.core.functions.evaluation", "kvnode.shell.lua.interpreter")
+            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim", *scripts)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
         case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", "entries.py"]:

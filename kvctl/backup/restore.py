@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
 Reply = TypeVar("Reply")
 LOOK_S = 0.25
+RESTORED = "this backup has been restored into it"
 WIPE = "start its nodes on empty data directories"
 
 
@@ -106,7 +107,7 @@ def _fresh(
         text = f"cluster {ring.cluster} is not empty: it has {keys}"
         noted = [state.progress for state in states.values()]
         if all(each and each.loading and each.backup == manifest.sha256 for each in noted):
-            text += ", and this backup has been restored into it"
+            text += f", and {RESTORED}"
         raise Refused(text, f"restore into another cluster, or {WIPE}")
     time = max(state.time for state in states.values())
     return RestoreProgress(manifest.sha256, members.draw(STAMP_BITS), time, ring.epoch)

@@ -89,6 +89,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
             ],
             "faults": report.faults,
             "changes": report.changes,
+            "pairs": report.pairs,
             "nodes": self.nodes,
             "keys": self.keys,
             "outcomes": report.outcomes,

@@ -7,6 +7,7 @@ nothing depends on the order of a set.
 
     world    a cluster in memory. `World(seed)` starts nodes, sends requests, breaks things, lets time pass
     cases    what is done to a cluster: random cases from a seed, and written ones (`kvctl scenario`)
+    mixed    one workload in which all features meet on the same keys
     judge    whether what clients saw and disks hold keeps every promise; it also judges real clusters
 
 `world` and `cases` may use `judge`, and `cases` may use `world`. The stories to read first are in

@@ -11,8 +11,8 @@ import msgspec
 
 from kvctl.backup.file import MAGIC, BackupReader
 from kvctl.client.errors import Invalid
+from kvctl.scenarios.tools import file_of
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
-from tests.backup.simulated import file_of
 from tests.harness.kvctl.filefuzz import damaged
 
 

@@ -12,10 +12,10 @@ import pytest
 
 from kvctl.backup.file import MAGIC, new_backup, open_backup
 from kvctl.client.errors import Invalid, KvError
+from kvctl.scenarios.tools import SOURCE, file_of
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from tests.backup.fuzz import fuzz_backup, read, sealed
-from tests.backup.simulated import SOURCE, file_of
 
 ENTRIES = [
     BackupEntry(b"cart", None, (BackupValue(b"milk", 0, 0), BackupValue(b"eggs", 4 << 40, 0))),

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
-from kvnode.sim.cases import campaign
+from kvctl.scenarios import simulating
 from kvnode.sim.cases.profiles import PROFILES, draw
 from kvnode.sim.judge.check import Violation
 from tests.harness.sim import short_registers as registers
@@ -42,7 +42,7 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
 
     def simulate(seed: int) -> list[Violation]:
         case = draw(seed, profile, minutes=minutes, mode=mode, clients=clients, **dense)
-        judged = campaign.run(case).judgement
+        judged = simulating.run(case).judgement
         return [
             *judged.violations,
             *(Violation("unjudged", key, "nobody could read it") for key in judged.unjudged),

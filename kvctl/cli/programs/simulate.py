@@ -27,8 +27,9 @@ SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
 CLIENTS = ("native", "redis", "transactions", "mixed")
 MINUTES, RATE = 10, 20
-TRANSACTIONS_SECONDS, TRANSACTIONS_RATE = 4, 32
-"""Defaults for `--clients transactions`, whose runs are short and dense."""
+DENSE = ("transactions", "mixed")
+DENSE_SECONDS, DENSE_RATE = 4, 32
+"""The clients whose runs are short and dense, and their defaults."""
 
 
 def register(app: typer.Typer) -> None:
@@ -44,7 +45,7 @@ def simulate(
         int | None, typer.Option(metavar="N", help="Simulated minutes of work (default: 10).")
     ] = None,
     seconds: Annotated[
-        int | None, typer.Option(metavar="N", help="The same in seconds (transactions: 4).")
+        int | None, typer.Option(metavar="N", help="The same in seconds (transactions, mixed: 4).")
     ] = None,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
     mode: Annotated[
@@ -55,7 +56,8 @@ def simulate(
         str, typer.Option(metavar="C", help="native, redis, transactions or mixed.")
     ] = "native",
     rate: Annotated[
-        int | None, typer.Option(metavar="N", help="Operations a second (20; transactions: 32).")
+        int | None,
+        typer.Option(metavar="N", help="Operations a second (20; transactions, mixed: 32)."),
     ] = None,
     reshape: Annotated[
         bool, typer.Option("--reshape", help="Let nodes join, leave and be replaced.")
@@ -112,6 +114,8 @@ def _conclude(ctl: Ctl, verdicts: list[Verdict], clients: str) -> None:
         ctl.show(_view(verdicts, clients))
     if clients != "native" and len(verdicts) > 1:
         ctl.note(_in_all(verdicts))
+    if clients == "mixed":
+        ctl.note(_pairs(verdicts))
     for verdict in [verdict for verdict in verdicts if not verdict.passed][:20]:
         ctl.note(verdict.explain())
 
@@ -204,6 +208,18 @@ def _in_all(verdicts: list[Verdict]) -> str:
     )
 
 
+def _pairs(verdicts: list[Verdict]) -> str:
+    """Which features have met on one key, and which have not."""
+    from kvnode.sim.mixed.features import PAIRS
+
+    met = [pair for pair in PAIRS if any(pair in verdict.report.pairs for verdict in verdicts)]
+    text = (
+        f"{len(met)} of {len(PAIRS)} pairs of features met on one key: {', '.join(met) or 'none'}"
+    )
+    missing = ", ".join(pair for pair in PAIRS if pair not in met)
+    return f"{text}. Never met: {missing}" if missing else text
+
+
 # ---- words of the command line -----------------------------------------------------------------
 
 
@@ -227,7 +243,7 @@ def _mode(mode: str | None, clients: str) -> str:
 
 def _seconds(seconds: int | None, minutes: int | None, clients: str) -> int | None:
     if seconds is None:
-        return TRANSACTIONS_SECONDS if clients == "transactions" and minutes is None else None
+        return DENSE_SECONDS if clients in DENSE and minutes is None else None
     if minutes is not None:
         raise Usage("--minutes and --seconds both say how long a run is: give one of them")
     return _within("seconds", seconds, MINUTES_MAX * 60)
@@ -235,7 +251,7 @@ def _seconds(seconds: int | None, minutes: int | None, clients: str) -> int | No
 
 def _rate(rate: int | None, clients: str) -> int:
     if rate is None:
-        return TRANSACTIONS_RATE if clients == "transactions" else RATE
+        return DENSE_RATE if clients in DENSE else RATE
     return _within("rate", rate, RATE_MAX)
 
 

@@ -11,6 +11,5 @@ registers.py   histories of mode `strong`, ready to be judged
 redis.py       Redis clients: their commands, and the verdict on the replies
 workloads.py   bank transfers, list-append and renames: what transactions are sent, and when
 transactions.py  the clients that send them, and the verdict on their replies
-modes.py       clients that name no mode, conversions, and the verdict on keys that change their mode
 shrink.py      the smallest case that still fails
 """

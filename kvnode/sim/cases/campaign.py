@@ -21,7 +21,6 @@ from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_
 from kvnode.protocol.types import ALL, Record
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import AN_OWNER, MIXED, REDIS, TRANSACTIONS, Case, Kind, PlannedOp
-from kvnode.sim.cases.modes import ModeClients
 from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
@@ -56,6 +55,8 @@ class CaseReport(Struct, frozen=True, kw_only=True):
     """Kind -> how many faults of it were carried out."""
     changes: dict[str, int] = {}
     """Kind -> how many changes of the cluster's shape were committed."""
+    pairs: dict[str, int] = {}
+    """Of the mixed workload: a pair of features -> how often the two met on one key."""
     sides: list[PartitionSide] = []
     """Both sides of each partition."""
     healed_ms: int | None = None
@@ -224,17 +225,38 @@ class Clients:
         again.on_done = lambda _: self._next(op.client)
 
 
-def run(case: Case, tell: Tell | None = None) -> CaseReport:
-    """Run a case from its beginning to the verdict."""
-    settings = Settings(repair_interval_ms=case.repair_interval_ms)
-    world = World(
+def world_of(case: Case, tell: Tell | None = None) -> World:
+    """The world of a case. With an even seed its nodes batch every write that they can."""
+    return World(
         case.seed,
         nodes=case.nodes,
         n=case.n,
-        settings=settings,
+        settings=Settings(repair_interval_ms=case.repair_interval_ms),
         tell=tell,
         batches=case.seed % 2 == 0,
     )
+
+
+def heal(world: World, case: Case, breaker: Breaker, operators: Operators) -> int:
+    """Mend all faults, and wait until the cluster is whole. Returns after how many ms it converged."""
+    operators.stop()
+    breaker.mend()
+    mended = world.now_ms
+    # Partitions move to a lost disk only once the writes that it had confirmed are over. A node
+    # that the mending has just started knows neither of its loss yet, nor of the change.
+    takers = [node.node.shaping.taking for node in world.nodes.values() if node.up]
+    waits = any(taker.wait_ms for taker in takers) and not world.shaped
+    waits |= bool(case.changes) and any(fault.kind == "wipe" for fault in case.faults)
+    world.converge(HEALS_WITHIN_MS + waits * world.settings.write_deadline_ms)
+    healed_ms = int(world.now_ms - mended)
+    if case.load.mode == "strong":
+        world.run_until(lambda: world.voting, HEALS_WITHIN_MS)
+    return healed_ms
+
+
+def run(case: Case, tell: Tell | None = None) -> CaseReport:
+    """Run a case from its beginning to the verdict."""
+    world = world_of(case, tell)
     clients = _clients(world, case)
     breaker = Breaker(world, case.faults)
     operators, watch = Operators(world, case.changes), Watch(world, lost=case.disks_lost)
@@ -244,24 +266,14 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     try:
         world.run(case.lasts_ms)
         world.run_until(lambda: clients.done, within_ms=HEALS_WITHIN_MS)
-        operators.stop()
-        breaker.mend()
-        mended = world.now_ms
-        # Partitions move to a lost disk only once the writes that it had confirmed are over. A node
-        # that the mending has just started knows neither of its loss yet, nor of the change.
-        takers = [node.node.shaping.taking for node in world.nodes.values() if node.up]
-        waits = any(taker.wait_ms for taker in takers) and not world.shaped
-        waits |= bool(case.changes) and any(fault.kind == "wipe" for fault in case.faults)
-        world.converge(HEALS_WITHIN_MS + waits * settings.write_deadline_ms)
-        healed_ms = int(world.now_ms - mended)
+        healed_ms = heal(world, case, breaker, operators)
         if case.load.mode == "strong":
-            world.run_until(lambda: world.voting, HEALS_WITHIN_MS)
             if isinstance(clients, Clients):
                 read_registers(world, case, broken)
             else:
                 clients.read_all(JUDGE, broken)
     except AssertionError as error:
-        broken.append(Violation(_whose(error), b"", str(error) or _where(error)))
+        broken.append(broken_by(error))
     final = world.final()  # before the reads, which would mend what they find
     if not broken and case.load.mode != "strong":
         for key in sorted(final.keys() | {op.key for op in case.ops}):
@@ -291,9 +303,8 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     )
 
 
-def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients | ModeClients:
-    if case.load.speaks == MIXED:
-        return ModeClients(world, case)
+def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients:
+    assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)
@@ -363,11 +374,12 @@ def _read_all(world: World, key: bytes) -> Call:
         world.run(100)
 
 
-def _whose(error: AssertionError) -> str:
+def broken_by(error: AssertionError) -> Violation:
     """The claim that an assertion belongs to: one of the store's own, or the world's that waited in
     vain.
     """
-    return "heals" if "converged" in str(error) or "never" in str(error) else "invariants_hold"
+    waited = "converged" in str(error) or "never" in str(error)
+    return Violation("heals" if waited else "invariants_hold", b"", str(error) or _where(error))
 
 
 def _where(error: AssertionError) -> str:

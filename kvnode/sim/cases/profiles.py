@@ -27,10 +27,11 @@ from kvnode.sim.cases.case import (
     Reshape,
     plan,
 )
-from kvnode.sim.cases.modes import plan_modes
 from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
+from kvnode.sim.mixed.plan import RESTORED_FROM_MS, plan_mixed, second_act
 from kvnode.sim.world.clock import derive
+from kvnode.sim.world.world import ring_of
 
 
 class Profile(Struct, frozen=True, kw_only=True):
@@ -81,7 +82,7 @@ PROFILES = {
         skews_ms=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000),
     ),
 }
-PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions, MIXED: plan_modes}
+PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions}
 """Clients -> how their operations are drawn."""
 DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""
@@ -103,7 +104,7 @@ def draw(
     says. `seconds` takes the place of `minutes`.
     """
     weather = PROFILES[profile]
-    pace = DENSER if clients == TRANSACTIONS else 1
+    pace = DENSER if clients in (TRANSACTIONS, MIXED) else 1
     runs_ms = minutes * 60_000 if seconds is None else seconds * 1_000
     lasts_ms = runs_ms * pace
     shape = derive(seed, f"shape {profile}")
@@ -140,10 +141,10 @@ def draw(
             )
         )
     faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
-    ops = PLANS[clients](derive(seed, "operations"), load, runs_ms)
+    ops = () if clients == MIXED else PLANS[clients](derive(seed, "operations"), load, runs_ms)
     if clients == TRANSACTIONS and weather.kinds:
         faults += plan_strikes(derive(seed, "strikes"), ops, nodes)
-    return Case(
+    case = Case(
         name=profile,
         seed=seed,
         nodes=nodes,
@@ -153,6 +154,29 @@ def draw(
         ops=ops,
         faults=tuple(sorted(faults, key=lambda fault: fault.at_ms)),
         changes=tuple(replace(one, at_ms=one.at_ms // pace) for one in changes),
+    )
+    return _mixed(case, weather) if clients == MIXED else case
+
+
+def _mixed(case: Case, weather: Profile) -> Case:
+    """A case with the operations of the mixed workload, and with faults and a join for its restore."""
+    rng, second = derive(case.seed, "operations"), second_act(case.lasts_ms)
+    ring = ring_of(case.nodes, case.n, 16)
+    ops, faults = plan_mixed(rng, case.load, case.lasts_ms, ring, calm=not weather.kinds)
+    if weather.kinds:
+        packets = tuple(op for op in ops if op.commands and op.at_ms < second)
+        faults += plan_strikes(rng, packets, case.nodes)[:: 1 + case.seed % 3]
+        faults += [
+            replace(fault, at_ms=second + fault.at_ms // 30, lasts_ms=fault.lasts_ms // 30)
+            for fault in _faults(rng, weather, case.nodes, 6 * RESTORED_FROM_MS)
+        ]
+    joins = bool(case.changes) and not rng.randrange(3)
+    join = Reshape(at_ms=second + rng.randrange(40), kind="join", node=f"n{case.nodes + 20}")
+    return replace(
+        case,
+        ops=ops,
+        faults=tuple(sorted((*case.faults, *faults), key=lambda fault: fault.at_ms)),
+        changes=case.changes + (join,) * joins,
     )
 
 

@@ -30,6 +30,85 @@ TOLD_MAX = 16
 """Transactions that the verdict lists of a broken history."""
 
 
+class PacketSender:
+    """Sends packets of Redis commands, and notes the transactions in them with their replies."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.waiting: Counter[bytes] = Counter()
+        """Group -> how many packets wait for replies."""
+        self.histories: dict[bytes, list[Transaction]] = {}
+        """Group -> its transactions."""
+        self.outcomes: Counter[str] = Counter()
+
+    def note(self, group: bytes, transaction: Transaction) -> None:
+        """A transaction has ended."""
+        self.histories.setdefault(group, []).append(transaction)
+        self.outcomes[_outcome(transaction)] += 1
+
+    def converse(
+        self,
+        client: str,
+        group: bytes,
+        wire: GuestWire,
+        commands: Sequence[Words],
+        then: Callable[[list[Reply]], None] = lambda _: None,
+    ) -> None:
+        """Send a packet. After WATCH and MGET its client waits for their replies."""
+
+        def go_on(replies: list[Reply]) -> None:
+            watch, values = replies
+            if watch != b"OK" or not isinstance(values, list) or not wire.open:
+                return then(replies)
+            read = zip(commands[0][1:], values, strict=True)
+            watched = {key: data if isinstance(data, bytes) else None for key, data in read}
+            rest = [_computed(words, watched) for words in commands[2:]]
+            return self.send(client, group, wire, rest, watched, then)
+
+        if commands[0][0] == WATCH:
+            self.send(client, group, wire, commands[:2], {}, go_on)
+        else:
+            self.send(client, group, wire, commands, {}, then)
+
+    def send(
+        self,
+        client: str,
+        group: bytes,
+        wire: GuestWire,
+        commands: Sequence[Words],
+        watched: Mapping[bytes, bytes | None],
+        then: Callable[[list[Reply]], None] = lambda _: None,
+    ) -> None:
+        """Send commands at once. `then` is called with all their replies."""
+        timeline = self._world.timeline
+        self.histories.setdefault(group, [])
+        invoked = timeline.now
+        replies: list[Reply] = []
+        ends = dict(_transactions(commands))
+        previous: Transaction | None = None
+
+        def hear(reply: Reply) -> None:
+            nonlocal previous
+            if (parts := ends.get(len(replies))) is not None:
+                previous = Transaction(
+                    client=client,
+                    commands=parts,
+                    told=told_of(commands[len(replies)], reply),
+                    invoked=invoked,
+                    ended=timeline.now,
+                    watched=watched,
+                    follows=previous,
+                )
+                self.note(group, previous)
+            replies.append(reply)
+            if len(replies) == len(commands):
+                self.waiting[group] -= 1
+                then(replies)
+
+        self.waiting[group] += 1
+        wire.send(commands, hear)
+
+
 class TransactionClients:
     """The clients of a case. Each sends one packet, at its time."""
 
@@ -38,18 +117,15 @@ class TransactionClients:
         self._case = case
         self._planned = len(case.ops)
         self._read_all = False
-        self._waiting: Counter[bytes] = Counter()
-        """Group -> how many packets wait for replies."""
-        self.histories: dict[bytes, list[Transaction]] = {}
-        """Group -> its transactions."""
-        self.outcomes: Counter[str] = Counter()
+        self._packets = PacketSender(world)
+        self.histories, self.outcomes = self._packets.histories, self._packets.outcomes
         for op in case.ops:
             world.timeline.at(START + tenths(op.at_ms), self._act, op)
 
     @property
     def done(self) -> bool:
         """Whether every packet was sent and is over."""
-        return not self._planned and not self._waiting.total()
+        return not self._planned and not self._packets.waiting.total()
 
     def read_all(self, client: str, broken: list[Violation]) -> None:
         """Read each group in the end, and write a new one. All of it must be answered."""
@@ -58,7 +134,7 @@ class TransactionClients:
         steps.append((last, (b"MSET", *(word for key in keys_of(last) for word in (key, b"1")))))
         for group, words in steps:
             node = self._world.owners(group)[0]
-            self._send(client, group, self._world.node(node).door.connect(), [words], {})
+            self._packets.send(client, group, self._world.node(node).door.connect(), [words], {})
             self._world.run_until(lambda: self.done)
             if isinstance(told := self.histories[group][-1].told, ErrorReply):
                 text = f"once all is mended {node} says {told.text}"
@@ -79,61 +155,11 @@ class TransactionClients:
         # It goes to the node that the plan may strike, or else to a member that works.
         members = [member.id for member in world.ring.members if world.serves(member.id)]
         node = f"n{op.via % self._case.nodes + 1}"
-        if not members or self._waiting[op.key] >= WAITING_MAX:
+        if not members or self._packets.waiting[op.key] >= WAITING_MAX:
             return
         if not world.serves(node) or op.via // 64 % 8 == 0:
             node = members[op.via // 512 % len(members)]
-        wire = world.node(node).door.connect()
-        if op.commands[0][0] != WATCH:
-            self._send(op.client, op.key, wire, op.commands, {})
-            return
-
-        def go_on(replies: list[Reply]) -> None:
-            watch, values = replies
-            if watch == b"OK" and isinstance(values, list) and wire.open:
-                read = zip(op.commands[0][1:], values, strict=True)
-                watched = {key: data if isinstance(data, bytes) else None for key, data in read}
-                commands = [_computed(words, watched) for words in op.commands[2:]]
-                self._send(op.client, op.key, wire, commands, watched)
-
-        self._send(op.client, op.key, wire, op.commands[:2], {}, go_on)
-
-    def _send(
-        self,
-        client: str,
-        group: bytes,
-        wire: GuestWire,
-        commands: Sequence[Words],
-        watched: Mapping[bytes, bytes | None],
-        then: Callable[[list[Reply]], None] = lambda _: None,
-    ) -> None:
-        timeline, history = self._world.timeline, self.histories.setdefault(group, [])
-        invoked = timeline.now
-        replies: list[Reply] = []
-        ends = dict(_transactions(commands))
-        previous: Transaction | None = None
-
-        def hear(reply: Reply) -> None:
-            nonlocal previous
-            if (parts := ends.get(len(replies))) is not None:
-                previous = Transaction(
-                    client=client,
-                    commands=parts,
-                    told=_told(commands[len(replies)], reply),
-                    invoked=invoked,
-                    ended=timeline.now,
-                    watched=watched,
-                    follows=previous,
-                )
-                history.append(previous)
-                self.outcomes[_outcome(previous)] += 1
-            replies.append(reply)
-            if len(replies) == len(commands):
-                self._waiting[group] -= 1
-                then(replies)
-
-        self._waiting[group] += 1
-        wire.send(commands, hear)
+        self._packets.converse(op.client, op.key, world.node(node).door.connect(), op.commands)
 
 
 def _transactions(commands: Sequence[Words]) -> Iterator[tuple[int, tuple[Words, ...]]]:
@@ -149,7 +175,8 @@ def _transactions(commands: Sequence[Words]) -> Iterator[tuple[int, tuple[Words,
             yield place, (words,)
 
 
-def _told(words: Words, reply: Reply) -> list[Reply] | ErrorReply | None:
+def told_of(words: Words, reply: Reply) -> list[Reply] | ErrorReply | None:
+    """What the reply to a command says of its transaction."""
     if isinstance(reply, ErrorReply) and not is_answer(reply):
         return reply
     return reply if words == EXEC and isinstance(reply, list | None) else [reply]
@@ -210,13 +237,18 @@ def _violations(group: bytes, history: Sequence[Transaction], most: int) -> list
             return []
         text = f"{found.text}: {' | '.join(map(_line, found.transactions))}"
     else:
-        wrong = unserializable(history, most)
-        if wrong is None:
-            return []
-        near = [t for t in history if t.invoked <= wrong.ended and t is not wrong][-TOLD_MAX:]
-        text = f"no order explains {_line(wrong)}. Before and beside it: "
-        text += " | ".join(map(_line, near))
-    return [Violation("serializable", group, text)]
+        text = unexplained(history, most)
+    return [Violation("serializable", group, text)] if text else []
+
+
+def unexplained(history: Sequence[Transaction], most: int = STEPS_MAX) -> str:
+    """Why a history is not strictly serializable; empty if it is. Raises `TooMuch`."""
+    wrong = unserializable(history, most)
+    if wrong is None:
+        return ""
+    near = sorted((t for t in history if t.invoked <= wrong.ended), key=lambda t: t.ended)
+    lines = [_line(transaction) for transaction in near if transaction is not wrong][-TOLD_MAX:]
+    return f"no order explains {_line(wrong)}. Before and beside it: {' | '.join(lines)}"
 
 
 def _total(group: bytes, transaction: Transaction) -> int:

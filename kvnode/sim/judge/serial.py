@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
-from kvnode.sim.judge.transactions import Store, Transaction, Value, replay
+from kvnode.sim.judge.transactions import Store, Transaction, Value, expired, replay
 
 STEPS_MAX = 1_000_000
 """Steps of one search. A history that needs more is not judged."""
@@ -96,8 +96,8 @@ class Search:
                 return
         yield from steps
         for key, value in store.items():
-            if value.expires:
-                yield State(answered, unknown, {k: v for k, v in store.items() if k != key})
+            if value.expires and value.earliest <= horizon:
+                yield State(answered, unknown, expired(store, key))
 
     def _is_new(self, state: State) -> bool:
         """Whether no known way to this state can do all that this one can."""

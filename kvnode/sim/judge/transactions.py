@@ -4,7 +4,9 @@ Promises: it knows the commands below as Redis documents them. Never: uses `kvno
 a mistake there would be made twice, and pass.
 
 A command outside of MULTI is a transaction of one command. A value with a time to live may vanish
-at any moment: when it does is judged for single keys, by `orders.py`.
+at any moment: when it does is judged for single keys, by `orders.py`. Here `PXAT` names the earliest time
+of the history at which it may. Of two such values, no transaction finds the earlier one alive and the
+later one expired.
 """
 
 from __future__ import annotations
@@ -20,6 +22,10 @@ from kvnode.sim.judge.redis import MAYBE_DONE, NO_REPLY, NOT_DONE, ErrorReply, W
 Reply: TypeAlias = "bytes | int | ErrorReply | list[Reply] | None"
 
 READS = (b"GET", b"MGET", b"EXISTS")
+FORGET = b"FORGET"
+"""A delete that tells nothing of the old value."""
+ENDED = b"\0"
+"""Before a key, in a store: the value that has expired under that key."""
 NO_SUCH_KEY = ErrorReply("ERR no such key")
 ANSWERS = ("no such key", "mode", "not an integer")
 """An error with these words says something of a value, and is judged as an answer."""
@@ -30,6 +36,8 @@ class Value(NamedTuple):
 
     data: bytes
     expires: bool = False
+    earliest: int = 0
+    """The earliest time at which it may expire; 0 if that is not known."""
 
 
 Store: TypeAlias = dict[bytes, Value]
@@ -48,6 +56,8 @@ class Transaction(Struct, frozen=True, kw_only=True, eq=False):
     """Key -> what its client read after WATCH. The transaction is only done while that is there."""
     follows: Transaction | None = None
     """The transaction before it in the same packet."""
+    one_time: bool = True
+    """Whether the expiry of all its keys is judged at one time."""
 
     @property
     def fate(self) -> Fate:
@@ -97,8 +107,33 @@ def replay(transaction: Transaction, before: Store) -> Store | None:
     if any(_data(before, key) != data for key, data in transaction.watched.items()):
         return None
     store = dict(before)
+    if ended := [key for key in store if key.startswith(ENDED)]:
+        if transaction.one_time and _sees_two_times(transaction, store):
+            return None
+        written = {
+            word for words in transaction.commands if words[0] not in READS for word in words
+        }
+        for key in ended:
+            if key.removeprefix(ENDED) in written:
+                del store[key]
     replies = [execute(words, store) for words in transaction.commands]
     return None if transaction.fate is Fate.OK and replies != transaction.told else store
+
+
+def expired(store: Store, key: bytes) -> Store:
+    """The store after the value of a key has expired."""
+    rest = {other: value for other, value in store.items() if other != key}
+    if earliest := store[key].earliest:
+        rest[ENDED + key] = Value(b"", earliest=earliest)
+    return rest
+
+
+def _sees_two_times(transaction: Transaction, store: Store) -> bool:
+    """Whether a transaction reads one key as expired, and another that is due no later as alive."""
+    reading = (words for words in transaction.commands if words[0] not in (b"SET", b"MSET", FORGET))
+    keys = [word for words in reading for word in words[1:]]
+    latest = max((store[ENDED + key].earliest for key in keys if ENDED + key in store), default=0)
+    return any(0 < store[key].earliest <= latest for key in keys if key in store)
 
 
 def execute(words: Words, store: Store) -> Reply:
@@ -117,6 +152,12 @@ def execute(words: Words, store: Store) -> Reply:
         case (b"SET", key, data) | (b"SET", key, data, b"PX", _):
             store[key] = Value(data, expires=b"PX" in words[3:])
             return b"OK"
+        case (b"SET", key, data, b"PXAT", earliest):
+            store[key] = Value(data, expires=True, earliest=int(earliest))
+            return b"OK"
+        case (b"FORGET", key):
+            store.pop(key, None)
+            return None
         case (b"MSETNX", *pairs) if not store.keys().isdisjoint(pairs[::2]):
             return 0
         case (b"MSET" | b"MSETNX" as name, *pairs):

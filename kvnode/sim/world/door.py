@@ -15,7 +15,10 @@ from random import Random
 
 import hiredis
 
-from kvnode.core.functions import Problem
+from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions.content import OK
+from kvnode.fronts.asking import Ask
+from kvnode.fronts.connection import Connection
 from kvnode.fronts.desk import Desk
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Message
@@ -29,6 +32,11 @@ TAKES: tuple[Tenths, Tenths] = (1, 20)
 CUT_EACH = 4
 """One packet in so many arrives in two parts."""
 NO_PROCESS = Problem("ERR a simulated node has no process to tell of")
+
+
+def _tell(connection: Connection, question: Ask) -> Reply:
+    """What the shell would answer. A simulated node allows a flush."""
+    return OK if question[0] == b"FLUSHALL" else NO_PROCESS
 
 
 class GuestWire:
@@ -101,7 +109,7 @@ class SimDoor:
         self._number += 1
         name = b"front:%d" % self._number
         wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
-        desk = Desk(RedisConnection(self._number), self._rng, lambda *_: NO_PROCESS)
+        desk = Desk(RedisConnection(self._number), self._rng, _tell)
         self.guests[name] = desk, wire
         return wire
 

@@ -8,7 +8,7 @@ is a new boot. Never: changes what the node says, or the order in which it is ca
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kvnode import config
@@ -56,6 +56,8 @@ class Surroundings(NamedTuple):
     on_ring: Callable[[Ring], None] = lambda _: None
     """Told when a node holds another ring."""
     batches: bool = False
+    after_turn: Sequence[Callable[[SimNode], None]] = ()
+    """Each is shown a machine that has had a turn."""
 
 
 class SimNode:
@@ -80,9 +82,9 @@ class SimNode:
         self.disk = SimDisk(
             name, around.timeline, around.trace, derive(around.seed, f"disk {name}{again}")
         )
-        self.disk.on_commit = self._wake
+        self.disk.on_commit = self.wake
         self.door = SimDoor(
-            name, around.timeline, around.trace, derive(around.seed, f"door {name}"), self._wake
+            name, around.timeline, around.trace, derive(around.seed, f"door {name}"), self.wake
         )
         self._around = around
         self._first_ring = ring or around.ring
@@ -143,7 +145,7 @@ class SimNode:
         self._driver = Driver(self.node, self.disk, self, self._look)
         self._debts = Debts()
         self._turn_at = 0
-        self._wake()
+        self.wake()
 
     def crash(self, why: str = "") -> None:
         """The machine stops, at once. Only what is on the platter will be there again."""
@@ -184,7 +186,7 @@ class SimNode:
         self._around.trace.note("resume", self.name)
         self.paused = False
         self._turn_at = 0
-        self._wake()
+        self.wake()
 
     @property
     def idle(self) -> bool:
@@ -199,9 +201,9 @@ class SimNode:
     def arrive(self, sender: Address, frame: bytes | bytearray) -> None:
         """A frame waits at the socket."""
         self._inbox.append((sender, frame))
-        self._wake()
+        self.wake()
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
         """Something is ready: have a turn soon, unless there is one already."""
         soonest = self._timeline.now + WAKES_WITHIN
         if not 0 < self._turn_at <= soonest and self.up and not self.paused:
@@ -223,6 +225,8 @@ class SimNode:
         self._driver.turn(now_ms, self.clock.wall(now), disk.durable, arrived)
         if node.halt:
             return self.crash(node.halt)
+        for observer in self._around.after_turn:
+            observer(self)
         if self._inbox or self.door.due or self._driver.ready or disk.failed:
             return self._turn_in(1)
         return self._turn_in(max(1, tenths(min(config.POLL_MS_MAX, node.wake_at - now_ms))))

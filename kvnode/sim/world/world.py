@@ -83,6 +83,8 @@ class World(Ground):
         self.trace = Trace(self.timeline, tell)
         self.network = Network(self.timeline, self.trace, derive(seed, "network"))
         self.ring = ring_of(nodes, n, q)
+        self.after_turn: list[Callable[[SimNode], None]] = []
+        """Each is shown a machine that has had a turn."""
         self._around = Surroundings(
             seed=seed,
             timeline=self.timeline,
@@ -94,6 +96,7 @@ class World(Ground):
             hosts={},
             on_ring=self._on_ring,
             batches=batches,
+            after_turn=self.after_turn,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None
         """Called with each ring that some node is the first to hold."""

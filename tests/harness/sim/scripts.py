@@ -5,10 +5,8 @@ from __future__ import annotations
 from itertools import count
 from random import Random
 
-import msgspec
-
-from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply
+from kvnode.sim.world import lua
 from kvnode.sim.world.world import World
 from tests.harness.fronts.lua import evaluate
 
@@ -17,28 +15,11 @@ PEEK = b"return tonumber(redis.call('get', KEYS[1]) or 0)"
 MOVE = b"return redis.call('decrby', KEYS[1], 3) + redis.call('incrby', KEYS[2], 3)"
 
 
-class SimLua:
-    """The Lua processes of a world. Each job takes a while, and dies with its node."""
+class SimLua(lua.SimLua):
+    """The Lua processes of a world, with the interpreter of the tests."""
 
     def __init__(self, world: World, takes: tuple[int, int] = (1, 30)) -> None:
-        """takes: tenths of a millisecond."""
-        self._world, self._rng, self.takes = world, world.randomness("lua"), takes
-        self.jobs = 0
-        self._poll()
-
-    def _poll(self) -> None:
-        for machine in self._world.nodes.values():
-            for job in machine.node.scripts.take_jobs() if machine.up else ():
-                self.jobs += 1
-                sent = msgspec.msgpack.decode(msgspec.msgpack.encode(job), type=ScriptJob)
-                wait = self._rng.randint(*self.takes)
-                self._world.timeline.after(wait, self._deliver, machine, machine.node, sent)
-        self._world.timeline.after(5, self._poll)
-
-    def _deliver(self, machine, node, job) -> None:
-        if machine.up and machine.node is node:
-            node.scripts.on_result(evaluate(job))
-            machine._wake()
+        super().__init__(world, evaluate, takes)
 
 
 def run_script(world: World, via: str, script: bytes, *keys: bytes) -> list:

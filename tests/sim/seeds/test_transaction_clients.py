@@ -1,4 +1,4 @@
-"""Transactions and keys that change their mode, at simulated nodes: a few short runs of each.
+"""Transactions, and the mixed workload, at simulated nodes: a few short runs of each.
 
 kvctl simulate --clients transactions --profile hostile --reshape --seed 1..100     # more seeds
 kvctl simulate --clients mixed --profile hostile --seconds 15 --seed 1..100
@@ -11,10 +11,9 @@ import json
 import pytest
 
 from kvctl.cli import run as kvctl
-from kvctl.scenarios.simulating import Wanted
+from kvctl.scenarios.simulating import Wanted, run
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol.types import decode_record
-from kvnode.sim.cases.campaign import run
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
 from tests.harness.sim.dialogue import ask, send

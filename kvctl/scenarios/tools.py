@@ -1,0 +1,184 @@
+"""The product's own conversions, backups, restores and scripts, on a simulated cluster.
+
+Promises: only sockets and clocks are replaced. Every decision is made by the code that real commands
+run. Never: judges: `kvnode/sim/mixed` does.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Collection, Generator
+from functools import cache, partial
+from random import Random
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from kvctl.backup.create import ClusterSnapshot
+from kvctl.backup.file import BackupReader, BackupSource, BackupWriter
+from kvctl.backup.restore import RESTORED, plan_restore, restore
+from kvctl.client.admin import conversion
+from kvctl.client.call import Call, Outcome
+from kvctl.client.errors import Indeterminate, Invalid, KvError, error_of
+from kvctl.client.session import Session
+from kvnode.protocol.authors import Author, Name
+from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.backup.snapshots import OpenSnapshot
+from kvnode.protocol.requests import ClientReply, ClientRequest, ClusterReport, Failed, Get, Put
+from kvnode.protocol.types import NodeId, Past
+from kvnode.sim.mixed.clients import TIMEOUT_MS, Kept, TimedBackup
+from kvnode.sim.world.world import World
+
+if TYPE_CHECKING:
+    from kvctl.client.admin.cluster import Make
+    from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+    from kvnode.shell.lua.interpreter import Interpreter
+
+KVCTL = b"kvctl"
+SOURCE = BackupSource(
+    cluster="sim", taken_ms=0, version="sim", max_pair_bytes=10_000, nodes=(), absent=()
+)
+BLOCK_KEYS = 4
+"""Keys of a block of a simulated restore: few, so that faults fall between blocks."""
+
+
+class KvctlEnded(Exception):
+    """The simulated kvctl has been ended."""
+
+
+def _outcome(reply: ClientReply | None) -> Outcome:
+    if reply is None:
+        return Indeterminate("no answer", maybe_applied=True)
+    return error_of(reply) if isinstance(reply, Failed) else reply
+
+
+class SimMembers:
+    """The members of a world, as a backup asks them (`MemberAccess`)."""
+
+    def __init__(
+        self, world: World, before: Callable[[dict[NodeId, ClientRequest]], object] = len
+    ) -> None:
+        """`before` is called with each round of requests before it leaves."""
+        self.world = world
+        self._before = before
+        self._rng = Random(world.clients.next_number())
+
+    def look(self) -> ClusterReport:
+        world = self.world
+        nodes = [world.node(member.id) for member in world.ring.members]
+        reports = tuple(n.node.report() if world.serves(n.name) else None for n in nodes)
+        return ClusterReport(0, world.ring, reports, nodes[0].name)
+
+    def ask(self, make: Make, nodes: Collection[NodeId], seconds: float) -> dict[NodeId, Outcome]:
+        world = self.world
+        replies: dict[NodeId, ClientReply] = {}
+        requests = {node: make(world.clients.next_number(), node) for node in sorted(nodes)}
+        self._before(requests)
+        for node, request in requests.items():
+            world.clients.question(KVCTL, node, request, partial(replies.__setitem__, node))
+        end, machines = world.now_ms + 1000 * seconds, [world.node(node) for node in requests]
+        world.run_until(
+            lambda: world.now_ms >= end or all(m.name in replies or not m.up for m in machines)
+        )
+        return {node: _outcome(replies.get(node)) for node in requests}
+
+    def now(self) -> float:
+        return self.world.now_ms / 1000
+
+    def sleep(self, seconds: float) -> None:
+        self.world.run(1000 * seconds)
+
+    def draw(self, bits: int) -> int:
+        return self._rng.getrandbits(bits) or 1
+
+
+class SimSession(Session):
+    """A session that makes requests by the clock of a world, and sends none."""
+
+    def __init__(self, world: World, db: int) -> None:
+        super().__init__((), 0, Author(world.randomness(f"kvctl {world.clients.next_number()}")))
+        self._world = world
+        self.db = db
+
+    def name(self, key: bytes, past: Past | None, *, alone: bool) -> Name:
+        return self.author.name(key, self.wall_ms(), past, alone=alone)
+
+    def wall_ms(self) -> int:
+        return self._world.wall_ms
+
+
+def file_of(entries: list[BackupEntry]) -> bytes:
+    """A backup with these entries."""
+    file = io.BytesIO()
+    writer = BackupWriter(file)
+    writer.add(entries)
+    writer.finish(SOURCE)
+    return file.getvalue()
+
+
+@cache
+def _interpreter() -> Interpreter:
+    try:
+        from kvnode.shell.lua.interpreter import Interpreter
+    except ImportError as error:
+        raise Invalid("scripts need the package lupa", "pip install 'kvctl[scripts]'") from error
+    return Interpreter()
+
+
+class SimTools:
+    """The `Tools` of the mixed workload."""
+
+    def evaluate(self, job: ScriptJob) -> ScriptResult:
+        return _interpreter().evaluate(job, lambda *_: True)
+
+    def convert(
+        self, world: World, db: int, key: bytes, keep: str | None
+    ) -> Generator[Get | Put, ClientReply | None, Kept | None]:
+        session, steps = SimSession(world, db), conversion.steps(key, keep)
+        make = next(steps)
+        try:
+            while True:
+                request = make(session, TIMEOUT_MS)
+                call = Call(request, 0.0)
+                call.outcome = _outcome((yield request))
+                make = steps.send(call)
+        except StopIteration as end:
+            return end.value.value, end.value.dropped
+        except KvError:
+            return None
+
+    def backup(self, world: World) -> TimedBackup | None:
+        opened = [world.timeline.now]
+
+        def note(requests: dict[NodeId, ClientRequest]) -> None:
+            if any(isinstance(request, OpenSnapshot) for request in requests.values()):
+                opened.append(world.timeline.now)
+
+        try:
+            with ClusterSnapshot(SimMembers(world, note)) as snapshot:
+                released = world.timeline.now
+                entries = [entry for some in snapshot.entries() for entry in some]
+        except KvError:
+            return None
+        return TimedBackup(entries, opened[-1], released)
+
+    def restore(self, world: World, entries: list[BackupEntry], rounds: int) -> str:
+        sent: list[object] = []
+
+        def count(requests: object) -> None:
+            if 0 < rounds == len(sent):
+                raise KvctlEnded
+            sent.append(requests)
+
+        reader = BackupReader(io.BytesIO(file_of(entries)), "backup")
+        read = [entry for block in reader.blocks() for entry in block]
+        blocks = [read[at : at + BLOCK_KEYS] for at in range(0, len(read), BLOCK_KEYS)]
+        counts = replace(reader.manifest.counts, blocks=len(blocks))
+        members = SimMembers(world, count)
+        try:
+            restore(members, plan_restore(members, replace(reader.manifest, counts=counts)), blocks)
+        except KvctlEnded:
+            return "kvctl was ended"
+        except KvError as error:
+            return "" if RESTORED in error.message else error.message
+        return ""

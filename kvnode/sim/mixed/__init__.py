@@ -1,0 +1,11 @@
+"""The mixed workload: all features side by side on the same few keys, where each meets the others.
+
+Promises: conversions, backups, restores and scripts are the product's own, handed in as `Tools`.
+Never: imports them: they belong to kvctl and to the shell (`kvctl/scenarios/tools.py`).
+
+run.py        the two acts of a run: clients under faults, and then a restore. Read this first
+features.py   the list of features, and which pairs of them have met on one key
+plan.py       what is sent to each group of keys, and when
+clients.py    the clients that send it, and what they are told
+verdict.py    the claims that all of it is judged by
+"""

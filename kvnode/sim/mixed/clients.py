@@ -1,0 +1,274 @@
+"""The clients of one act of the mixed workload, and the record of what they are told.
+
+Promises: Redis clients go through a door. Where the mode of an answer matters the client speaks the
+node's own protocol, whose replies name it. Never: sends a request twice, or judges.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable
+from typing import NamedTuple, Protocol, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.values.store import ROOMY
+from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.messages import ClientReply, Get, Put
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
+from kvnode.sim.cases.case import PlannedOp
+from kvnode.sim.cases.transactions import WAITING_MAX, PacketSender, told_of
+from kvnode.sim.cases.workloads import EXEC, keys_of
+from kvnode.sim.judge.redis import Words
+from kvnode.sim.judge.transactions import Reply, Transaction
+from kvnode.sim.mixed.features import Feature, Meetings
+from kvnode.sim.mixed.plan import Act, database_of
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import WALL, Tenths, tenths
+from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.world import World
+
+TIMEOUT_MS = 2_000
+FULL_MS = 400
+"""How long a disk stays full."""
+SCRIPT = "script"
+"""How the names of the clients begin that send scripts."""
+
+Kept: TypeAlias = tuple[bytes | None, tuple[bytes, ...]]
+"""The value that a conversion has kept, and those that it has dropped."""
+
+
+class TimedBackup(NamedTuple):
+    """A backup, and between which times its moment lies."""
+
+    entries: list[BackupEntry]
+    began: Tenths
+    ended: Tenths
+
+
+class Tools(Protocol):
+    """The parts of the product that lie outside of a node's core."""
+
+    def evaluate(self, job: ScriptJob) -> ScriptResult:
+        """Run scripts, as the Lua process does."""
+        ...
+
+    def convert(
+        self, world: World, db: int, key: bytes, keep: str | None
+    ) -> Generator[Get | Put, ClientReply | None, Kept | None]:
+        """The requests of a conversion, each answered with its reply. Ends with None if it fails."""
+        ...
+
+    def backup(self, world: World) -> TimedBackup | None:
+        """Take a backup while time passes. None if that fails."""
+        ...
+
+    def restore(self, world: World, entries: list[BackupEntry], rounds: int) -> str:
+        """Restore a backup while time passes, or stop after so many rounds of requests, unless that is
+        0. Returns why it is not restored; empty if it is.
+        """
+        ...
+
+
+class ConversionRun(Struct):
+    """One run of `kvctl convert`."""
+
+    key: bytes
+    calls: list[Call] = []
+    kept: Kept | None = None
+    """None unless it has succeeded."""
+
+
+class GroupRecord(Struct):
+    """What clients have done to one group, beside the transactions of Redis clients."""
+
+    calls: list[Call] = []
+    """The requests without a mode."""
+    conversions: list[ConversionRun] = []
+    flushes: list[tuple[Tenths, Tenths]] = []
+    """When each flush of its database began and ended."""
+
+
+class MixedClients:
+    """The clients of one act."""
+
+    def __init__(self, world: World, tools: Tools, meetings: Meetings, groups: list[bytes]) -> None:
+        self._world = world
+        self._tools = tools
+        self._meetings = meetings
+        self._open = 0
+        """Operations that are planned or under way, but for packets that wait for replies."""
+        self.packets = PacketSender(world)
+        self.records = {group: GroupRecord() for group in groups}
+        self._acts: dict[str, Callable[[PlannedOp, NodeId], object]] = {
+            Act.PACKET: self._packet,
+            Act.SCRIPT: self._script,
+            Act.NATIVE: self._native,
+            Act.CONVERT: self._convert,
+            Act.FLUSH: lambda op, node: self.flush(node, database_of(op.key)),
+            Act.FILL: self._fill,
+        }
+
+    @property
+    def done(self) -> bool:
+        """Whether every operation was begun and is over."""
+        return not (self._open or self.packets.waiting.total() or self._world.clients.waiting)
+
+    def schedule(self, ops: Iterable[PlannedOp], from_ms: int) -> None:
+        """Begin operations at their times. The planned time `from_ms` is now."""
+        for op in ops:
+            if op.condition in self._acts:
+                self._open += 1
+                self._world.timeline.after(tenths(op.at_ms - from_ms), self._act, op)
+
+    def _act(self, op: PlannedOp) -> None:
+        world = self._world
+        self._open -= 1
+        members = [member.id for member in world.ring.members if world.serves(member.id)]
+        if members and self.packets.waiting[op.key] < WAITING_MAX:
+            node = NodeId(op.client) if op.client in members else members[op.via % len(members)]
+            self._acts[op.condition](op, node)
+
+    def stored_keys(self, groups: Iterable[bytes]) -> list[bytes]:
+        """The keys of some groups, as nodes store them."""
+        return [stored_key(database_of(group), key) for group in groups for key in keys_of(group)]
+
+    def _begin(self, feature: Feature | None, op: PlannedOp) -> Callable[..., None]:
+        """Note the features of an operation. Returns the function that is called at its end."""
+        db, own, timeline = database_of(op.key), keys_of(op.key), self._world.timeline
+        for words in op.commands:
+            if words[0] == b"SET" and words[3:]:
+                ms = int(words[4]) - (self._world.wall_ms if int(words[4]) > WALL else 0)
+                expires = self._meetings.begin(Feature.EXPIRY, [stored_key(db, words[1])])
+                timeline.after(tenths(max(ms, 0)), expires)
+        keys = [stored_key(db, word) for words in op.commands for word in words if word in own]
+        end = self._meetings.begin(feature, keys) if feature else lambda: None
+        return lambda *_: end()
+
+    # ---- Redis clients ---------------------------------------------------------------------
+
+    def connect(self, node: NodeId, db: int) -> GuestWire:
+        """A new connection to a database."""
+        wire = self._world.node(node).door.connect()
+        wire.send([(b"SELECT", b"%d" % db)], lambda _: None)
+        return wire
+
+    def _packet(self, op: PlannedOp, node: NodeId) -> None:
+        several = EXEC in op.commands or len({*op.commands[0]} & {*keys_of(op.key)}) > 1
+        end = self._begin(Feature.TRANSACTION if several else None, op)
+        wire = self.connect(node, database_of(op.key))
+        self.packets.converse(f"c{op.number}", op.key, wire, op.commands, end)
+
+    def _script(self, op: PlannedOp, node: NodeId) -> None:
+        timeline, packets, end = self._world.timeline, self.packets, self._begin(Feature.SCRIPT, op)
+        invoked = timeline.now
+
+        def hear(reply: Reply) -> None:
+            packets.waiting[op.key] -= 1
+            script = Transaction(
+                client=f"{SCRIPT}{op.number}",
+                commands=op.commands,
+                told=told_of(EXEC, reply),
+                invoked=invoked,
+                ended=timeline.now,
+            )
+            packets.note(op.key, script)
+            end()
+
+        packets.waiting[op.key] += 1
+        self.connect(node, database_of(op.key)).send([_eval(op.commands)], hear)
+
+    def flush(self, node: NodeId, db: int | None = None) -> list[Reply]:
+        """Delete all keys of a database, or of all. The list gets the reply."""
+        timeline, replies = self._world.timeline, list[Reply]()
+        groups = [group for group in self.records if db in (None, database_of(group))]
+        end, began = self._meetings.begin(Feature.FLUSH, self.stored_keys(groups)), timeline.now
+
+        def hear(reply: Reply) -> None:
+            self._open -= 1
+            for group in groups:
+                self.records[group].flushes.append((began, timeline.now))
+            replies.append(reply)
+            end()
+
+        self._open += 1
+        self.connect(node, db or 0).send([(b"FLUSHALL" if db is None else b"FLUSHDB",)], hear)
+        return replies
+
+    # ---- native clients --------------------------------------------------------------------
+
+    def call(self, node: NodeId, request: Get | Put) -> Call:
+        """Send a request in the node's own protocol."""
+        clients = self._world.clients
+        request = replace(request, rid=clients.next_number())
+        return clients.call(b"c%d" % (request.rid % 8), node, request)
+
+    def _native(self, op: PlannedOp, node: NodeId) -> None:
+        """A request that begins in mode `strong` is sent as a front door sends it."""
+        (name, key, *args), mode, db = op.commands[0], MODES[op.mode], database_of(op.key)
+        request: Get | Put = Put(0, key, None, DEFAULT, mode, TIMEOUT_MS, follow=True, db=db)
+        if name == b"GET":
+            request = Get(0, key, DEFAULT, mode, TIMEOUT_MS, follow=True, db=db)
+        elif mode == STRONG:
+            request = replace(request, function=name, args=tuple(args))
+        else:
+            write = self._world.name(key, f"c{op.number}")
+            value, ttl_ms = args[0] if args else None, int(args[2]) if args[1:] else 0
+            request = replace(
+                request, value=value, ttl_ms=ttl_ms, author=write.author, number=write.number
+            )
+        call = self.call(node, request)
+        call.on_done = self._begin(Feature.NO_MODE, op)
+        self.records[op.key].calls.append(call)
+
+    def _convert(self, op: PlannedOp, node: NodeId) -> None:
+        key, keep = op.commands[0]
+        steps = self._tools.convert(self._world, database_of(op.key), key, keep.decode() or None)
+        run, end = ConversionRun(key), self._begin(Feature.CONVERT, op)
+        self.records[op.key].conversions.append(run)
+
+        def go_on(last: Call | None) -> None:
+            try:
+                request = next(steps) if last is None else steps.send(last.result)
+            except StopIteration as stop:
+                run.kept = stop.value
+                return end()
+            if 0 < op.count == len(run.calls):
+                return end()
+            run.calls.append(self.call(node, request))
+            run.calls[-1].on_done = go_on
+            return None
+
+        go_on(None)
+
+    # ---- the disk --------------------------------------------------------------------------
+
+    def _fill(self, op: PlannedOp, node: NodeId) -> None:
+        world = self._world
+        owners = world.owners(self.stored_keys([op.key])[op.via % 3])
+        disks = [world.disk(name) for name in owners[: 1 + op.via // 3 % len(owners)]]
+
+        def free() -> None:
+            self._open -= 1
+            for disk in disks:
+                disk.fullness = ROOMY
+
+        for disk in disks:
+            disk.fullness = op.count
+        self._open += 1
+        world.timeline.after(tenths(FULL_MS), free)
+
+
+def _eval(commands: tuple[Words, ...]) -> Words:
+    """The EVAL of a script that calls these commands, and returns all their replies."""
+    keys = list(dict.fromkeys(words[1] for words in commands))
+    args: list[bytes] = []
+    calls = []
+    for name, key, *rest in commands:
+        places = [b"ARGV[%d]" % (len(args) + place) for place in range(1, len(rest) + 1)]
+        words = [b"'%b'" % name, b"KEYS[%d]" % (keys.index(key) + 1), *places]
+        calls.append(b"redis.call(%b)" % b", ".join(words))
+        args += rest
+    return (b"EVAL", b"return {%b}" % b", ".join(calls), b"%d" % len(keys), *keys, *args)

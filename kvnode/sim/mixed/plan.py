@@ -1,0 +1,289 @@
+"""The plan of the mixed workload: what is sent to groups of three keys, and when.
+
+Promises: no request uses keys of two groups, and no two writes have one value. Whatever a Redis client
+writes is written in mode `strong`, or refused. Never: depends on what happens in the run.
+
+A group gets random requests, and among them one *motif*: a few requests that are timed to meet, since
+random ones seldom hit a window of milliseconds. Each group has a database, so that a flush leaves most
+others alone. What is planned from `second_act` on belongs to the restore (`run.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import StrEnum
+from itertools import count
+from random import Random
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.values.store import FULL, OVERFULL
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.ring import Ring, partition_of
+from kvnode.sim.cases.case import Kind, Load, PlannedFault, PlannedOp
+from kvnode.sim.cases.workloads import EXEC, MULTI, NAME, WORKLOADS, Packet, keys_of
+from kvnode.sim.world.clock import WALL
+
+BURST = 16
+"""About so many requests go to one group."""
+SKEW_MS = 40
+"""How far the plan sets clocks off. Nodes tolerate that (`CLOCK_TOLERANCE_MS`)."""
+RESTORE_AT_MS, RESTORED_FROM_MS = 40, 1_000
+"""In the second act: when the restore begins, and from when on requests wait for its end."""
+
+
+class Act(StrEnum):
+    """What a planned operation is: its `condition`. Its `commands` are as follows."""
+
+    PACKET = "packet"
+    """Redis commands."""
+    SCRIPT = "script"
+    """The commands that one script calls."""
+    NATIVE = "native"
+    """A GET, SET or DEL without a mode, in the node's own protocol. It begins in `mode`."""
+    CONVERT = "convert"
+    """The key and the side to keep. It is interrupted after `count` requests, unless that is 0."""
+    FLUSH = "flush"
+    BACKUP = "backup"
+    RESTORE = "restore"
+    """It is interrupted once after `count` rounds of requests, unless that is 0."""
+    FILL = "fill"
+    """An owner's disk has the fullness `count` for a while."""
+
+
+def second_act(lasts_ms: int) -> int:
+    """The planned time at which the second act begins."""
+    return lasts_ms + 10_000
+
+
+def database_of(group: bytes) -> int:
+    """The database of a group."""
+    return int(group[1:]) % config.DATABASES
+
+
+class GroupPlan:
+    """The plan of one group."""
+
+    def __init__(self, rng: Random, number: int, ring: Ring, *, calm: bool) -> None:
+        self._rng = rng
+        self._ring = ring
+        self._calm = calm
+        self._items = (b"%d;" % number for number in count())
+        self._group = b"g%d" % number
+        self._keys = rng.sample(keys_of(self._group), 3)
+        self._deletes = True
+        self.ops: list[PlannedOp] = []
+        self.faults: list[PlannedFault] = []
+
+    def add(self, at_ms: int, act: Act, *commands: tuple[bytes, ...], **fields: int | str) -> None:
+        """Plan one operation."""
+        op = PlannedOp(
+            number=0,
+            at_ms=max(at_ms, 0),
+            client="",
+            kind=Kind.COMMANDS,
+            key=self._group,
+            condition=act,
+            commands=commands,
+            via=self._rng.getrandbits(30),
+        )
+        self.ops.append(replace(op, **fields))
+
+    def first_act(self, begins: int) -> None:
+        """Plan the group's life before the restore."""
+        rng = self._rng
+        motifs: list[Callable[[int], None]] = [self._twins, self._twins, self._nothing]
+        request = self._strong_request
+        if rng.randrange(2):
+            motifs = [self._race, self._rerun, self._busy, self._twins, *[self._nothing] * 3]
+            request = self._any_request
+        motif = rng.choice(motifs)
+        self._deletes = motif != self._nothing or bool(rng.randrange(2))
+        motif(begins)
+        takes_ms = rng.choice((60, 150, 400, 400))
+        for _ in range(BURST if motif == self._nothing else rng.choice((0, 4, 10))):
+            request(begins + rng.randrange(takes_ms))
+        for act, one_in in ((Act.BACKUP, 4), (Act.FLUSH, 8), (Act.FILL, 8)):
+            if not rng.randrange(one_in):
+                self._disturb(begins + rng.randrange(takes_ms), act)
+        if not self._calm and not rng.randrange(16):
+            self._minority(begins + 500)
+
+    def second_act(self, begins: int, *, creates: bool) -> None:
+        """Plan clients that come while the group is restored, and afterwards.
+
+        creates: whether some make keys. Then none moves a value: see docs/backups.md "Limits".
+        """
+        rng = self._rng
+        for _ in range(8):
+            at_ms, (a, b, _) = begins + rng.randrange(2 * RESTORE_AT_MS), rng.sample(self._keys, 3)
+            match rng.randrange(7 if creates else 5):
+                case 0 | 1 if not creates:
+                    self.add(at_ms, Act.PACKET, (rng.choice((b"RENAME", b"COPY")), a, b))
+                case 0 | 1:
+                    self.add(at_ms, Act.PACKET, MULTI, (b"GET", a), (b"GETDEL", b), EXEC)
+                case 2:
+                    self.add(at_ms, Act.SCRIPT, (b"GET", a), (b"GET", b))
+                case 3:
+                    self._native(at_ms, rng.choice((b"GET", b"DEL")), a)
+                case 4:
+                    self.add(at_ms, Act.CONVERT, (a, b""))
+                case _:
+                    self._native(at_ms, b"SET", a, *rng.choice(((), (b"PX", b"20"))))
+        for act in (Act.FLUSH, Act.FILL):
+            if not rng.randrange(8):
+                self._disturb(begins + rng.randrange(2 * RESTORE_AT_MS), act)
+        for _ in range(rng.choice((0, 4))):
+            self._any_request(begins + RESTORED_FROM_MS + rng.randrange(60))
+
+    def _disturb(self, at_ms: int, act: Act) -> None:
+        if act != Act.FILL:
+            self.add(at_ms, act)
+        elif not self._calm:
+            self.add(at_ms, act, count=self._rng.choice((FULL, OVERFULL)))
+
+    # ---- random requests -------------------------------------------------------------------
+
+    def _native(self, at_ms: int, name: bytes, key: bytes, *options: bytes, mode: str = "") -> None:
+        words = (name, key, next(self._items), *options) if name == b"SET" else (name, key)
+        mode = mode or self._rng.choice(("eventual", "eventual", "strong"))
+        self.add(at_ms, Act.NATIVE, words, mode=mode)
+
+    def _calls(self, keys: list[bytes], *, plain: bool = True) -> Packet:
+        """Commands of a transaction or a script, at least one for each of these keys."""
+        rng, calls = self._rng, []
+        for key in [*keys, *rng.sample(keys, rng.randrange(2))]:
+            item = next(self._items)
+            choices: Packet = [(b"APPEND", key, item)] * 2
+            choices += [(b"GET", key), (b"EXISTS", key), (b"SET", key, item)] * plain
+            choices += [(b"DEL", key), (b"SET", key, item, b"PX", b"60")] * (plain & self._deletes)
+            calls.append(rng.choice(choices))
+        return calls
+
+    def _strong_request(self, at_ms: int) -> None:
+        """A request that leaves all keys strong."""
+        rng, keys = self._rng, self._rng.sample(self._keys, 3)
+        match rng.randrange(6):
+            case 0:
+                self.add(at_ms, Act.SCRIPT, *self._calls(keys[: rng.randint(1, 3)]))
+            case 1:
+                self._native(at_ms, rng.choice((b"GET", b"SET", b"DEL")), keys[0], mode="strong")
+            case _:
+                self.add(at_ms, Act.PACKET, *WORKLOADS[NAME](rng, keys, self._items))
+
+    def _any_request(self, at_ms: int) -> None:
+        """A request to keys of either mode. Most go to one key."""
+        rng, keys = self._rng, self._rng.sample(self._keys, 3)
+        key = rng.choice((self._keys[0], self._keys[0], keys[0]))
+        match rng.randrange(16):
+            case 0:
+                self.add(at_ms, Act.SCRIPT, *self._calls(keys[:2]))
+            case 1:
+                act = rng.choice((Act.SCRIPT, Act.PACKET))
+                self.add(at_ms, act, *self._calls([key], plain=False)[:1])
+            case 2:
+                self.add(at_ms, Act.PACKET, MULTI, *self._calls(keys[:2]), EXEC)
+            case 3:
+                self.add(at_ms, Act.PACKET, (b"MGET", *keys))
+            case 4 | 5:
+                keep = rng.choice((b"", b"eventual", b"eventual", b"strong"))
+                self.add(at_ms, Act.CONVERT, (key, keep), count=rng.choice((0, 0, 0, 3, 4, 5)))
+            case 6 | 7 if self._deletes:
+                self._native(at_ms, b"DEL", key)
+            case 8 if self._deletes:
+                self._native(at_ms, b"SET", key, b"PX", rng.choice((b"30", b"200")))
+            case 9 | 10 | 11:
+                self._native(at_ms, b"SET", key)
+            case _:
+                self._native(at_ms, b"GET", key)
+
+    # ---- motifs ----------------------------------------------------------------------------
+
+    def _nothing(self, begins: int) -> None:
+        """Random requests alone."""
+
+    def _twins(self, begins: int) -> None:
+        """Two keys with one expiry are used just as it comes, by one clock or another."""
+        rng, (a, b, c), ends = self._rng, self._keys, begins + 250
+        sets = [(b"SET", key, next(self._items), b"PXAT", b"%d" % (WALL + ends)) for key in (a, b)]
+        self.add(begins, Act.PACKET, MULTI, *sets, EXEC)
+        at_ms = ends - rng.choice((0, SKEW_MS, SKEW_MS)) - rng.randrange(25)
+        for _ in range(rng.randint(1, 3)):
+            appends = [(b"APPEND", key, next(self._items)) for key in (a, b)]
+            match rng.randrange(5):
+                case 0:
+                    self.add(at_ms, Act.PACKET, MULTI, *appends, EXEC)
+                case 1:
+                    self.add(at_ms, Act.SCRIPT, (b"EXISTS", a), (b"EXISTS", b))
+                case 2:
+                    self.add(at_ms, Act.PACKET, MULTI, (b"EXISTS", a), (b"COPY", a, c), EXEC)
+                case _:
+                    self.add(at_ms, Act.PACKET, (b"RENAME", a, c))
+            at_ms += rng.randint(20, 40)
+            self.add(at_ms, Act.PACKET, rng.choice(((b"GET", a), (b"MGET", a, b))))
+
+    def _race(self, begins: int) -> None:
+        """A key is deleted or written while it is converted."""
+        rng, key = self._rng, self._keys[0]
+        self._native(begins, b"SET", key, mode="eventual")
+        self.add(begins + 40, Act.CONVERT, (key, b""))
+        self._native(begins + 40 + rng.randrange(25), rng.choice((b"DEL", b"DEL", b"SET")), key)
+
+    def _rerun(self, begins: int) -> None:
+        """A conversion is interrupted, the key is written, and the conversion runs again."""
+        key = self._keys[0]
+        self._native(begins, b"SET", key, mode="eventual")
+        self.add(begins + 40, Act.CONVERT, (key, b"eventual"), count=self._rng.choice((3, 4, 4)))
+        self.add(begins + 150, Act.PACKET, (b"APPEND", key, next(self._items)))
+        self.add(begins + 220, Act.CONVERT, (key, b"eventual"))
+
+    def _busy(self, begins: int) -> None:
+        """An eventual key is read together with one that is written all the time."""
+        a, b, _ = self._keys
+        self._native(begins, b"SET", a, mode="eventual")
+        node = self._rng.choice(self._owners(b))
+        for at_ms in range(begins + 30, begins + 110, 4):
+            self.add(at_ms, Act.PACKET, (b"APPEND", b, next(self._items)), client=node)
+        self.add(begins + 40, Act.PACKET, (b"MGET", a, b))
+
+    def _minority(self, begins: int) -> None:
+        """A strong key is deleted by way of a node that is cut off from all its owners."""
+        key = self._keys[0]
+        owners = self._owners(key)
+        others = tuple(member.id for member in self._ring.members if member.id not in owners)
+        if len(others) > 1:
+            self.add(begins, Act.PACKET, (b"APPEND", key, next(self._items)))
+            split = PlannedFault(
+                at_ms=begins + 100, lasts_ms=1_300, kind="partition", nodes=owners, others=others
+            )
+            self.faults.append(split)
+            self.add(begins + 900, Act.NATIVE, (b"DEL", key), mode="eventual", client=others[0])
+
+    def _owners(self, key: bytes) -> tuple[str, ...]:
+        stored = stored_key(database_of(self._group), key)
+        return self._ring.owner_ids(partition_of(stored, self._ring.q))
+
+
+def plan_mixed(
+    rng: Random, load: Load, lasts_ms: int, ring: Ring, *, calm: bool
+) -> tuple[tuple[PlannedOp, ...], list[PlannedFault]]:
+    """The operations of a run, ordered by time, and the faults that belong to them."""
+    starts = range(0, lasts_ms, max(1, BURST * 1000 // load.rate))
+    groups = [GroupPlan(rng, number, ring, calm=calm) for number in range(len(starts))]
+    for group, begins in zip(groups, starts, strict=True):
+        group.first_act(begins)
+    second, creates = second_act(lasts_ms), not rng.randrange(3)
+    for group in rng.sample(groups, min(3, len(groups))):
+        group.second_act(second, creates=creates)
+    groups[0].add(second + RESTORE_AT_MS, Act.RESTORE, count=rng.choice((0, 0, rng.randint(2, 8))))
+    faults = [fault for group in groups for fault in group.faults]
+    if not calm and rng.randrange(3):
+        faults += [
+            PlannedFault(at_ms=at_ms, lasts_ms=ms, kind="skew", nodes=(member.id,), amount=amount)
+            for member in ring.members
+            if (amount := rng.choice((-SKEW_MS, 0, SKEW_MS)))
+            for at_ms, ms in ((0, second), (second, 2 * RESTORED_FROM_MS))
+        ]
+    ops = sorted((op for group in groups for op in group.ops), key=lambda op: op.at_ms)
+    return tuple(replace(op, number=number) for number, op in enumerate(ops)), faults

@@ -1,0 +1,273 @@
+"""A run of the mixed workload, in two acts. Each ends with all faults mended, and a read of every key.
+
+Promises: the same case gives the same verdict and the same trace in any process. Never: judges:
+`verdict.py` does.
+
+    1 clients, conversions, flushes and backups, under faults and changes of the ring
+    2 all keys are flushed. The last backup is restored under new faults, while clients go on
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.protocol.messages import Get, Got, Scan, Scanned
+from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
+from kvnode.sim.cases.breaker import Breaker
+from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, CaseReport, broken_by, heal, world_of
+from kvnode.sim.cases.case import Case, PlannedOp
+from kvnode.sim.cases.reshaping import Operators
+from kvnode.sim.cases.workloads import keys_of
+from kvnode.sim.judge.check import Judgement, Violation
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.linear import TooMuch
+from kvnode.sim.judge.transactions import Transaction
+from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients, TimedBackup, Tools
+from kvnode.sim.mixed.features import Feature, Meetings
+from kvnode.sim.mixed.plan import RESTORED_FROM_MS, SKEW_MS, Act, database_of, second_act
+from kvnode.sim.mixed.verdict import Evidence, GroupVerdict
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import START, millis, tenths
+from kvnode.sim.world.lua import SimLua
+from kvnode.sim.world.timeline import Tell
+
+EXPIRED_MS = 300
+"""After so long every value with a time to live has expired."""
+AGAIN_MS = 300
+"""The pause before a flush or a restore is tried again."""
+RESTORES_WITHIN_MS = 180_000
+BACKUPS_JUDGED = 3
+"""A group is looked for in so many backups after its first request."""
+NOT_EMPTY = "is not empty"
+
+
+class MixedRun:
+    """One run, from its first operation to its report."""
+
+    def __init__(self, case: Case, tools: Tools, tell: Tell | None = None) -> None:
+        self._case = case
+        self._tools = tools
+        self._world = world_of(case, tell)
+        SimLua(self._world, tools.evaluate)
+        self._second = second_act(case.lasts_ms)
+        self._groups = sorted({op.key for op in case.ops})
+        self._meetings = Meetings(self._world)
+        self._backups: list[TimedBackup] = []
+        self._violations: list[Violation] = []
+        self._unjudged: list[str] = []
+        self._histories: list[list[Transaction]] = []
+        self._faults: Counter[str] = Counter()
+        self._changes: Counter[str] = Counter()
+        self._outcomes: Counter[str] = Counter()
+        self._healed_ms: int | None = None
+
+    def run(self) -> CaseReport:
+        """Run both acts."""
+        try:
+            self._first_act()
+            for op in self._case.ops:
+                if op.condition == Act.RESTORE and not self._violations:
+                    self._second_act(op)
+        except AssertionError as error:
+            self._violations.append(broken_by(error))
+        return self._report()
+
+    # ---- the acts --------------------------------------------------------------------------
+
+    def _first_act(self) -> None:
+        world, ops = self._world, [op for op in self._case.ops if op.at_ms < self._second]
+        clients = MixedClients(world, self._tools, self._meetings, self._groups)
+        clients.schedule(ops, 0)
+        breaker, operators = self._disturb(0, self._second)
+        for op in ops:
+            wait_ms = millis(START - world.timeline.now) + op.at_ms
+            if op.condition == Act.BACKUP and wait_ms >= 0:
+                world.run(wait_ms)
+                self._back_up(clients)
+        world.run(max(0, millis(START - world.timeline.now) + self._case.lasts_ms))
+        self._conclude(clients, breaker, operators, None)
+        if not self._backups:
+            self._back_up(clients)
+
+    def _second_act(self, restore: PlannedOp) -> None:
+        world, second = self._world, self._second
+        assert self._backups, "once all is mended a backup is never taken"
+        self._flush(MixedClients(world, self._tools, self._meetings, self._groups))
+        # An expired value is counted until each of its owners has noticed.
+        patience = world.now_ms + HEALS_WITHIN_MS
+        while left := [name for name in self._members() if world.disk(name).live_keys]:
+            assert world.now_ms < patience, f"after a flush {left} never become empty"
+            world.run(AGAIN_MS / 10)
+        world.converge(HEALS_WITHIN_MS)
+        clients = MixedClients(world, self._tools, self._meetings, self._groups)
+        later = second + RESTORED_FROM_MS
+        clients.schedule([op for op in self._case.ops if second <= op.at_ms < later], second)
+        breaker, operators = self._disturb(second, config.FOREVER_MS)
+        world.run(restore.at_ms - second)
+        restored = self._restore(clients, restore.count)
+        clients.schedule([op for op in self._case.ops if op.at_ms >= later], later)
+        self._conclude(clients, breaker, operators, restored)
+
+    def _disturb(self, from_ms: int, until_ms: int) -> tuple[Breaker, Operators]:
+        """Begin the faults and the changes of the ring that are planned between these times."""
+        case, shift = self._case, int(millis(self._world.timeline.now - START) + 0.9) - from_ms
+        faults = [f for f in case.faults if from_ms <= f.at_ms < until_ms]
+        changes = [c for c in case.changes if from_ms <= c.at_ms < until_ms]
+        return (
+            Breaker(self._world, [replace(f, at_ms=f.at_ms + shift) for f in faults]),
+            Operators(self._world, [replace(c, at_ms=c.at_ms + shift) for c in changes]),
+        )
+
+    def _members(self) -> list[NodeId]:
+        return [member.id for member in self._world.ring.members]
+
+    def _back_up(self, clients: MixedClients) -> None:
+        end = self._meetings.begin(Feature.BACKUP, clients.stored_keys(self._groups))
+        taken = self._tools.backup(self._world)
+        end()
+        self._backups += [taken] if taken else []
+        self._outcomes["backups" if taken else "backups_failed"] += 1
+
+    def _flush(self, clients: MixedClients) -> None:
+        """Try to delete all keys."""
+        for node in [name for name in self._members() if self._world.serves(name)][:1]:
+            replies = clients.flush(node)
+            self._world.run_until(lambda: bool(replies))  # noqa: B023 -- called at once
+
+    def _restore(self, clients: MixedClients, interrupted_after: int) -> TimedBackup:
+        """Restore the last backup as an operator would: again and again, until it is done."""
+        world, entries = self._world, self._backups[-1].entries
+        began = world.timeline.now
+        end = self._meetings.begin(Feature.RESTORE, [entry.key for entry in entries])
+        while why := self._tools.restore(world, entries, interrupted_after):
+            in_time = world.timeline.now - began < tenths(RESTORES_WITHIN_MS)
+            assert in_time, f"the restore never ends: {why}"
+            self._outcomes["restores_failed"] += 1
+            interrupted_after = 0
+            world.run(AGAIN_MS)
+            if NOT_EMPTY in why:
+                self._flush(clients)
+        end()
+        self._outcomes["restored_keys"] += len(entries)
+        return TimedBackup(entries, began, world.timeline.now)
+
+    # ---- the end of an act -----------------------------------------------------------------
+
+    def _conclude(
+        self,
+        clients: MixedClients,
+        breaker: Breaker,
+        operators: Operators,
+        restored: TimedBackup | None,
+    ) -> None:
+        """Mend all, read every key, and judge the act."""
+        world, case = self._world, self._case
+        world.run_until(lambda: clients.done, HEALS_WITHIN_MS)
+        self._faults += breaker.counts
+        self._healed_ms = max(self._healed_ms or 0, heal(world, case, breaker, operators))
+        self._changes += operators.counts
+        world.run(EXPIRED_MS)
+        last_reads = {group: self._read(clients, group) for group in self._groups}
+        world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
+        strays = self._strays()
+        self._outcomes += clients.packets.outcomes
+        self._outcomes["strays"] += len(strays)
+        for group, record in clients.records.items():
+            transactions = clients.packets.histories.get(group, [])
+            starts = [t.invoked for t in transactions] + [call.invoked for call in record.calls]
+            backups = [
+                b for b in self._backups if not restored and b.ended >= min(starts, default=0)
+            ]
+            self._outcomes["conversions"] += sum(run.kept is not None for run in record.conversions)
+            evidence = Evidence(
+                group=group,
+                record=record,
+                transactions=transactions,
+                backups=backups[:BACKUPS_JUDGED],
+                restored=restored,
+                last_reads=last_reads[group],
+                strays=strays,
+                calm=not (case.faults or case.changes),
+                right_clocks=all(f.kind != "skew" or abs(f.amount) <= SKEW_MS for f in case.faults),
+            )
+            self._judge(evidence)
+
+    def _read(self, clients: MixedClients, group: bytes) -> dict[bytes, tuple[Call, Call]]:
+        """Read the versions and the register of each key of a group. All of it must be answered."""
+        world, db, reads = self._world, database_of(group), {}
+        for key, stored in zip(keys_of(group), clients.stored_keys([group]), strict=True):
+            owner = world.owners(stored)[0]
+            reads[key] = (
+                clients.call(owner, Get(0, key, ALL, QUORUM, TIMEOUT_MS, force=True, db=db)),
+                clients.call(owner, Get(0, key, DEFAULT, STRONG, 2 * TIMEOUT_MS, db=db)),
+            )
+        world.run_until(lambda: clients.done)
+        for call in (call for pair in reads.values() for call in pair):
+            assert isinstance(call.result, Got), f"{call.ask} is never answered: {call.result}"
+        return reads
+
+    def _strays(self) -> frozenset[bytes]:
+        """The keys that `kvctl check` names."""
+        world, strays = self._world, set[bytes]()
+        for db in sorted(set(map(database_of, self._groups))):
+            after, more = b"", True
+            while more:
+                rid, limit = world.clients.next_number(), config.SCAN_PAGE_MAX
+                scan = Scan(rid, after, b"", limit, 1, TIMEOUT_MS, strays=True, db=db)
+                page = world.ask(self._members()[0], scan)
+                assert isinstance(page, Scanned), f"a scan is never answered: {page}"
+                strays.update(page.strays)
+                after, more = page.after, page.more
+        return frozenset(strays)
+
+    def _judge(self, evidence: Evidence) -> None:
+        verdict = GroupVerdict(evidence)
+        try:
+            self._violations += verdict.violations()
+            self._histories.append(verdict.history)
+        except TooMuch:
+            size = len(verdict.history)
+            self._unjudged.append(
+                f"{evidence.group!r}, {size} transactions, takes too long to judge"
+            )
+
+    def _report(self) -> CaseReport:
+        world = self._world
+        return CaseReport(
+            seed=self._case.seed,
+            judgement=_judgement(self._histories, self._violations, self._unjudged),
+            outcomes=dict(sorted((+self._outcomes).items())),
+            faults=dict(sorted(self._faults.items())),
+            changes=dict(sorted(self._changes.items())),
+            pairs=dict(sorted(self._meetings.counts.items())),
+            healed_ms=self._healed_ms,
+            trace_hash=world.trace_hash(),
+            events=world.timeline.happened,
+            sim_ms=int(millis(world.timeline.now - START)),
+        )
+
+
+def _judgement(
+    histories: Sequence[list[Transaction]], violations: list[Violation], unjudged: list[str]
+) -> Judgement:
+    every = [transaction for history in histories for transaction in history]
+    writes = Counter(transaction.fate for transaction in every if transaction.writes)
+    ordered = all(violation.claim != "serializable" for violation in violations)
+    return Judgement(
+        violations=violations,
+        unjudged=unjudged,
+        operations=len(every),
+        acknowledged=writes[Fate.OK],
+        indeterminate=writes[Fate.UNKNOWN],
+        failed=sum(t.fate is not Fate.OK for t in every) - writes[Fate.UNKNOWN],
+        lost=sum(violation.claim == "no_lost_write" for violation in violations),
+        stale_reads=0,
+        max_siblings=0,
+        linearizable=None if unjudged and ordered else ordered,
+        registers=len(histories),
+        shortest=min(map(len, histories), default=0),
+    )

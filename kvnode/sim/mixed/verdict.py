@@ -1,0 +1,362 @@
+"""The verdict on one group of keys in one act of the mixed workload.
+
+Promises: each answer is judged by the promises of the mode in which it was given. Never: judges all that
+mode `eventual` promises: the native clients of `cases/campaign.py` do.
+
+    serializable        all answers in mode `strong`, conversions and the restore fit into one order. In it
+                        a transaction has one time, and no value expires early
+    backup_is_a_moment  a backup holds what the registers held at one point of such an order
+    reads_are_served    no read is refused for the mode of a key
+    no_lost_write       a value of mode `eventual` is there in the end, unless a write may have come after
+                        it, or a conversion has kept it or said that it drops it
+    converts_once       no version is copied into a register twice: that would undo what came between
+    deletes_count       a delete in mode `eventual` is carried out, by a conversion too, or reported
+    strays_named        a scan for strays names the strong keys with values of mode `eventual`, and no key
+                        without such a value or delete
+    mode_followed       where nothing breaks, a key that was strong once is served in that mode ever after,
+                        and no get finds nothing in the middle of a conversion
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.messages import Failed, Get, Got, Put, Scan, Written
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.requests import EVENTUAL_KEY
+from kvnode.protocol.types import STRONG, Version
+from kvnode.sim.cases.transactions import unexplained
+from kvnode.sim.cases.workloads import keys_of
+from kvnode.sim.judge.check import Violation
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.redis import ErrorReply, Words
+from kvnode.sim.judge.transactions import FORGET, Reply, Transaction
+from kvnode.sim.mixed.clients import SCRIPT, ConversionRun, GroupRecord, TimedBackup
+from kvnode.sim.mixed.plan import SKEW_MS, database_of
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import START, WALL, Tenths, tenths
+
+UNSURE = ErrorReply("UNSURE")
+CLOCKS: Tenths = tenths(2 * SKEW_MS + 10)
+"""How far two clocks may be apart, unless one is wrong."""
+
+
+class Evidence(NamedTuple):
+    """All that is known of one group in one act."""
+
+    group: bytes
+    record: GroupRecord
+    transactions: list[Transaction]
+    backups: Sequence[TimedBackup]
+    restored: TimedBackup | None
+    """The backup that the act has restored, with the times of the restore."""
+    last_reads: Mapping[bytes, tuple[Call, Call]]
+    """Key -> the reads of its versions and of its register, once all was mended."""
+    strays: frozenset[bytes]
+    calm: bool
+    right_clocks: bool
+
+
+class GroupVerdict:
+    """The claims about one group."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._record = evidence.record
+        self._keys = keys_of(evidence.group)
+        restored = self._entries(evidence.restored)
+        self._eventual_from = {key: 0 for key, entry in restored.items() if entry.siblings}
+        """Key -> from when on it may have had mode `eventual`."""
+        for call in self._record.calls:
+            if isinstance(call.ask, Put) and call.ask.value is not None:
+                self._eventual_from.setdefault(call.ask.key, call.invoked)
+        self.history = list(self._strong_history())
+
+    def violations(self) -> Iterator[Violation]:
+        """Everything that is wrong. Raises `TooMuch`."""
+        group = self._evidence.group
+        if text := unexplained(self.history):
+            yield Violation("serializable", group, text)
+        for backup in self._evidence.backups:
+            if text := self._backup_problem(backup):
+                yield Violation("backup_is_a_moment", group, text)
+        for transaction in self._evidence.transactions:
+            reads = not (transaction.writes or transaction.client.startswith(SCRIPT))
+            if reads and _is_refused_for_mode(transaction):
+                yield Violation("reads_are_served", group, f"{transaction.commands} is refused")
+        claims = {
+            "no_lost_write": self._lost_values,
+            "converts_once": self._second_copies,
+            "deletes_count": self._lost_deletes,
+            "strays_named": self._misnamed,
+            "mode_followed": self._astray,
+        }
+        for key in self._evidence.last_reads:
+            for claim, find in claims.items():
+                yield from (Violation(claim, key, text) for text in find(key))
+
+    def _entries(self, backup: TimedBackup | None) -> dict[bytes, BackupEntry]:
+        own = {stored_key(database_of(self._evidence.group), key): key for key in self._keys}
+        return {own[e.key]: e for e in (backup.entries if backup else ()) if e.key in own}
+
+    def _calls(self, key: bytes) -> list[Call]:
+        return [call for call in self._record.calls if call.written_key == key]
+
+    def _writes(self, key: bytes) -> list[Call]:
+        """The writes without a mode that were made, or may have been."""
+        puts = (call for call in self._calls(key) if isinstance(call.ask, Put))
+        return [call for call in puts if isinstance(call.result, Written) or _is_unsure(call)]
+
+    def _runs(self, key: bytes) -> list[ConversionRun]:
+        return [run for run in self._record.conversions if run.key == key]
+
+    def _may_be_eventual(self, key: bytes, by: Tenths) -> bool:
+        return self._eventual_from.get(key, by + 1) <= by
+
+    # ---- mode strong -----------------------------------------------------------------------
+
+    def _strong_history(self) -> Iterator[Transaction]:
+        evidence, record = self._evidence, self._record
+        for transaction in evidence.transactions:
+            words = [word for command in transaction.commands for word in command]
+            if not any(self._may_be_eventual(word, transaction.ended) for word in words) or (
+                transaction.writes and not _is_refused_for_mode(transaction)
+            ):
+                yield self._dated(transaction)
+        converting = [call for run in record.conversions for call in run.calls]
+        last = [register for _, register in evidence.last_reads.values()]
+        for call in (*record.calls, *converting, *last):
+            if strong := self._as_strong(call):
+                yield strong
+        for began, ended in record.flushes:
+            for key in self._keys:
+                yield _single("flush", (FORGET, key), UNSURE, began, ended)
+        if restored := evidence.restored:
+            entries = self._entries(restored).items()
+            commands = tuple(_restoring(key, entry.register) for key, entry in entries)
+            yield Transaction(
+                client="restore",
+                commands=commands,
+                told=[None if words[0] == FORGET else b"OK" for words in commands],
+                invoked=restored.began,
+                ended=restored.ended,
+            )
+
+    def _dated(self, transaction: Transaction) -> Transaction:
+        """A transaction whose expiries are the earliest times at which any clock shows them. Nothing
+        is known of one that may have passed before it was set.
+        """
+        if not any(b"PXAT" in words for words in transaction.commands):
+            return transaction
+        commands = []
+        for *words, ends in transaction.commands:
+            earliest = START + tenths(int(ends) - WALL) - CLOCKS
+            known = transaction.fate is Fate.OK and transaction.ended < earliest
+            commands.append((*words, b"%d" % (earliest * (known and self._evidence.right_clocks))))
+        return replace(transaction, commands=tuple(commands))
+
+    def _as_strong(self, call: Call) -> Transaction | None:
+        """A request as a transaction; None if it has not met the register."""
+        request, reply, ended = call.ask, call.result, call.replied or 0
+        if isinstance(request, Scan) or not (request.follow or request.mode == STRONG):
+            return None
+        key, told = request.key, None
+        named = request.mode == STRONG and not (
+            request.follow and self._may_be_eventual(key, ended)
+        )
+        strong = isinstance(reply, Got | Written) and (reply.register or named)
+        if isinstance(request, Get):
+            if not strong:
+                return None
+            told = call.values[0] if call.values else None
+            return _single("native", (b"GET", key), [told], call.invoked, ended)
+        value, expires = _value_of(request)
+        words: Words = (FORGET, key) if value is None else (b"SET", key, value)
+        if value is not None:
+            words, told = words + (b"PX", b"0") * expires, b"OK"
+        client = "convert" if request.force else "native"
+        if strong:
+            return _single(client, words, [told], call.invoked, ended)
+        # A node that has forwarded a named write may have asked two owners.
+        twice = isinstance(reply, Written) and request.author and not self._evidence.calm
+        unknown = twice or _is_unsure(call)
+        return _single(client, words, UNSURE, call.invoked, ended) if unknown else None
+
+    def _backup_problem(self, backup: TimedBackup) -> str:
+        """What was under way at the moment of a backup may be in it, whatever became of it."""
+        history = [t for t in self.history if t.ended < backup.began]
+        history += [
+            replace(t, told=UNSURE, follows=None)
+            for t in self.history
+            if t.invoked <= backup.ended and t.ended >= backup.began and t.writes
+        ]
+        registers = {key: entry.register for key, entry in self._entries(backup).items()}
+        values: list[Reply] = [
+            held.value if (held := registers.get(k)) else None for k in self._keys
+        ]
+        read = _single("backup", (b"MGET", *self._keys), [values], backup.began, backup.ended)
+        return unexplained([*history, replace(read, one_time=False)])
+
+    # ---- mode eventual ---------------------------------------------------------------------
+
+    def _lost_values(self, key: bytes) -> Iterator[str]:
+        versions = self._evidence.last_reads[key][0]
+        writes, restored = self._writes(key), self._evidence.restored
+        acknowledged: list[tuple[bytes | None, Tenths, Call | None]] = [
+            (value, call.invoked, call)
+            for call in filter(_is_eventual, writes)
+            for value, expires in [_value_of(call.ask)]
+            if not expires
+        ]
+        if restored and (entry := self._entries(restored).get(key)):
+            acknowledged += [
+                (v.value, restored.began, None) for v in entry.siblings if not v.expires_at
+            ]
+        for value, began, call in acknowledged:
+            later = [c for c in writes if c is not call and (_is_unsure(c) or _end(c) >= began)]
+            flushed = any(ended >= began for _, ended in self._record.flushes)
+            if value is None or later or flushed or self._is_converted(key, value):
+                continue
+            if value not in versions.values:
+                yield f"{value!r} was written in mode eventual, and is gone: {versions.values}"
+
+    def _is_converted(self, key: bytes, value: bytes) -> bool:
+        """Whether a conversion has kept a value or said that it drops it, or has failed with it."""
+        for run in self._runs(key):
+            read = any(version.value == value for version in _versions_read(run))
+            if read and (run.kept is None or value in (run.kept[0], *run.kept[1])):
+                return True
+            if any(version.value == value for version in _copies(run)):
+                return True
+        return False
+
+    def _second_copies(self, key: bytes) -> Iterator[str]:
+        copies = Counter((v.actor, v.time, v.value) for r in self._runs(key) for v in _copies(r))
+        for (_, _, value), times in copies.items():
+            if times > 1:
+                yield f"{value!r} was copied into the register {times} times"
+
+    def _lost_deletes(self, key: bytes) -> Iterator[str]:
+        writes, left = self._writes(key), self._evidence.last_reads[key][1].values
+        for delete in writes:
+            if not _is_eventual(delete) or _value_of(delete.ask)[0] is not None:
+                continue
+            for run in self._runs(key):
+                if _undoes(run, delete.written):
+                    yield f"a conversion has kept {run.kept}, and has seen its delete"
+            others = [call for call in writes if call is not delete]
+            others += [c for run in self._runs(key) for c in run.calls if isinstance(c.ask, Put)]
+            ends = [_end(call) + _lingers(_is_unsure(call)) for call in others]
+            ends += [ended + _lingers(True) for _, ended in self._record.flushes]
+            ends += [
+                t.ended + _lingers(t.fate is not Fate.OK)
+                for t in self.history
+                if t.possible and t.writes and t.client != "native"
+                if any(key in words for words in t.commands)
+            ]
+            last = self._evidence.right_clocks and max(ends, default=0) + CLOCKS < delete.invoked
+            if last and left and key not in self._evidence.strays:
+                yield f"a delete was acknowledged, {left} is still there, and nothing reports it"
+
+    def _misnamed(self, key: bytes) -> Iterator[str]:
+        versions, register = self._evidence.last_reads[key]
+        newest = max((v.time for v in versions.record if v.value is not None), default=0)
+        beside = newest and any(v.value is not None or v.time >= newest for v in register.record)
+        # The deletes of the first act are not known in the second.
+        deleted = bool(self._record.flushes or self._evidence.restored)
+        deleted |= any(_value_of(call.ask)[0] is None for call in self._writes(key))
+        named = key in self._evidence.strays
+        if bool(beside) != named and not (named and deleted and register.values):
+            yield f"it is {'not ' * (not named)}named: {versions.record} beside {register.record}"
+
+    def _astray(self, key: bytes) -> Iterator[str]:
+        calls = self._calls(key)
+        words = [w for t in self.history for w in t.commands if key in w]
+        values = [_value_of(call.ask) for call in calls if isinstance(call.ask, Put)]
+        ends = any(
+            w[0] in (FORGET, b"DEL", b"GETDEL", b"RENAME", b"RENAMENX", b"COPY") for w in words
+        )
+        ends |= any(b"PX" in w or b"PXAT" in w for w in words)
+        ends |= any(value is None or expires for value, expires in values)
+        if not self._evidence.calm or self._evidence.restored or ends:
+            return
+        for call in calls:
+            before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
+            strong = isinstance(call.result, Got | Written) and call.result.register
+            if not strong and any(c.written.register for c in before):
+                yield f"the key is strong, and {call.ask} ended with {call.result}"
+            elif before and isinstance(call.result, Got) and not call.values:
+                yield f"the key has a value, and {call.ask} found none"
+
+
+def _single(
+    client: str, words: Words, told: list[Reply] | ErrorReply, invoked: Tenths, ended: Tenths
+) -> Transaction:
+    return Transaction(client=client, commands=(words,), told=told, invoked=invoked, ended=ended)
+
+
+def _restoring(key: bytes, register: BackupValue | None) -> Words:
+    if register is None or register.value is None:
+        return FORGET, key
+    return (b"SET", key, register.value) + (b"PX", b"0") * bool(register.expires_at)
+
+
+def _value_of(request: Get | Put | Scan) -> tuple[bytes | None, bool]:
+    """What a put writes, and whether that expires."""
+    assert isinstance(request, Put)
+    if request.function:
+        return (request.args[0] if request.args else None), len(request.args) > 1
+    return request.value, bool(request.expiry(0))
+
+
+def _end(call: Call) -> Tenths:
+    assert call.replied is not None
+    return call.replied
+
+
+def _lingers(unsure: bool) -> Tenths:
+    """How long after its answer a write may still be made."""
+    return tenths(2 * config.BALLOT_LIFE_MS) * unsure
+
+
+def _is_unsure(call: Call) -> bool:
+    return call.result is None or (isinstance(call.result, Failed) and call.result.maybe_applied)
+
+
+def _is_eventual(call: Call) -> bool:
+    """Whether a write was acknowledged in mode `eventual`."""
+    return isinstance(call.result, Written) and not call.result.register
+
+
+def _is_refused_for_mode(transaction: Transaction) -> bool:
+    replies = transaction.told if isinstance(transaction.told, list) else []
+    return any(isinstance(reply, ErrorReply) and EVENTUAL_KEY in reply.text for reply in replies)
+
+
+def _reads_of_versions(run: ConversionRun) -> list[Call]:
+    return [c for c in run.calls if isinstance(c.result, Got) and not c.result.register]
+
+
+def _versions_read(run: ConversionRun) -> list[Version]:
+    return [version for call in _reads_of_versions(run) for version in call.record]
+
+
+def _copies(run: ConversionRun) -> Iterator[Version]:
+    """The versions that a conversion has written to the register."""
+    read = {version.value: version for version in _versions_read(run)}
+    for call in run.calls:
+        if isinstance(call.result, Written) and (value := _value_of(call.ask)[0]) is not None:
+            yield read[value]
+
+
+def _undoes(run: ConversionRun, delete: Written) -> bool:
+    """Whether a conversion has kept a version although it has seen this delete of it."""
+    seen = any((v.actor, v.time) == (delete.actor, delete.time) for v in _versions_read(run))
+    deleted = [v.value for v in _copies(run) if delete.past.get(v.actor, 0) >= v.time]
+    return seen and run.kept is not None and run.kept[0] in deleted
