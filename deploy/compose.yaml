@@ -10,7 +10,7 @@ x-image: &image
 
 x-node: &node
   <<: *image
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 30s
   depends_on:
     keys: { condition: service_completed_successfully }

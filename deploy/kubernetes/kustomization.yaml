@@ -11,7 +11,7 @@ images:
   - name: kvctl
     newTag: 0.3.0
 
-# The Secret's name ends with a hash of these files, so a change restarts the pods one by one.
+# The Secret's name ends with a hash of these files, so after a change roll.sh restarts the pods.
 secretGenerator:
   - name: kvnode-keys
     files:

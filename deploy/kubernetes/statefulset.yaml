@@ -6,9 +6,10 @@ spec:
   serviceName: kvnode
   # Change this only as docs/deployment.md "Scale" says.
   replicas: 3
-  # The founders wait for each other. An update still takes one pod at a time.
+  # The founders wait for each other.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  # Under that policy a rolling update may stop a pod while another one is down. roll.sh does not.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
       app.kubernetes.io/name: kvnode
@@ -88,6 +89,10 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2
             timeoutSeconds: 2
+          # Services go on sending new connections to a pod for a moment after it is deleted.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "5"] }
           resources:
             requests: { cpu: "1", memory: 512Mi }
             limits: { memory: 1Gi }

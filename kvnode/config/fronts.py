@@ -66,9 +66,9 @@ UNANSWERED_MAX = 1024
 """Commands of one connection that may wait for their replies. Beyond it the node reads no more from
 that client until some are answered."""
 
-QUEUED_MAX = 2_048
-"""Most commands of a transaction, which one turn carries out. Together they may have
-`COMMAND_BYTES_MAX`. A longer one is discarded."""
+QUEUED_MAX = 32_768
+"""Most commands of a transaction, two for each of its keys: a value and its time to live. Together
+they may have `COMMAND_BYTES_MAX`. A longer one is discarded."""
 
 KEYS_MAX = 16_384
 """Most keys of one command, such as MGET. One turn makes the requests for all, so more are refused."""
@@ -110,3 +110,10 @@ PREFIXES_MAX = 1_000
 
 TURN_ACCEPTS_MAX = 64
 """New connections that a door takes in one turn. The others wait for the next."""
+
+OVERSIZED_PREFIXES_MAX, OVERSIZED_PREFIX_BYTES = 8, 32
+"""Prefixes of keys by which a node counts the writes that it has refused for their size, and the most
+bytes of one. A further prefix takes the place of the one that came least recently."""
+
+OVERSIZED_LOG_MS, OVERSIZED_LATELY_MS = 60_000, 3_600_000
+"""Such refusals are logged at most this often for a prefix, and stay in its report for so long."""

@@ -9,8 +9,9 @@ from __future__ import annotations
 SCRIPT_CPU_S = 1.0
 """Processor time of one script. Beyond it the Lua process ends, and the script has written nothing."""
 
-SCRIPT_MEMORY_BYTES, SCRIPT_PROCESS_BYTES = 64 * 1024 * 1024, 768 * 1024 * 1024
-"""Memory of Lua, and address space of its process. A script that needs more fails."""
+SCRIPT_MEMORY_BYTES, SCRIPT_PROCESS_BYTES = 64 * 1024 * 1024, 160 * 1024 * 1024
+"""Memory of Lua, and what its whole process may grow by: that has copies of keys and replies, too. A
+script that needs more fails. With the node's own memory this must fit into 512 MB."""
 
 SCRIPT_BYTES_MAX = 256 * 1024
 """Longest source of a script. A longer one is refused."""

@@ -19,6 +19,7 @@ from kvnode.fronts.census import Census
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.memcached.connection import MEMCACHED_VERSION
+from kvnode.fronts.resp import Verbatim
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority
 
@@ -115,7 +116,7 @@ class About:
                 # An acknowledged write is synced on a majority, and one of them is no replica to Redis.
                 return majority(self._ring().n) - 1
             case b"INFO", sections:
-                return self._info({section.decode("latin-1").lower() for section in sections})
+                return Verbatim(self._info({each.decode("latin-1").lower() for each in sections}))
             case b"STATS", words:
                 rows = self._limits() if words else self._stats()
                 return Pairs(tuple((k.encode(), str(v).encode()) for k, v in rows.items()))
@@ -125,7 +126,7 @@ class About:
             case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
                 filters = words if which == b"LIST" else [b"ID", b"%d" % number]
                 shown = listed(self._guests().visitors, filters)
-                return "".join(map(_line, shown)).encode()
+                return Verbatim("".join(map(_line, shown)).encode())
             case b"CLIENT", (b"KILL", address):
                 text = address.decode("latin-1").lower()
                 return (
@@ -143,7 +144,8 @@ class About:
             case b"DEBUG", _:
                 return NO_DEBUG
             case b"CLUSTER", (word, *_):
-                return self._guide.tell(word)
+                told = self._guide.tell(word)
+                return Verbatim(told) if isinstance(told, bytes) and word != b"MYID" else told
             case _:
                 return ELSEWHERE
 

@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvnode.core.functions import Pairs, Problem, Reply, Simple, matches
+from kvnode.core.functions.content import Unordered
 from kvnode.protocol.redis.commands import PARENTS as PARENTS
 from kvnode.protocol.redis.commands import SPECS as SPECS
 from kvnode.protocol.redis.commands import TOP as TOP
 from kvnode.protocol.redis.commands import Spec as Spec
 
+BAD_KEYS = Problem("ERR Invalid arguments specified for command")
 SHOWN_BYTES = 128
 """How much of an unknown command Redis repeats in its error."""
 
@@ -68,12 +70,17 @@ def describe(args: Sequence[bytes]) -> Reply:
             chosen = [name.decode("latin-1").lower() for name in names] or list(TOP)
             return Pairs(tuple((n.encode(), _docs(SPECS[n])) for n in chosen if n in SPECS))
         case [b"LIST"]:
-            return tuple(name.encode() for name in TOP)
+            return tuple(name.encode() for name in SPECS)
         case [b"LIST", filterby, by, pattern] if (filterby.upper(), by.upper()) == (
             b"FILTERBY",
             b"PATTERN",
         ):
-            return tuple(n.encode() for n in TOP if matches(pattern.lower(), n.encode()))
+            return tuple(n.encode() for n in SPECS if matches(pattern.lower(), n.encode()))
+        case [b"LIST", filterby, by, _] if (filterby.upper(), by.upper()) == (
+            b"FILTERBY",
+            b"MODULE",
+        ):
+            return ()
         case [b"GETKEYS", *command]:
             return _keys(command)
         case _:
@@ -91,10 +98,10 @@ def _told(name: bytes) -> Reply:
 
 def _facts(spec: Spec) -> Reply:
     """What client libraries read: name, arity, flags and keys, and four lists that may be empty."""
-    flags = tuple(map(Simple, spec.flags))
+    flags, none = Unordered(tuple(map(Simple, spec.flags))), Unordered(())
     inner = tuple(_facts(sub) for name, sub in SPECS.items() if name.startswith(f"{spec.name}|"))
     place = (spec.first, spec.last, spec.step)
-    return (spec.name.encode(), spec.arity, flags, *place, (), (), (), inner)
+    return (spec.name.encode(), spec.arity, flags, *place, none, none, none, inner or none)
 
 
 def _docs(spec: Spec) -> Reply:
@@ -108,4 +115,11 @@ def _keys(command: Sequence[bytes]) -> Reply:
         known = command[0].decode("latin-1").lower() in SPECS
         reason = "Invalid number of arguments specified for command"
         return Problem(f"ERR {reason if known else 'Invalid command specified'}")
-    return tuple(spec.keys(command)) or Problem("ERR The command has no key arguments")
+    if not (spec.first or spec.numkeys):
+        return Problem("ERR The command has no key arguments")
+    keys = spec.keys(command)
+    count = command[spec.numkeys] if spec.numkeys else b""
+    miscounted = spec.numkeys and count.lstrip(b"0") != b"%d" % (len(keys) - bool(spec.first))
+    if miscounted or not keys:
+        return () if spec.group == "scripting" else BAD_KEYS
+    return tuple(keys)

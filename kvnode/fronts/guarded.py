@@ -27,6 +27,11 @@ from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import Command
 
 NO_AUTH = Problem("NOAUTH Authentication required.")
+HELLO_NO_AUTH = Problem(
+    "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> "
+    "AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol "
+    "version at the same time"
+)
 BEFORE_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
 ROUTINE_WORDS = {
     role: frozenset(
@@ -98,7 +103,9 @@ class GuardedRedis(RedisConnection, Guarded):
         name = spec.name if isinstance(spec, Spec) else ""
         if self.login.permits(name):
             return None
-        return NO_AUTH if who is None else Problem(f"NOPERM {denial(who, (REDIS, name))}")
+        if who is None:
+            return NO_AUTH
+        return Problem(f"NOPERM User {who.name} has no permissions to run the '{name}' command")
 
     def _log_in(self, user: bytes | None, password: bytes) -> None:
         if not self.login.by_password(b"default" if user is None else user, password):
@@ -118,7 +125,7 @@ class GuardedRedis(RedisConnection, Guarded):
         greeting = super()._hello(args)
         if self.login.identity is None:
             self.version, self.name = before
-            return Known(NO_AUTH)
+            return Known(HELLO_NO_AUTH)
         return greeting
 
     def _reset(self, args: Sequence[bytes]) -> Request:

@@ -258,9 +258,17 @@ NULL_ARRAY = {2: b"*-1\r\n", 3: b"_\r\n"}
 """What EXEC answers if a watched key has changed, by version of the protocol."""
 
 
+class Verbatim(bytes):
+    """Text for people, such as that of INFO: a verbatim string in RESP3."""
+
+    __slots__ = ()
+
+
 def pack(reply: Reply, version: int = 2) -> bytes:
     """A reply as RESP2 or RESP3."""
     if isinstance(reply, bytes):
+        if version == 3 and type(reply) is Verbatim:
+            return b"=%d\r\ntxt:%b\r\n" % (len(reply) + 4, reply)
         return b"$%d\r\n%b\r\n" % (len(reply), reply)
     if reply is OK:
         return b"+OK\r\n"

@@ -148,9 +148,10 @@ WHOLE = sorted(SPECS.keys() - PARENTS | {"command"})
 
 
 def test_without_a_password_every_redis_command_is_told_the_same() -> None:
-    for name in set(WHOLE) - {"auth", "quit", "reset"}:
+    for name in set(WHOLE) - {"auth", "hello", "quit", "reset"}:
         assert say(redis_as(None), spelled(name)) == NO_AUTH, name
-    assert say(redis_as(None), b"GET a", b"GET b", b"HELLO 3", b"NOSUCH", b"GET") == NO_AUTH * 5
+    assert say(redis_as(None), b"GET a", b"GET b", b"NOSUCH", b"GET") == NO_AUTH * 4
+    assert say(redis_as(None), b"HELLO 3").startswith(b"-NOAUTH HELLO must be called with")
 
 
 @pytest.mark.parametrize("role", USER_ROLES)

@@ -63,6 +63,30 @@ def test_a_script_that_ends_the_process_fails_alone(lua, harm, error) -> None:
     assert len(lua.warnings) == 1
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits the memory of a process")
+@pytest.mark.parametrize(
+    "use", [b"t", b"{map = t}", b"cjson.encode(t)", b"redis.call('del', unpack(t))"]
+)
+def test_many_references_to_one_string_do_not_take_the_machines_memory(lua, use) -> None:
+    script = b"local t, s = {}, ('x'):rep(2^20) for i = 1, 900 do t[i] = s end return " + use
+    results(lua, job(1, INCR))
+    child = lua._child.process.pid
+    before = int(Path(f"/proc/{child}/statm").read_text().split()[0]) * resource.getpagesize()
+    assert (
+        resource.prlimit(child, resource.RLIMIT_AS)[1]
+        <= before + config.SCRIPT_PROCESS_BYTES + 2**20
+    )
+    assert config.SCRIPT_PROCESS_BYTES < 200 * 2**20, "a node and its Lua process share 512 MB"
+    (((reply,),), _), after = results(lua, job(2, script), job(3, INCR))
+    assert isinstance(reply, Problem) and after == ([(1,)], {b"k": Content(b"1")})
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits the memory of a process")
+def test_a_job_that_is_too_large_for_the_process_fails_alone(lua) -> None:
+    large, after = results(lua, job(1, INCR, argument=bytes(90 * 2**20)), job(2, INCR))
+    assert large == ([Problem(process.TOO_BIG)], {}) and after[0] == [(1,)]
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="it looks into /proc")
 def test_the_process_can_open_nothing_and_comes_back_after_a_kill(lua, monkeypatch) -> None:
     monkeypatch.setenv("A_SECRET", "of the node")

@@ -59,7 +59,7 @@ class Pod:
     def __init__(self, told: dict[str, Any], container: Container) -> None:
         (self.spec,) = told["spec"]["containers"]
         self.name, self.container = told["metadata"]["name"], container
-        self.ready = self.was_alive = False
+        self.ready = self.was_alive = self.failing = False
         self.process = container.start(self.spec["command"])
 
     def probe(self, kind: str) -> bool:
@@ -104,7 +104,7 @@ class Kubelet:
         if pod.process.poll() is not None:
             self.exits.append((pod.name, pod.process.returncode))
             pod.process, pod.was_alive = pod.container.start(pod.spec["command"]), False
-        ready = pod.probe("readinessProbe")
+        ready = not pod.failing and pod.probe("readinessProbe")
         if ready and not pod.was_alive:
             pod.was_alive = pod.probe("livenessProbe")
         if ready != pod.ready:

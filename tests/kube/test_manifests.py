@@ -20,13 +20,15 @@ kubectl() {
     cd "$HOME"  # Go does not find the directory that nsenter has set
     if [ "$1" = exec ]; then sh "exec-$2" "${@:4}"; else command kubectl "$@" --warnings-as-errors; fi
 }
+export -f kubectl
 """
 
 
 def test_from_the_page_alone_three_pods_become_four_three_and_four(
     site: Site, image: Image, tmp_path: Path
 ) -> None:
-    """Then new keys restart them one by one, each at a new address. The data is there throughout."""
+    """Then new keys restart them one by one, the one that is down first, each at a new address.
+    The data is there throughout."""
     op = site.op
     del op.env["KVCTL_KEY"]
     shutil.copytree(ROOT / "deploy", op.home / "deploy", ignore=shutil.ignore_patterns("keys"))
@@ -58,14 +60,17 @@ def test_from_the_page_alone_three_pods_become_four_three_and_four(
 
             kubelet.exits.clear()
             kubelet.most_unready = 0
+            (first,) = (pod for pod in kubelet.pods.values() if pod.name == "kvnode-0")
+            first.failing = True
+            assert eventually(lambda: not first.ready, WITHIN_S)
             follow(
                 op,
                 "sed -i 's/replicas: 3/replicas: 4/' deploy/kubernetes/statefulset.yaml\n"
                 "kvctl auth new late --role read --password --dir deploy/kubernetes/keys\n"
-                "kubectl apply -k deploy/kubernetes; kubectl rollout status statefulset/kvnode",
+                "kubectl apply -k deploy/kubernetes; deploy/kubernetes/roll.sh",
             )
             has_members(4)
-            assert kubelet.exits == [(f"kvnode-{i}", 0) for i in (3, 2, 1, 0)]
+            assert kubelet.exits == [(f"kvnode-{i}", 0) for i in (0, 3, 2, 1)]
             assert kubelet.most_unready <= 1
             assert all(pod.was_alive for pod in kubelet.pods.values())
             allowed = "kubectl get pdb kvnode -o jsonpath={.status.disruptionsAllowed}"

@@ -24,6 +24,7 @@ import pytest
 from kvnode.config import Settings
 from kvnode.core.values.store import EXHAUSTED, GONE
 from kvnode.shell.sqlite.engine import SqliteEngine
+from kvnode.shell.sqlite.flusher import Flusher
 from tests.conftest import eventually
 from tests.harness.cases import later
 from tests.harness.shell.store import everything, held, wait
@@ -299,8 +300,12 @@ def test_a_commit_on_a_full_disk_waits_for_room_and_nothing_is_lost(tiny_disk: P
 
 
 @pytest.mark.parametrize("shrinks", [True, False])
-def test_the_space_of_deleted_keys_returns(shrinks: bool, tmp_path: Path) -> None:
-    """To the file system; or for new keys, in a table that was made without `auto_vacuum`."""
+def test_the_space_of_deleted_keys_returns(shrinks: bool, tmp_path: Path, monkeypatch) -> None:
+    """To the file system, many pages to a commit; or for new keys, in a table that was made without
+    `auto_vacuum`.
+    """
+    commits, commit = [], Flusher._commit
+    monkeypatch.setattr(Flusher, "_commit", lambda *args: commits.append(1) or commit(*args))
     path, keys = tmp_path / "n1", [b"k%03d" % n for n in range(600)]
     SqliteEngine(path, "n1", "fsync", Settings()).close()
     if not shrinks:
@@ -316,4 +321,4 @@ def test_the_space_of_deleted_keys_returns(shrinks: bool, tmp_path: Path) -> Non
         assert eventually(lambda: in_use() > 6_000_000)
         engine.submit(2, dict.fromkeys(keys, GONE))
         assert eventually(lambda: in_use() < 500_000)
-        assert bool(engine._space.reusable) != shrinks
+        assert bool(engine._space.reusable) != shrinks and len(commits) < 200

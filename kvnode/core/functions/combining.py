@@ -181,15 +181,19 @@ def _of_zsets(how: int, *, stores: bool = False) -> Command:
             else:
                 raise Refused(SYNTAX)
         wanted, found = set(_members(how, operands)), Scores()
-        for operand, weight in zip(operands, weights, strict=True):
+        # Sums of floats depend on their order, and Redis begins with the smallest set.
+        weighted = sorted(zip(operands, weights, strict=True), key=lambda pair: len(pair[0]))
+        for operand, weight in weighted:
             for member in filter(wanted.__contains__, operand):
-                score = _number(operand[member] * weight)
-                found[member] = (
-                    _number(aggregate(found[member], score)) if member in found else score
-                )
+                score = operand[member] * weight
+                if member not in found:
+                    found[member] = _number(score)
+                else:
+                    score = score if how == INTER else _number(score)
+                    found[member] = _number(aggregate(found[member], score))
         found = by_score(found)
         if stores:
-            return _stored(keys[0], held, ZSET, found)
+            return _stored(keys[0], held, ZSET, {member: s + 0.0 for member, s in found.items()})
         return zsets.shown(found, found, with_scores=with_scores), {}
 
     return combine

@@ -24,6 +24,7 @@ from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.commands import SPECS
 from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.kinds import KIND_NAMES
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
 from kvnode.protocol.types import version_token
@@ -105,9 +106,13 @@ GONE = Content(None)
 WRONG_TYPE = Problem("WRONGTYPE Operation against a key holding the wrong kind of value")
 SYNTAX = Problem("ERR syntax error")
 NOT_AN_INTEGER = Problem("ERR value is not an integer or out of range")
-EXCEEDS = "ERR string exceeds maximum allowed size"
+EXCEEDS = {
+    kind: f"ERR {'sorted set' if name == 'zset' else name} exceeds maximum allowed size"
+    for kind, name in KIND_NAMES.items()
+}
+"""Kind of value -> how the error for its size begins."""
 TOO_LARGE = Problem(
-    f"{EXCEEDS}: key and value may never have more than {config.PAIR_BYTES_CEILING} bytes "
+    f"{EXCEEDS[STRING]}: key and value may never have more than {config.PAIR_BYTES_CEILING} bytes "
     f"({PAIR_SETTING})"
 )
 """What a function says, which does not know the node's limit."""
@@ -167,7 +172,8 @@ def _written(outcome: Outcome, content: Content, now: int) -> Outcome:
     if content.value is None or 0 < content.expires_at <= now:
         return Outcome(outcome.reply, GONE)
     if len(content.value) > config.PAIR_BYTES_CEILING:
-        return Outcome(TOO_LARGE)
+        ceiling = too_large(config.PAIR_BYTES_CEILING, content.kind)
+        return Outcome(ceiling if content.kind else TOO_LARGE)
     return outcome
 
 
@@ -182,14 +188,15 @@ def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
     A function knows neither the key nor the node's setting `max_pair_bytes`, so whoever proposes its
     result asks here.
     """
-    return too_large(limit) if len(client_key(key)) + len(content.value or b"") > limit else None
+    size = len(client_key(key)) + len(content.value or b"")
+    return too_large(limit, content.kind) if size > limit else None
 
 
-def too_large(limit: int) -> Problem:
+def too_large(limit: int, kind: int = STRING) -> Problem:
     """The error for a key and value of more than `limit` bytes."""
-    return Problem(f"{EXCEEDS}: key and value may have {limit} bytes ({PAIR_SETTING})")
+    return Problem(f"{EXCEEDS[kind]}: key and value may have {limit} bytes ({PAIR_SETTING})")
 
 
 def is_too_large(problem: Problem) -> bool:
     """Whether this is the error for the size of a pair."""
-    return problem.text.startswith(EXCEEDS)
+    return problem.text.startswith(tuple(EXCEEDS.values()))

@@ -49,6 +49,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     replies: list[bytes]
     """For each transaction the replies of its steps, packed."""
     changes: dict[bytes, Content]
+    oversized: list[bytes] = []
+    """The names of keys whose writes were refused for their size."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -50,7 +50,7 @@ BAD_DELTA = Problem("CLIENT_ERROR invalid numeric delta argument")
 NO_NUMBER = Problem("CLIENT_ERROR cannot increment or decrement non-numeric value")
 
 _SIGNED = re.compile(rb"[+-]?[0-9]{1,19}")
-_UNSIGNED = re.compile(rb"\s*\+?([0-9]{1,20})(?![^\s\0])")
+_UNSIGNED = re.compile(rb"\s*\+?0*([0-9]{1,20})(?![^\s\0])")
 
 
 def signed(text: bytes, problem: Problem = BAD_LINE) -> int:

@@ -22,7 +22,7 @@ from kvnode.protocol.redis.kinds import SET
 
 def members(content: Content) -> dict[bytes, None]:
     """The members of a set, as the keys of a dict; none if there is no value."""
-    return dict.fromkeys(unpacked(content, SET) or ())
+    return unpacked(content, SET) or {}
 
 
 def scard(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -66,14 +66,14 @@ def sadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     before = len(held)
     held |= dict.fromkeys(args)
     new = len(held) - before
-    return Outcome(new, holding(content, SET, list(held)) if new else None)
+    return Outcome(new, holding(content, SET, held) if new else None)
 
 
 def srem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SREM: the reply counts the members that were there."""
     held = members(content)
     gone = [held.pop(member) for member in args if member in held]
-    return Outcome(len(gone), holding(content, SET, list(held)) if gone else None)
+    return Outcome(len(gone), holding(content, SET, held) if gone else None)
 
 
 def spop(content: Content, args: Sequence[bytes], now: int) -> Outcome:

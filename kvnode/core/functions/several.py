@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from kvnode.core.functions import combining
+from kvnode.core.functions.collection import as_stored, ready_for
 from kvnode.core.functions.combining import Changes, Command
 from kvnode.core.functions.content import (
     GONE,
@@ -99,17 +100,20 @@ def run(
     changed: Changes = {}
     for step in steps:
         if step.function in FUNCTIONS:
+            keys = (step.key, *step.more)
+            held |= {key: as_stored(held[key]) for key in keys}
             try:
-                reply, changes = FUNCTIONS[step.function]((step.key, *step.more), step.args, held)
+                reply, changes = FUNCTIONS[step.function](keys, step.args, held)
             except Refused as refused:
                 reply, changes = refused.problem, {}
         else:
-            reply, after = single(step, held[step.key])
+            held[step.key] = content = ready_for(step.function, step.args, held[step.key])
+            reply, after = single(step, content)
             changes = {} if after is None else {step.key: after}
         replies.append(reply)
         held |= changes
         changed |= changes
-    return tuple(replies), changed
+    return tuple(replies), {key: as_stored(content) for key, content in changed.items()}
 
 
 # ---- between a register and the coordinator ----------------------------------------------------

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from kvnode.core.functions.collection import as_stored, ready_for
 from kvnode.core.functions.content import (
     Content,
     Function,
@@ -62,11 +63,12 @@ def _together(single: Mapping[bytes, Function]) -> Function:
         replies: list[Reply] = []
         written: Content | None = None
         for name, rest in _steps(args[1:], single):
+            content = ready_for(name, rest, content)
             reply, after = single[name](content, rest, now)
             replies.append(reply)
             if after is not None:
                 written = content = after._replace(cas=-1)  # which no client can name
-        return Outcome(tuple(replies), written)
+        return Outcome(tuple(replies), written and as_stored(written))
 
     return run
 

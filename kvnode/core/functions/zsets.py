@@ -34,7 +34,7 @@ from kvnode.core.functions.content import (
     wrong_number,
 )
 from kvnode.core.functions.numbers import double, double_text, integer
-from kvnode.protocol.redis.kinds import ZSET, by_score
+from kvnode.protocol.redis.kinds import ZSET
 
 Scores = dict[bytes, float]
 """Member -> its score."""
@@ -55,9 +55,9 @@ ZADD_OPTIONS = frozenset((b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"))
 BYRANK, BYSCORE, BYLEX = b"BYRANK", b"BYSCORE", b"BYLEX"
 
 
-def scores(content: Content) -> Scores:
-    """The members of a sorted set, the lowest first; none if there is no value."""
-    return unpacked(content, ZSET) or {}
+def scores(content: Content, *, ordered: bool = True) -> Scores:
+    """The members of a sorted set, the lowest first if `ordered`; none if there is no value."""
+    return unpacked(content, ZSET, ordered=ordered) or {}
 
 
 def shown(members: Iterable[bytes], held: Scores, *, with_scores: bool) -> Reply:
@@ -175,17 +175,17 @@ def _remove_range(by: bytes) -> Function:
 
 def zcard(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZCARD."""
-    return Outcome(len(scores(content)))
+    return Outcome(len(scores(content, ordered=False)))
 
 
 def zscore(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZSCORE."""
-    return Outcome(scores(content).get(args[0]))
+    return Outcome(scores(content, ordered=False).get(args[0]))
 
 
 def zmscore(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZMSCORE."""
-    return Outcome(tuple(map(scores(content).get, args)))
+    return Outcome(tuple(map(scores(content, ordered=False).get, args)))
 
 
 def _rank(name: str, step: int) -> Function:
@@ -240,8 +240,8 @@ def zadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if b"INCR" in options and pairs[2:]:
         raise Refused(ONE_INCREMENT)
     given = [double(text) for text in pairs[::2]]
-    held = scores(content)
-    before, changed, last = len(held), 0, None
+    held = scores(content, ordered=False)
+    before, changed, last, ordered = len(held), 0, None, True
     for score, member in zip(given, pairs[1::2], strict=True):
         old = held.get(member)
         if (b"XX" if old is None else b"NX") in options:
@@ -252,9 +252,11 @@ def zadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         if old is None or not (b"GT" in options and new <= old) | (b"LT" in options and new >= old):
             last = new
             if new != old:
-                held[member], changed = new, changed + 1
+                top = next(reversed(held.items()), None)
+                ordered &= old is None and (top is None or (top[1], top[0]) < (new, member))
+                held[member], changed = new + 0.0, changed + 1  # Redis stores no negative zero
     reply = last if b"INCR" in options else changed if b"CH" in options else len(held) - before
-    return Outcome(reply, holding(content, ZSET, by_score(held)) if changed else None)
+    return Outcome(reply, holding(content, ZSET, held, ordered=ordered) if changed else None)
 
 
 def zincrby(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -269,7 +271,7 @@ def _without(content: Content, held: Scores, members: Iterable[bytes]) -> Outcom
 
 def zrem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZREM: the reply counts the members that were there."""
-    return _without(content, scores(content), args)
+    return _without(content, scores(content, ordered=False), args)
 
 
 def popped(

@@ -103,6 +103,15 @@ def done(opcode: Opcode, packet: Packet, reply: Reply) -> bytes:
     return packet.response(reply.to_bytes(8) if isinstance(reply, int) else b"", cas=cas)
 
 
+def extended(opcode: Opcode, packet: Packet, reply: Reply) -> bytes:
+    """The response to an append or prepend whose own data fit. If the sum does not, it is not stored."""
+    problem = reply[0] if isinstance(reply, tuple) else reply
+    if isinstance(problem, Problem) and is_too_large(problem):
+        text = f"Not stored:{problem.text.partition(':')[2]}"
+        return packet.error(ResponseStatus.NOT_STORED, text.encode("latin-1"))
+    return done(opcode, packet, reply)
+
+
 def _found(opcode: Opcode, packet: Packet, reply: Reply) -> bytes:
     """The response to get, gat and touch."""
     key = packet.key if opcode.tells_key else b""

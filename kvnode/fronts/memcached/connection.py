@@ -130,6 +130,10 @@ class MemcachedConnection(Connection):
             case "mn" | "quit":
                 self._closing = opcode.name == "quit"
                 self._respond(b"" if opcode.quiet else packet.response())
+            case "append" | "prepend" as name if len(packet.key) + len(packet.value) <= self._limit:
+                self._add(
+                    ON_KEYS[name](opcode, packet)[0], partial(binary.extended, opcode, packet)
+                )
             case name:
                 self._add(*ON_KEYS[name](opcode, packet))
 

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from kvnode import config
 from kvnode.core.functions import FUNCTIONS, TOO_LARGE, Content, Problem, Reply, apply, several
+from kvnode.core.functions.collection import as_stored, ready_for
+from kvnode.core.functions.content import STRING, too_large
 from kvnode.fronts import answers
 from kvnode.fronts.asking import Fan, Known, Request, Run
 from kvnode.fronts.commands import Spec, look_up
@@ -35,17 +38,23 @@ class ScriptKeys:
         self._limit = pair_bytes_max
         self._seeds = seeds
         self.read_only = False
-        self.changes: dict[bytes, Content] = {}
+        self._changes: dict[bytes, Content] = {}
+        self.oversized: list[bytes] = []
+        """The keys of the first writes that were refused for their size. A script may not tell."""
 
     def call(self, command: Sequence[bytes]) -> Reply:
         """Carry out one command."""
         plain = PLAIN.get(command[0])
         short = plain.counts(command) if plain else len(command) == 2 and command[0] in DELETES
-        if short and command[1] in self._held and not self.read_only:
+        allowed = not self.read_only or (plain is not None and "readonly" in plain.flags)
+        if short and allowed and command[1] in self._held:
             # The short way for nearly all commands; what follows would come to the same.
-            key = command[1]
-            reply, after = FUNCTIONS[command[0].upper()](self._held[key], command[2:], self._wall)
-            return reply if after is None else self._write({key: after}) or reply
+            name, key, args = command[0].upper(), command[1], command[2:]
+            self._held[key] = held = ready_for(name, args, self._held[key], self._limit - len(key))
+            reply, after = FUNCTIONS[name](held, args, self._wall)
+            return (
+                self._checked(key, reply) if after is None else self._write({key: after}) or reply
+            )
         spec = look_up(command)
         if isinstance(spec, Problem):
             return MISCOUNTED if spec.text.startswith("ERR wrong number") else UNKNOWN
@@ -81,21 +90,40 @@ class ScriptKeys:
                 return Known(NOT_ALLOWED)
 
     def _run(self, fan: Fan) -> Reply:
-        for key in (key for run in fan.runs for key in (run.key, *run.more)):
+        keys = [key for run in fan.runs for key in (run.key, *run.more)]
+        for key in keys:
+            if not 0 < len(key) <= config.KEY_BYTES_MAX:
+                most = config.KEY_BYTES_MAX
+                return Problem(f"ERR a key has 1 to {most} bytes here, this one has {len(key)}")
             if key not in self._held:
                 name = key[:128].decode("latin-1")
                 return Problem(
                     f"ERR Script attempted to access undeclared key '{name}': add it to KEYS"
                 )
+        contents = {key: as_stored(self._held[key]) for key in keys}
         replies, changes = several.run(
-            fan.runs, self._held, lambda run, held: apply(run.function, run.args, held, self._wall)
+            fan.runs, contents, lambda run, held: apply(run.function, run.args, held, self._wall)
         )
         return self._write(changes) or fan.join(replies)
 
     def _write(self, changes: dict[bytes, Content]) -> Problem | None:
         for key, content in changes.items():
             if len(key) + len(content.value or b"") > self._limit:
-                return TOO_LARGE
+                return self._too_large(key, content.kind)
         self._held.update(changes)
-        self.changes.update(changes)
+        self._changes.update(changes)
         return None
+
+    def _checked(self, key: bytes, reply: Reply) -> Reply:
+        """The reply of a command that has written nothing, with this node's limit in an error of size."""
+        return self._too_large(key, STRING) if reply is TOO_LARGE else reply
+
+    def _too_large(self, key: bytes, kind: int) -> Problem:
+        if len(self.oversized) < config.OVERSIZED_PREFIXES_MAX:
+            self.oversized.append(key)
+        return too_large(self._limit, kind)
+
+    @property
+    def changes(self) -> dict[bytes, Content]:
+        """What the script has written."""
+        return {key: as_stored(content) for key, content in self._changes.items()}

@@ -31,7 +31,6 @@ NOT_COMPILED = "ERR Error compiling script"
 
 NO_SCRIPT = Problem("NOSCRIPT No matching script. Please use EVAL.")
 NEGATIVE = Problem("ERR Number of keys can't be negative")
-EMPTY_KEY = Problem(f"ERR a key has 1 to {config.KEY_BYTES_MAX} bytes here, this one has 0")
 BAD_FLUSH = Problem("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 NOT_BUSY = Problem("NOTBUSY No scripts in execution right now.")
 
@@ -73,7 +72,8 @@ class ScriptCache:
         """What a known script with one key asks in database 0; None for any other EVALSHA."""
         if len(command) < 4 or command[2] != b"1" or not b"" < command[3] < MARK:
             return None
-        if (source := self._sources.get(command[1])) is None:
+        source = self._sources.get(command[1])
+        if source is None or len(command[3]) > config.KEY_BYTES_MAX:
             return None
         self._sources.move_to_end(command[1])
         return Together((Run(command[3], SCRIPT, (source, WRITES, *command[2:])),))
@@ -125,14 +125,17 @@ def _key_count(args: Args) -> int:
     count = integer(args[1])
     if not 0 <= count <= len(args) - 2:
         raise Refused(NEGATIVE if count < 0 else TOO_FEW_KEYS)
-    if b"" in args[2 : 2 + count]:
-        raise Refused(EMPTY_KEY)
     return count
 
 
+def usable_keys(names: Args) -> list[bytes]:
+    """The names in KEYS that can be keys. Libraries pass an empty one for a key that they do not use."""
+    return [name for name in names if 0 < len(name) <= config.KEY_BYTES_MAX]
+
+
 def _script(source: bytes, mode: bytes, count: int, args: Args) -> Together:
-    key, more = (args[2], tuple(args[3 : 2 + count])) if count else (b"", ())
-    return Together((Run(key, SCRIPT, (source, mode, *args[1:]), more=more),))
+    key, *more = usable_keys(args[2 : 2 + count]) or [b""]
+    return Together((Run(key, SCRIPT, (source, mode, *args[1:]), more=tuple(more)),))
 
 
 def _only(replies: Reply) -> Known:

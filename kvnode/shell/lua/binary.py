@@ -20,7 +20,7 @@ from lupa.lua51 import LuaRuntime, lua_type
 
 from kvnode import config
 from kvnode.core.functions.numbers import INT_MAX, INT_MIN
-from kvnode.shell.lua.values import LuaMisuse
+from kvnode.shell.lua.values import LuaMisuse, number_in, printed
 
 
 def _results(lua: LuaRuntime, values: Sequence[Any]) -> Any:
@@ -29,9 +29,17 @@ def _results(lua: LuaRuntime, values: Sequence[Any]) -> Any:
 
 def _string(value: Any) -> bytes:
     """An argument that is a string, or a number as Lua prints it."""
-    if type(value) not in (bytes, int, float):
+    if (text := printed(value)) is None:
         raise LuaMisuse("bad argument (string expected)")
-    return value if isinstance(value, bytes) else b"%.14g" % value
+    return text
+
+
+def _number(value: Any) -> float:
+    """An argument that is a number, or a string with one."""
+    number = number_in(value) if type(value) is bytes else value
+    if type(number) is not int and type(number) is not float:
+        raise LuaMisuse("bad argument (number expected)")
+    return float(number)
 
 
 def _single(number: float) -> float:
@@ -110,8 +118,8 @@ class Cmsgpack:
         return {
             "pack": self._pack,
             "unpack": lambda data, *_: self._unpack(data, 0, 0),
-            "unpack_one": lambda data, offset=0: self._unpack(data, 1, offset),
-            "unpack_limit": lambda data, limit, offset=0: self._unpack(data, limit, offset),
+            "unpack_one": lambda data, offset=0, *_: self._unpack(data, 1, offset),
+            "unpack_limit": lambda data, limit, offset=0, *_: self._unpack(data, limit, offset),
         }
 
     def _pack(self, *values: Any) -> bytes:
@@ -121,7 +129,7 @@ class Cmsgpack:
 
     def _unpack(self, text: Any, limit: Any, offset: Any) -> Any:
         """With a limit or an offset the first result is the next offset, or -1 at the end."""
-        data, limit, offset = _string(text), int(limit), int(offset or 0)
+        data, limit, offset = _string(text), int(_number(limit)), int(_number(offset or 0))
         if limit < 0 or not 0 <= offset <= len(data):
             raise LuaMisuse(f"Invalid request to unpack with offset {offset} and limit {limit}.")
         reader, values = ByteReader(data, offset, "Missing bytes in input."), list[Any]()
@@ -212,9 +220,7 @@ def _field(option: FormatOption, value: Any) -> bytes:
         if len(text := _string(value)) < option.size:
             raise LuaMisuse("string too short")
         return text + b"\0" if option.letter == "s" else text[: option.size or None]
-    if type(value) not in (bytes, int, float):
-        raise LuaMisuse("bad argument (number expected)")
-    number = float(value)
+    number = _number(value)
     if option.letter in "fd":
         return struct.pack(option.float_format, _single(number) if option.size == 4 else number)
     return (int(number) % (1 << 8 * min(option.size, 8))).to_bytes(option.size, option.order)
@@ -237,7 +243,7 @@ class LuaStruct:
             packed += b"\0" if option.letter == "x" else _field(option, next(rest, None))
         return bytes(packed)
 
-    def _size(self, text: Any) -> int:
+    def _size(self, text: Any, *_: Any) -> int:
         size = 0
         for option in _options(text):
             if not option.size and option.letter in "cs":
@@ -245,9 +251,9 @@ class LuaStruct:
             size += option.padding(size) + option.size
         return size
 
-    def _unpack(self, text: Any, data: Any, start: Any = None) -> Any:
+    def _unpack(self, text: Any, data: Any, start: Any = None, *_: Any) -> Any:
         """The last result is the position behind the fields."""
-        if (position := 0 if start is None else int(start) - 1) < 0:
+        if (position := 0 if start is None else int(_number(start)) - 1) < 0:
             raise LuaMisuse("offset must be 1 or greater")
         reader, values = ByteReader(_string(data), position, "data string too short"), list[Any]()
         for option in _options(text):

@@ -10,19 +10,21 @@ from __future__ import annotations
 
 import gc
 import mmap
+import os
 import resource
 import signal
 import socket
 import sys
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import msgspec
 
 from kvnode import config
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.shell.lua.interpreter import Interpreter
-from kvnode.shell.lua.process import PROGRESS, READ_BYTES, framed, take_frames
+from kvnode.shell.lua.process import OUT_OF_MEMORY, PROGRESS, READ_BYTES, framed, take_frames
 
 REARM_S = 0.05
 """The timer is set anew only after so long: that is a system call, and most scripts take less than one."""
@@ -30,10 +32,14 @@ REARM_S = 0.05
 
 def restrict() -> None:
     """Give up the right to new descriptors, processes and core dumps, and to much memory."""
+    with suppress(OSError):  # only Linux has /proc, and enforces this limit
+        size = int(Path("/proc/self/statm").read_text().split()[0]) * mmap.PAGESIZE
+        most, hard = size + config.SCRIPT_PROCESS_BYTES, resource.getrlimit(resource.RLIMIT_AS)[1]
+        if hard == resource.RLIM_INFINITY or most < hard:
+            resource.setrlimit(resource.RLIMIT_AS, (most, most))
+        Path("/proc/self/oom_score_adj").write_text("1000")  # the kernel is to spare the node
     for limit in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC, resource.RLIMIT_CORE):
         resource.setrlimit(limit, (0, 0))
-    with suppress(ValueError, OSError):  # macOS has no such limit
-        resource.setrlimit(resource.RLIMIT_AS, (config.SCRIPT_PROCESS_BYTES,) * 2)
 
 
 def serve(node: socket.socket, progress: mmap.mmap) -> None:
@@ -54,11 +60,22 @@ def serve(node: socket.socket, progress: mmap.mmap) -> None:
 
     while data := node.recv(READ_BYTES):
         unread += data
-        results = [interpreter.evaluate(decoder.decode(job), begins) for job in take_frames(unread)]
-        PROGRESS.pack_into(progress, 0, False, 0, 0)
-        node.sendall(b"".join(map(framed, results)))
+        unsent = bytearray()
+        for job in take_frames(unread):
+            unsent += framed(interpreter.evaluate(decoder.decode(job), begins))
+            PROGRESS.pack_into(progress, 0, False, 0, 0)
+            if len(unsent) > READ_BYTES:
+                node.sendall(unsent)
+                unsent.clear()
+        if unsent:
+            node.sendall(unsent)
 
 
 if __name__ == "__main__":
-    with suppress(ConnectionError):
-        serve(socket.socket(fileno=int(sys.argv[1])), mmap.mmap(int(sys.argv[2]), PROGRESS.size))
+    try:
+        with suppress(ConnectionError):
+            serve(
+                socket.socket(fileno=int(sys.argv[1])), mmap.mmap(int(sys.argv[2]), PROGRESS.size)
+            )
+    except MemoryError:
+        os._exit(OUT_OF_MEMORY)

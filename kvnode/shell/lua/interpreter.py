@@ -15,16 +15,19 @@ from typing import Any
 from lupa.lua51 import LuaRuntime
 
 from kvnode import config
-from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply, apply, several, size_problem
+from kvnode.core.functions import Content, Problem, Reply, apply, several, size_problem
 from kvnode.core.functions.combining import Changes
 from kvnode.core.functions.content import SYNTAX
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.scripts.calls import ScriptKeys
-from kvnode.fronts.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of
+from kvnode.fronts.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, usable_keys
+from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.transactions import SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
-from kvnode.shell.lua.values import BIT, Cjson, LuaMisuse, ReplyReader, line_of, text_of, to_lua
+from kvnode.shell.lua.cjson import Cjson
+from kvnode.shell.lua.numbers import BIT, Rand48
+from kvnode.shell.lua.values import LuaMisuse, ReplyReader, line_of, printed, text_of, to_lua
 
 NO_COMMAND = b"ERR Please specify at least one argument for this redis lib call"
 BAD_ARGUMENT = b"ERR Lua redis lib command arguments must be strings or integers"
@@ -62,8 +65,16 @@ def _for_lua(function: Callable[..., Any]) -> Callable[..., tuple[Any, bytes | N
             return None, str(misuse).encode()
         except (TypeError, ValueError, OverflowError):
             return None, b"wrong number or type of arguments"
+        except MemoryError:
+            return None, b"not enough memory"
 
     return called
+
+
+def _sha1hex(*args: Any) -> bytes:
+    if len(args) != 1:
+        raise LuaMisuse("wrong number of arguments")
+    return sha_of(printed(args[0]) or b"")
 
 
 def _shebang(source: bytes) -> tuple[bytes, bool]:
@@ -98,24 +109,26 @@ class Interpreter:
             attribute_filter=_no_attributes,
             max_memory=config.SCRIPT_MEMORY_BYTES,
         )
-        self._cjson = Cjson(lua)
+        self._cjson = Cjson(lua, None)
         redis: dict[str, Callable[..., Any]] = {
-            "sha1hex": lambda text: sha_of(text_of(text) or b""),
+            "sha1hex": _sha1hex,
             "setresp": self._choose_protocol,
         }
         libraries = {
-            name: lua.table_from({key.encode(): _for_lua(each) for key, each in functions.items()})
-            for name, functions in (
-                (b"redis", redis),
-                (b"cjson", self._cjson.functions()),
-                (b"cmsgpack", Cmsgpack(lua).functions()),
-                (b"struct", LuaStruct(lua).functions()),
-                (b"bit", BIT),
-            )
+            b"redis": self._library(redis),
+            b"cjson": self._library(self._cjson.functions()),
+            b"cmsgpack": self._library(Cmsgpack(lua).functions()),
+            b"struct": self._library(LuaStruct(lua).functions()),
+            b"bit": self._library(BIT),
+            b"math": self._library(Rand48(secrets.randbits(31)).functions()),
         }
         sandbox = files("kvnode.shell.lua").joinpath("sandbox.lua").read_bytes()
         self._compile, self._run, self._cjson.null = lua.execute(
-            sandbox, self._call, self._call_packed, lua.table_from(libraries), secrets.randbits(31)
+            sandbox,
+            self._call,
+            self._call_packed,
+            lua.table_from(libraries),
+            lambda: self._library(Cjson(lua, self._cjson.null).functions()),
         )
         self._seeds = itertools.count(secrets.randbits(62))
         self._compiled: dict[bytes, tuple[Any, bool]] = {}
@@ -123,17 +136,23 @@ class Interpreter:
         self._compiled_bytes = 0
         self._keys = ScriptKeys({}, 0, 0, self._seeds)
         """Those of the script that runs."""
+        self._oversized: list[bytes] = []
         self._version = 2
+
+    def _library(self, functions: Mapping[str, Callable[..., Any]]) -> Any:
+        """A table of functions of Python, for the sandbox to wrap."""
+        return self._lua.table_from({name.encode(): _for_lua(f) for name, f in functions.items()})
 
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
         held, changed, packed, first = job.contents, Changes(), [], 0
+        self._oversized = []
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
             held, first = held | changes, first + len(steps)
             changed |= changes
-        return ScriptResult(job.rid, packed, changed)
+        return ScriptResult(job.rid, packed, changed, self._oversized)
 
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
@@ -153,8 +172,10 @@ class Interpreter:
                     held,
                     lambda own, of: apply(own.function, own.args, of, job.wall),
                 )
-                if any(size_problem(key, new, job.pair_bytes_max) for key, new in changes.items()):
-                    return TOO_LARGE, {}
+                for key, new in changes.items():
+                    if problem := size_problem(key, new, job.pair_bytes_max):
+                        self._oversized.append(client_key(key))
+                        return problem, {}
             replies.append(reply)
             held = held | changes
             changed |= changes
@@ -165,10 +186,12 @@ class Interpreter:
     ) -> tuple[Reply, Changes]:
         key, _, args, more = step
         keys = (key, *more) if key else ()
-        if len(args) < 3 + len(keys):
+        if len(args) < 3 or not (args[2].isdigit() and len(args[2]) < 10):
             return SYNTAX, {}
-        source, mode, names = args[0], args[1], args[3 : 3 + len(keys)]
-        stored = dict(zip(names, keys, strict=True))
+        source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
+        if len(usable := usable_keys(names)) != len(keys):
+            return SYNTAX, {}
+        stored = dict(zip(usable, keys, strict=True))
         copies = {name: held[key] for name, key in stored.items()}
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
         self._version = 2
@@ -179,7 +202,7 @@ class Interpreter:
                 return sha_of(source), {}
             own.read_only = no_writes or mode != WRITES
             table = self._lua.table_from
-            returned, value, line = self._run(function, table(names), table(args[3 + len(keys) :]))
+            returned, value, line = self._run(function, table(names), table(args[3 + len(names) :]))
             if not returned and value.startswith(NO_MEMORY):
                 return OVER_MEMORY, {}
             reply = (
@@ -187,6 +210,7 @@ class Interpreter:
             )
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
+        self._oversized += own.oversized
         return reply, {stored[name]: content for name, content in own.changes.items()}
 
     def _load(self, source: bytes) -> tuple[Any, bool]:

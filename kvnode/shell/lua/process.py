@@ -41,6 +41,9 @@ OVER_TIME = (
     "It has written nothing"
 )
 CRASHED = "ERR the script has crashed the Lua process or used up its memory. It has written nothing"
+TOO_BIG = "ERR the keys and arguments of the script need too much memory. It has written nothing"
+OUT_OF_MEMORY = 12
+"""The exit status of a process that has reached `SCRIPT_PROCESS_BYTES`."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(ScriptResult)
@@ -139,7 +142,7 @@ class LuaProcess:
         except OSError as error:
             problem = f"{NOT_STARTED}: {error.strerror}"
         if self._child is None:
-            self._refuse(problem)
+            self._refuse(problem, list(self._open))
         else:
             self._child.unsent += b"".join(map(framed, self._open.values()))
 
@@ -180,18 +183,19 @@ class LuaProcess:
             problem = OVER_TIME if status == -signal.SIGPROF else CRASHED
             self._open[rid].failed[step] = problem
             self.warnings.append(problem.removeprefix("ERR ").partition(". ")[0])
+        elif self._open and status == OUT_OF_MEMORY:
+            self._refuse(TOO_BIG, [max(self._open, key=lambda rid: len(framed(self._open[rid])))])
         elif self._open:
             self._idle_deaths += 1
             if self._idle_deaths > 1:
                 problem = f"{NOT_STARTED}: python -m kvnode.shell.lua.child ends with {status}"
-                self._refuse(problem)
+                self._refuse(problem, list(self._open))
 
-    def _refuse(self, text: str) -> None:
-        """Answer all open jobs with an error."""
-        for rid, job in self._open.items():
-            replies = [pack_reply(Problem(text))] * len(job.transactions)
+    def _refuse(self, text: str, rids: list[int]) -> None:
+        """Answer open jobs with an error."""
+        for rid in rids:
+            replies = [pack_reply(Problem(text))] * len(self._open.pop(rid).transactions)
             self._refused.append(ScriptResult(rid, replies, {}))
-        self._open.clear()
 
     def close(self) -> None:
         """End the process, if there is one."""

@@ -2,24 +2,26 @@
 -- that one script leaves nothing behind for the next. No object of Python is ever handed to a script.
 --
 -- Arguments: `redis.call` in Python, the same for arguments in a table, further functions of Python by
--- library, and a random seed. Each function of Python returns its value, or nil and an error.
-local py_call, py_call_packed, py_libraries, seed = ...
+-- library, and one that makes those of a new `cjson`. Each function of Python returns its value, or nil and an error.
+local py_call, py_call_packed, py_libraries, py_new_cjson = ...
 
 local error, pcall, xpcall, type, pairs, tostring = error, pcall, xpcall, type, pairs, tostring
 local rawget, rawset, setmetatable, setfenv = rawget, rawset, setmetatable, setfenv
 local loadstring, collectgarbage, getinfo, unpack = loadstring, collectgarbage, debug.getinfo, unpack
+local next, select = next, select
 local byte, find, gsub, insert = string.byte, string.find, string.gsub, table.insert
 
 local READ_ONLY = "Attempt to modify a readonly table"
-local frozen = {}
+-- A read-only view -> the fields that it shows.
+local frozen = setmetatable({}, {__mode = "k"})
 
 local function refuse() error(READ_ONLY, 2) end
 local NOTHING = setmetatable({}, {__newindex = refuse, __metatable = false})
-frozen[NOTHING] = true
+frozen[NOTHING] = {}
 
 local function freeze(fields)
   local view = setmetatable({}, {__index = fields, __newindex = refuse, __metatable = NOTHING})
-  frozen[view] = true
+  frozen[view] = fields
   return view
 end
 
@@ -33,7 +35,7 @@ end
 
 local function library(functions, fields)
   for name, py_function in pairs(functions) do
-    local several = find(name, "^unpack")  -- these return a table of their results
+    local several = find(name, "^unpack") or name == "encode_sparse_array"  -- these return a table of their results
     fields[name] = function(...)
       local returned, value, problem = pcall(py_function, ...)
       if not returned or problem then error(problem or "bad argument to '" .. name .. "'", 2) end
@@ -57,9 +59,12 @@ local function attempt(...)
   return value, problem
 end
 
-local function text_of(value)
-  if type(value) ~= "string" then error("wrong number or type of arguments", 3) end
-  return value
+local function reply_of(make)
+  return function(...)
+    local text = ...
+    if select("#", ...) == 1 and type(text) == "string" then return make(text) end
+    return {err = "ERR wrong number or type of arguments"}
+  end
 end
 
 local function ignore() end
@@ -75,11 +80,11 @@ local redis = {
     if problem then return {err = problem} end
     return value
   end,
-  error_reply = function(text)
-    text = gsub(text_of(text), "^%-", "")
+  error_reply = reply_of(function(text)
+    text = gsub(text, "^%-", "")
     return {err = find(text, " ", 1, true) and text or "ERR " .. text}
-  end,
-  status_reply = function(text) return {ok = text_of(text)} end,
+  end),
+  status_reply = reply_of(function(text) return {ok = text} end),
   replicate_commands = function() return true end,
   set_repl = function(targets)
     if targets ~= 3 then error("every write is replicated here: only REPL_ALL can be set", 2) end
@@ -109,13 +114,29 @@ local function caught(returned, first, ...)
   return returned, first, ...
 end
 
-for name in string.gmatch([[_VERSION assert error gcinfo getmetatable ipairs next pairs rawequal rawget
+for name in string.gmatch([[_VERSION assert error gcinfo getmetatable ipairs rawequal
     select tonumber tostring type unpack xpcall]], "%S+") do
   globals[name] = _G[name]
 end
 table.insert = unless_frozen(insert)
 local null = newproxy()
+local function next_field(target, key) return next(frozen[target] or target, key) end
+local function new_cjson(functions)
+  local fields = {null = null, _NAME = "cjson", _VERSION = "2.1.0"}
+  fields.new = function()
+    local made, others = pcall(py_new_cjson)
+    if not made then error("not enough memory", 2) end
+    return new_cjson(others)
+  end
+  return library(functions, fields)
+end
 globals._G = environment
+globals.next = next_field
+globals.pairs = function(target)
+  if frozen[target] then return next_field, target, nil end
+  return pairs(target)
+end
+globals.rawget = function(target, key) return rawget(frozen[target] or target, key) end
 globals.rawset = unless_frozen(rawset)
 globals.setmetatable = unless_frozen(setmetatable)
 globals.loadstring = compile
@@ -124,14 +145,13 @@ globals.collectgarbage = function(option)
   return collectgarbage(option == "count" and "count" or "collect")
 end
 globals.string, globals.table = freeze(string), freeze(table)
-globals.math, globals.coroutine = freeze(math), freeze(coroutine)
+globals.math, globals.coroutine = library(py_libraries.math, math), freeze(coroutine)
 globals.redis = library(py_libraries.redis, redis)
-globals.cjson = library(py_libraries.cjson, {null = null})
+globals.cjson = new_cjson(py_libraries.cjson)
 globals.cmsgpack = library(py_libraries.cmsgpack, {})
 globals.struct = library(py_libraries.struct, {})
 globals.bit = library(py_libraries.bit, {})
 getmetatable("").__metatable = NOTHING
-math.randomseed(seed)
 
 -- Should a script ever reach the real globals, they are empty.
 local real = _G
@@ -142,8 +162,7 @@ end
 local function describe(problem)
   local text = type(problem) == "table" and rawget(problem, "err")
   if type(text) ~= "string" then
-    text = (type(problem) == "string" or type(problem) == "number") and problem or "unknown error"
-    text = "ERR " .. text
+    text = "ERR " .. (type(problem) == "table" and "unknown error" or tostring(problem))
   end
   for level = 2, 12 do
     local frame = getinfo(level, "Sl")

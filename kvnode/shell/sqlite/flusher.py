@@ -243,8 +243,9 @@ class Flusher(FlushThread):
             config.RECLAIM_BYTES_MIN / page_bytes, config.RECLAIM_SHARE * self._pragma("page_count")
         )
         if self._shrinks and free and (free > many or self._space.fullness or self._vacuuming):
-            step = Statement(f"PRAGMA incremental_vacuum({config.VACUUM_PAGES})", ())
-            while free and self._jobs.empty() and not self._commit([step], {}):
+            # A statement for each page: Python 3.11 stops a longer one after its first page.
+            steps = [Statement("PRAGMA incremental_vacuum(1)", ())] * config.VACUUM_PAGES
+            while free and self._jobs.empty() and not self._commit(steps, {}):
                 self._checkpoint()
                 free = self._pragma("freelist_count")
             self._vacuuming = bool(free)
