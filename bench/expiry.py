@@ -22,7 +22,8 @@ from typing import NamedTuple
 
 import psutil
 
-from bench.page import publish, table
+from bench.page import publish
+from bench.plotting import plotted
 from bench.systems import VALUE, kvnode
 from kvctl import Client
 
@@ -110,7 +111,7 @@ def main() -> int:
     seconds, rate, engine = int(given[0]), int(given[1]), given[2]
     head = ("second", "keys written", "live keys", "rows", "disk, MB", "memory, MB", "all CPU, s")
     seen: list[Sample] = []
-    lines: list[list[str]] = []
+    curve: dict[int, dict[str, float]] = {}
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         settings = Path(home, "settings.toml")
         settings.write_text(SETTINGS)
@@ -121,8 +122,9 @@ def main() -> int:
         for sample in samples(client, load, seconds, running.pids):
             seen.append(sample)
             if len(seen) % (SAMPLES // LINES) == 0:
-                lines.append([f"{figure:,.0f}" for figure in highest(seen[-SAMPLES // LINES :])])
-                print(*(f"{cell:>13}" for cell in lines[-1]), flush=True)
+                line = highest(seen[-SAMPLES // LINES :])
+                print(*(f"{figure:>13,.0f}" for figure in line), flush=True)
+                curve[round(line.seconds)] = dict(zip(head[1:], line[1:], strict=True))
     before, last = highest(seen[: -SAMPLES // 4]), highest(seen[-SAMPLES // 4 :])
     growth = {
         "rows": last.rows / before.rows,
@@ -139,10 +141,12 @@ def main() -> int:
         method = (
             f"Three nodes get {rate:,} `SET` a second on {CONNECTIONS} connections, each of a new key with "
             f"{len(VALUE)} bytes and "
-            f"`EX {TTL_S}`. Nobody reads them.\nThe grace is 10 s. A line has the highest figures of "
-            "any node since the line before. Rows include tombstones."
+            f"`EX {TTL_S}`. Nobody reads them.\nThe grace is 10 s. A point has the highest figures of "
+            "any node since the last one. Rows include tombstones."
         )
-        publish("Keys that expire", "bench-expiry", method, table(head, lines), verdict)
+        publish(
+            "Keys that expire", "bench-expiry", method, plotted("expiry", "second", curve), verdict
+        )
     else:
         print(verdict)
     return int(max(growth.values()) > GROWTH_MAX or load.written < 0.95 * rate * seconds)

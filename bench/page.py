@@ -1,6 +1,7 @@
 """The page docs/performance.md: each make target writes one section of it.
 
-Promises: a section says by which command, with which version and on what machine it was made.
+Promises: a section says by which command and with which version it was made, and on what machine if
+that is not the one at the top of the page.
 Never: touches another section.
 """
 
@@ -26,12 +27,10 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 def publish(title: str, target: str, *paragraphs: str) -> None:
     """Put this section in place of the one with its title, or at the end, and print it."""
-    made = (
-        f"Made by `make {target}` with version {__version__}: "
-        f"{platform.machine()}, {os.cpu_count()} cores for servers and clients together, "
-        f"Python {platform.python_version()}."
-    )
+    machine = f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}"
     head, *parts = re.split(r"(?m)^(?=## )", PAGE.read_text())
+    other = f", on {machine}" * (machine not in head)
+    made = f"Made by `make {target}` with version {__version__}{other}."
     sections = {part.partition("\n")[0]: part.strip() for part in parts}
     text = sections[f"## {title}"] = "\n\n".join((f"## {title}", made, *paragraphs))
     PAGE.write_text("\n\n".join((head.strip(), *sections.values())) + "\n")

@@ -1,6 +1,7 @@
 """`make bench-pipelines`: what the order of a connection, transactions and a hot key cost.
 
-With `FOR=PATH` a cluster from that checkout of kvctl takes turns with this one.
+With `FOR=PATH` a cluster from that checkout of kvctl takes turns with this one, and the
+page is left as it is.
 
 Promises: a figure is the median of interleaved rounds, and every reply is checked. Never: takes an
 error for an answer.
@@ -99,6 +100,9 @@ def main() -> None:
             rounds = [[milliseconds(work, c) for c in clients.values()] for _ in range(ROUNDS)]
             rows.append([name, *(f"{median(ms):.0f}" for ms in zip(*rounds, strict=True))])
         counter = hot_counter(ours)
+    if sys.argv[1:]:
+        print(table(("commands", *clients), rows), counter, sep="\n\n")
+        return
     publish(
         "Pipelines and a hot key",
         "bench-pipelines",

@@ -7,7 +7,7 @@ leaves out a system because it wins.
 from __future__ import annotations
 
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from xml.sax.saxutils import escape
 
 from msgspec import Struct
@@ -100,14 +100,31 @@ def text_of(work: Workload, points: Sequence[Point], systems: Sequence[System]) 
         f"{work.keys:,} keys, each written once, and then runs of {work.seconds:g} s.",
     ]
     for op in ("put", "get"):
-        rows = []
-        for in_flight in work.in_flight:
-            bases = [median(points, name, op, in_flight) for name in REFERENCES.values()]
-            for system in systems:
-                if figure := median(points, system.name, op, in_flight):
-                    rows.append([system.name, str(in_flight), *cells_of(figure, bases)])
-        parts.append(table((op, "connections", *figures), rows))
+        runs = {s.name: [median(points, s.name, op, n) for n in work.in_flight] for s in systems}
+        whole = {name: [f for f in found if f] for name, found in runs.items() if all(found)}
+        if len(work.in_flight) > 1:
+            parts.append(by_connections(op, work.in_flight, whole))
+            continue
+        bases = [median(points, name, op, work.in_flight[0]) for name in REFERENCES.values()]
+        rows = [[name, *cells_of(found[0], bases)] for name, found in whole.items()]
+        parts.append(table((f"{op}, {work.in_flight[0]} connections", *figures), rows))
     return "\n\n".join(parts)
+
+
+def by_connections(op: str, in_flight: Sequence[int], runs: Mapping[str, Sequence[Figure]]) -> str:
+    """A line for each system: its rates, and its latency with the fewest and the most connections."""
+    rates = (f"ops/s with {count}" for count in in_flight)
+    head = (
+        f"{op}, by connections",
+        *rates,
+        f"p50 ms with {in_flight[0]}",
+        f"p99 ms with {in_flight[-1]}",
+    )
+    rows = [
+        [name, *(f"{f.per_s:,.0f}" for f in run), f"{run[0].p50_ms:.2f}", f"{run[-1].p99_ms:.2f}"]
+        for name, run in runs.items()
+    ]
+    return table(head, rows)
 
 
 def cells_of(figure: Figure, bases: Sequence[Figure | None]) -> list[str]:
