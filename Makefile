@@ -23,7 +23,7 @@ WORKERS ?= 3
 
 # Folders of long runs, which have the next two targets.
 SIMULATED := $(addprefix tests/sim/,seeds healing registers topology)
-LIVE := tests/live tests/net tests/manual/test_tutorial.py
+LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py
 
 test: setup  ## run the tests: about six minutes
 	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=,$(SIMULATED) $(LIVE))
@@ -115,6 +115,7 @@ bench-backup: setup
 
 # Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
 bench-expiry: setup
+	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
 	$(BIN)/python -m bench.expiry $(FOR)
 
 # The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).

@@ -154,6 +154,22 @@ async def split(session: Session) -> None:
     await session.press("1")
     await session.until(lambda: (view().point.hints or 0) > 400)
     session.save("overview")
+    await session.press("3", "w")
+    session.save("gossip")
+
+
+async def join(session: Session) -> None:
+    """The ways to place keys, and the plan for a sixth node."""
+    await session.press("escape", "L", "2", "V")
+    await session.run("fault", "heal", "--all")
+    await session.run("wait", "converged", "--timeout", "90s")
+    await session.until(lambda: not session.app.view.point.hints)
+    session.save("vnodes")
+    await session.run("node", "add")
+    await session.run("cluster", "join", "n6")
+    await session.press("escape", "0")
+    await session.until(lambda: getattr(session.app.screen, "waiting", True) is False)
+    session.save("plan")
 
 
 def fill() -> str:
@@ -178,6 +194,7 @@ async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
         await hints(session, victim)
         await tree(session, victim)
         await split(session)
+        await join(session)
 
 
 def main(directory: Path) -> None:

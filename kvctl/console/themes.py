@@ -19,8 +19,8 @@ NIGHT = Theme(
     error="#ff5555",
     foreground="#d8dee9",
     background="#0f1419",
-    surface="#161c24",
-    panel="#1d2530",
+    surface="#1b1e23",
+    panel="#23272e",  # so grey that it is not blue among 256 colours
 )
 SIXTEEN = Theme(
     name="kvctl-16",

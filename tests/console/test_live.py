@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
-import subprocess
 import sys
 import threading
 from collections.abc import Iterator
@@ -20,55 +18,9 @@ import pytest
 
 from kvctl import Client, KvError
 from tests.conftest import Kvctl, eventually
+from tests.harness.kvctl.tmux import Tmux
 
 pytestmark = pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed")
-PAINT_S = 60.0
-
-
-class Terminal:
-    """A tmux server with one session, in which one program runs."""
-
-    def __init__(
-        self, socket: Path, command: list[str], env: dict[str, str], size: tuple[int, int]
-    ) -> None:
-        self._tmux = ["tmux", "-S", str(socket), "-f", "/dev/null"]
-        wanted = {
-            k: v for k, v in env.items() if k in ("PATH", "HOME", "KVCTL_HOME", "LANG", "NO_COLOR")
-        }
-        words = ["env", *(f"{k}={v}" for k, v in wanted.items()), "LC_ALL=C.UTF-8", *command]
-        line = f"{shlex.join(words)}; echo ended with $?; sleep 60"
-        self._run("new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), line)
-
-    def _run(self, *args: str) -> str:
-        done = subprocess.run(
-            [*self._tmux, *args], capture_output=True, text=True, timeout=20, check=True
-        )
-        return done.stdout
-
-    def screen(self) -> str:
-        """Return the text on the screen."""
-        return self._run("capture-pane", "-p")
-
-    def press(self, *keys: str) -> None:
-        """Press keys, one after another."""
-        for key in keys:
-            self._run("send-keys", key)
-
-    def wait(self, pattern: str, seconds: float = PAINT_S) -> str:
-        """Wait until this pattern is on the screen, and return the screen."""
-        seen = ""
-
-        def there() -> bool:
-            nonlocal seen
-            seen = self.screen()
-            return re.search(pattern, seen) is not None
-
-        assert eventually(there, seconds), f"no {pattern!r} on:\n{seen}"
-        return seen
-
-    def close(self) -> None:
-        """Stop the server and everything that runs in it."""
-        subprocess.run([*self._tmux, "kill-server"], capture_output=True, timeout=20, check=False)
 
 
 @pytest.fixture
@@ -106,7 +58,7 @@ def test_a_story_is_told_while_the_console_shows_it(kvctl: Kvctl, tmp_path: Path
     that of the story.
     """
     command = [sys.executable, "-m", "kvctl", "demo", "quorum", "--dashboard"]
-    terminal = Terminal(tmp_path / "tmux", command, kvctl.env, (120, 36))
+    terminal = Tmux(tmp_path / "tmux", command, kvctl.env, (120, 36))
     try:
         terminal.wait("story .*demo", 40)
         terminal.wait("VIEW ONLY")
@@ -133,7 +85,7 @@ def test_a_node_is_killed_watched_and_healed_from_the_console(
     """A node is killed by the form; hints rise until the node is healed, and fall afterwards."""
     recording = tmp_path / "seen.kvrec"
     command = [sys.executable, "-m", "kvctl", "dashboard", "--record", str(recording)]
-    terminal = Terminal(tmp_path / "tmux", command, loaded.env, (120, 36))
+    terminal = Tmux(tmp_path / "tmux", command, loaded.env, (120, 36))
     try:
         terminal.wait(HEALTHY)
         terminal.press("6")
@@ -164,7 +116,7 @@ def test_a_node_is_killed_watched_and_healed_from_the_console(
     finally:
         terminal.close()
     replay = [sys.executable, "-m", "kvctl", "dashboard", "--replay", str(recording)]
-    terminal = Terminal(tmp_path / "tmux2", replay, loaded.env, (80, 24))
+    terminal = Tmux(tmp_path / "tmux2", replay, loaded.env, (80, 24))
     try:
         terminal.wait(r"REPLAY \d+/")
         terminal.press("]")
@@ -194,7 +146,7 @@ def test_a_stopped_cluster_is_started_traffic_is_counted_and_a_repair_is_drawn(
     assert kvctl("down").code == 0
     command = [sys.executable, "-m", "kvctl", "dashboard"]
     env = os.environ | {"KVCTL_HOME": str(kvctl.home)}
-    terminal = Terminal(tmp_path / "tmux", command, env, (120, 36))
+    terminal = Tmux(tmp_path / "tmux", command, env, (120, 36))
     try:
         terminal.wait(r"Cluster local is stopped. Start it \(kvctl up\)\? \[Y/n\]")
         terminal.press("Enter")
