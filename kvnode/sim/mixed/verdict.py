@@ -43,6 +43,8 @@ from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, WALL, Tenths, tenths
 
 UNSURE = ErrorReply("UNSURE")
+ENDING = frozenset((FORGET, *b"DEL GETDEL RENAME RENAMENX COPY PX PXAT".split()))
+"""Words of a command by which a key may lose its value."""
 CLOCKS: Tenths = tenths(2 * SKEW_MS + 10)
 """How far two clocks may be apart, unless one is wrong."""
 
@@ -276,16 +278,19 @@ class GroupVerdict:
             yield f"it is {'not ' * (not named)}named: {versions.record} beside {register.record}"
 
     def _astray(self, key: bytes) -> Iterator[str]:
-        calls = self._calls(key)
-        words = [w for t in self.history for w in t.commands if key in w]
-        values = [_value_of(call.ask) for call in calls if isinstance(call.ask, Put)]
-        ends = any(
-            w[0] in (FORGET, b"DEL", b"GETDEL", b"RENAME", b"RENAMENX", b"COPY") for w in words
-        )
-        ends |= any(b"PX" in w or b"PXAT" in w for w in words)
-        ends |= any(value is None or expires for value, expires in values)
-        if not self._evidence.calm or self._evidence.restored or ends:
+        """Judged until the first request that may end the value."""
+        if not self._evidence.calm or self._evidence.restored:
             return
+        ends = [
+            t.invoked
+            for t in (*self._evidence.transactions, *self.history)
+            for words in t.commands
+            if key in words and not ENDING.isdisjoint(words)
+        ]
+        for call in self._writes(key):
+            value, expires = _value_of(call.ask)
+            ends += [call.invoked] * (value is None or expires)
+        calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
         for call in calls:
             before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
             strong = isinstance(call.result, Got | Written) and call.result.register

@@ -36,6 +36,13 @@ class Debts:
             self._owed[client, message.rid] = due, message
             heappush(self._due, (due, client, message.rid))
 
+    def excuse(self, now: Tenths) -> None:
+        """The node has stood still. An answer that fell due meanwhile may need some turns."""
+        for (client, rid), (due, request) in self._owed.items():
+            if due < now + SLACK and isinstance(client, bytes):
+                self._owed[client, rid] = now + SLACK, request
+                heappush(self._due, (now + SLACK, client, rid))
+
     def pay(self, turn: Turn, now: Tenths) -> None:
         """Note the answers of a turn, which leave now or once they are durable. Then check that no
         answer is overdue.

@@ -185,6 +185,7 @@ class SimNode:
         assert self.paused
         self._around.trace.note("resume", self.name)
         self.paused = False
+        self._debts.excuse(self._timeline.now)
         self._turn_at = 0
         self.wake()
 
