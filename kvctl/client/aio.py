@@ -26,6 +26,7 @@ from kvctl.client.call import Call
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.operations_async import AsyncOperations
 from kvctl.client.pool_async import AsyncPool
+from kvctl.client.pump import CONNECT_S
 from kvctl.client.requests import Key
 from kvctl.client.session import Session
 from kvctl.credentials import KeyPath, find_key
@@ -70,7 +71,7 @@ class AsyncClient(AsyncOperations):
         self._pool = AsyncPool(found.addresses, ordered=session, key=find_key(key, found.addresses))
 
     async def __aenter__(self) -> Self:
-        await self._pool.open()
+        await self._pool.open(max(self._timeout, CONNECT_S))
         try:
             self.database(self._db)
         except Invalid:

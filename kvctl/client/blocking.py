@@ -58,7 +58,8 @@ class Client(Operations, DeprecatedMembers):
 
     Every failure is a `KvError`. A call ends when its `timeout` is over, answered or not. After a
     fork the client connects anew in the child, and is a session of its own there. After `close`
-    every call raises `Misused`; calls of other threads that are under way end as if it were open.
+    every call raises `Misused`; calls of other threads that are under way end as if it were open. A
+    client that is dropped closes itself when it is collected.
     """
 
     def __init__(
@@ -70,7 +71,8 @@ class Client(Operations, DeprecatedMembers):
         key: KeyPath = None,
         db: int = 0,
     ) -> None:
-        """Connect to any of the nodes `HOST:PORT,...`. Raises `NoEndpoint` after two seconds.
+        """Connect to any of the nodes `HOST:PORT,...`. Raises `NoEndpoint` after `timeout`, and not
+        before two seconds.
 
         Without `endpoints` the client connects where the command line would. `timeout` is for each
         call, in seconds. With `session=False` each write stands alone, as if it came from a client
@@ -100,7 +102,7 @@ class Client(Operations, DeprecatedMembers):
     def database(self, db: int) -> Self:
         """A client for another database. It shares these connections: closing one closes both."""
         other = copy.copy(self)
-        with self._pool.take(CONNECT_S) as pump:
+        with self._pool.take(max(self._timeout, CONNECT_S)) as pump:
             other._db = requests.database_of(db, pump.session)
         return other
 

@@ -2,13 +2,17 @@
 
 Promises: a broken connection is noticed as soon as the kernel notices it, not when a deadline
 passes. A malformed frame is dropped. Once there is a ring, each frame names the cluster and the
-member that it is meant for, and the answers of any other node are kept apart. Never: blocks.
+member that it is meant for, and the answers of any other node are kept apart. Links that are
+dropped close themselves. Never: blocks.
 """
 
 from __future__ import annotations
 
+import os
 import struct
 import sys
+import threading
+import weakref
 from collections.abc import Callable, Iterable
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -117,6 +121,10 @@ class Links:
         """Address -> why the node there does not accept this client's key, or its lack of one."""
         self._context = zmq.Context()
         self._links: dict[str, Link] = {}
+        # This keeps context and sockets out of the garbage until they are closed. A context that is
+        # collected together with its sockets no longer knows them, and waits for them for ever.
+        self._close = weakref.finalize(self, _close, self._context, self._links, os.getpid())
+        self._close.atexit = False  # a daemon thread may still use them
         self._by_socket: dict[zmq.Socket[bytes], Link] = {}
         self.poller = zmq.Poller()
         self._decoder: Decoder[ClientReply] = Decoder(ClientReply, first=OFTEN)
@@ -281,11 +289,19 @@ class Links:
 
     def close(self) -> None:
         """Close all connections at once, without waiting for what is unsent."""
-        for link in self._links.values():
-            link.close()
-        self._links.clear()
-        if isinstance(sys.exc_info()[1], KeyboardInterrupt):
-            # It may have struck while a socket was being made. Only the traceback holds that socket
-            # now, and the context would wait for its end for ever. Both go with the traceback.
-            return
-        self._context.destroy(0)
+        self._close()
+
+
+def _close(context: zmq.Context[zmq.Socket[bytes]], links: dict[str, Link], pid: int) -> None:
+    """Close the sockets of a `Links`, also of one that is being collected."""
+    if os.getpid() != pid:
+        return  # they are the parent's, and ZeroMQ's threads are not in this process
+    for link in links.values():
+        link.close()
+    links.clear()
+    if isinstance(sys.exc_info()[1], KeyboardInterrupt):
+        # It may have struck while a socket was being made. Only the traceback holds that socket
+        # now, and the context waits for its end.
+        threading.Thread(target=context.destroy, args=(0,), name="closer", daemon=True).start()
+    else:
+        context.destroy(0)

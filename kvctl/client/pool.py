@@ -22,7 +22,7 @@ from weakref import WeakSet
 import zmq
 
 from kvctl.client.errors import KvError, Misused, Unavailable
-from kvctl.client.pump import CONNECT_S, Pump
+from kvctl.client.pump import Pump
 from kvnode.protocol.authors import Author
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ class Pool:
             idle = self.idle.pop()
         except IndexError:
             idle = None  # and out of this clause, so that no error of `_connect` names this one
-        return idle or self._connect(min(within_s, CONNECT_S))
+        return idle or self._connect(within_s)
 
     def _connect(self, within_s: float) -> Lent:
         if self.closed:

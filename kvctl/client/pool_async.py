@@ -1,7 +1,8 @@
 """The connections of one `AsyncClient`: a pump that an asyncio loop turns.
 
 Promises: it turns when a socket has something, when a deadline is near, and when a request was made.
-Requests that are made within one iteration of the loop leave as one batch. Never: blocks the loop.
+Requests that are made within one iteration of the loop leave as one batch. Never: blocks the loop,
+or is kept alive by it while no request is in flight: a pool that is dropped closes itself.
 
 `pool.py` is the same for a `Client`. Here all tasks share one pump, since they run one at a time.
 """
@@ -9,10 +10,12 @@ Requests that are made within one iteration of the loop leave as one batch. Neve
 from __future__ import annotations
 
 import asyncio
+import os
 import time
+import weakref
 from asyncio import get_running_loop
-from collections.abc import Iterable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable
+from contextlib import nullcontext, suppress
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
@@ -21,7 +24,8 @@ import zmq
 from kvctl.client import endpoints as where
 from kvctl.client.call import Call
 from kvctl.client.errors import Misused
-from kvctl.client.pump import CONNECT_S, POLL_MS, Pump
+from kvctl.client.links import Links
+from kvctl.client.pump import POLL_MS, Pump
 from kvctl.client.session import Session
 from kvnode.protocol.authors import Author
 from kvnode.protocol.ring import Ring
@@ -51,8 +55,11 @@ class AsyncPool:
         self._watched: dict[int, zmq.Socket[bytes]] = {}
         self._due = False
         self._ticker: asyncio.TimerHandle
+        self._anchor: list[AsyncPool] = []
+        """The loop holds this list, which has the pool while requests are in flight."""
+        self._dropped: weakref.finalize[..., AsyncPool]
 
-    async def open(self) -> None:
+    async def open(self, within_s: float) -> None:
         """Connect to the first node that answers. Raises `NoEndpoint` or `Misused`."""
         if self._loop is not None:
             raise Misused("this client is open already", "make one for each `async with`")
@@ -61,10 +68,13 @@ class AsyncPool:
         addresses = await asyncio.to_thread(where.dialled, self._addresses)
         self._pump = Pump(addresses, author, key=self._key)
         self.session = self._pump.session
-        self._loop = get_running_loop()
+        self._loop = loop = get_running_loop()
+        links = self._pump.links
+        self._dropped = weakref.finalize(self, _drop, loop, self._watched, links, os.getpid())
+        self._dropped.atexit = False
         self._tick()
         try:
-            await self._connect()
+            await self._connect(within_s)
         except BaseException:
             self.close()
             raise
@@ -75,12 +85,10 @@ class AsyncPool:
             return
         self.check()
         self._ticker.cancel()
-        for fd in self._watched:
-            self._loop.remove_reader(fd)
-        self._watched.clear()
-        self._loop = None
+        self._dropped.detach()
+        loop, self._loop = self._loop, None
         self.session.abandon("the client was closed before an answer came")
-        self._pump.links.close()
+        _close(loop, self._watched, self._pump.links)
 
     # ---- for requests ----------------------------------------------------------------------
 
@@ -152,6 +160,8 @@ class AsyncPool:
         except zmq.ZMQError as error:
             self.session.abandon(f"no connection can be made: {error.strerror}")
             return
+        finally:
+            self._anchor[:] = [self] if self.session.in_flight else []
         # ZeroMQ's descriptors are edge-triggered, so go on until nothing is ready.
         if self.session.has_mail or self._pump.links.poller.poll(0):
             self._soon()
@@ -164,19 +174,46 @@ class AsyncPool:
             assert isinstance(fd, int)
             if fd not in self._watched:
                 self._watched[fd] = socket
-                self._loop.add_reader(fd, self._soon)
+                self._loop.add_reader(fd, _call, weakref.WeakMethod(self._soon))
 
     def _tick(self) -> None:
         """Look at deadlines from time to time, also while no node says anything."""
         if self._loop is not None:
-            self._ticker = self._loop.call_later(POLL_MS / 1000, self._tick)
+            self._ticker = self._loop.call_later(
+                POLL_MS / 1000, _call, weakref.WeakMethod(self._tick), self._anchor
+            )
             if self.session.in_flight:
                 self._turn()
 
-    async def _connect(self) -> None:
+    async def _connect(self, within_s: float) -> None:
         session = self.session
         session.greet()
         self._soon()
-        deadline = time.monotonic() + CONNECT_S
+        deadline = time.monotonic() + within_s
         while not self._pump.connected(deadline):
             await self.turn(TURN_S)
+
+
+def _call(method: weakref.WeakMethod[Callable[[], None]], anchor: object = None) -> None:
+    """Call a method of a pool, if that still exists. The loop holds `anchor` until then."""
+    if (bound := method()) is not None:
+        bound()
+
+
+def _close(
+    loop: asyncio.AbstractEventLoop, watched: dict[int, zmq.Socket[bytes]], links: Links
+) -> None:
+    """Close the sockets, once the loop has forgotten their descriptors."""
+    for fd in watched:
+        loop.remove_reader(fd)
+    watched.clear()
+    links.close()
+
+
+def _drop(
+    loop: asyncio.AbstractEventLoop, watched: dict[int, zmq.Socket[bytes]], links: Links, pid: int
+) -> None:
+    """A pool was collected, by any thread. If its loop is closed, its links close themselves."""
+    if os.getpid() == pid:
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(_close, loop, watched, links)

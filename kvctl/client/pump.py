@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kvnode.auth.keyfile import CurveKey
 
 CONNECT_S = 2.0
-"""How long a client waits for the first answer of any node."""
+"""How long a new client waits for the first answer of any node, unless its timeout is longer."""
 POLL_MS = 50
 """How long one turn waits for answers at most."""
 LOOK_S = 0.02

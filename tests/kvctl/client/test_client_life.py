@@ -16,6 +16,7 @@ import pytest
 import zmq
 
 from kvctl import AsyncClient, Client, Indeterminate, KvError, Misused, Unavailable
+from kvctl.client.items import Item
 from kvctl.client.pool import shared_author
 from tests.conftest import eventually
 from tests.harness.kvctl.smallnode import SmallNode
@@ -237,6 +238,22 @@ def test_a_forked_process_has_connections_of_its_own(node: SmallNode) -> None:
         assert kv.put("k", b"w").acked == 1
 
 
+@pytest.mark.parametrize("asynchronous", [False, True])
+def test_a_longer_timeout_covers_connecting(
+    node: SmallNode, monkeypatch: pytest.MonkeyPatch, asynchronous: bool
+) -> None:
+    """Without it these clients would not wait for the node at all."""
+    monkeypatch.setattr("kvctl.client.blocking.CONNECT_S", 0)
+    monkeypatch.setattr("kvctl.client.aio.CONNECT_S", 0)
+
+    async def get() -> Item:
+        async with AsyncClient(node.address, timeout=20) as kv:
+            return await kv.get("k")
+
+    item = asyncio.run(get()) if asynchronous else Client(node.address, timeout=20).get("k")
+    assert item.value == b"v"
+
+
 SCRIPTS = {
     "closes nothing": "kv = Client(sys.argv[1]); kv.get('k')",
     "ends while a thread waits": (
@@ -248,7 +265,34 @@ SCRIPTS = {
         "async def main():\n"
         "    kv = await AsyncClient(sys.argv[1]).__aenter__()\n"
         "    await kv.get('k')\n"
+        "asyncio.run(main())\n"
+        "gc.collect()"
+    ),
+    "drops clients, views and iterators": (
+        "before = psutil.Process().num_threads()\n"
+        "new = lambda: Client(sys.argv[1], timeout=20)\n"
+        "new().get('k'); new().database(0).get('k'); new().typed(str).get('k')\n"
+        "new().admin.pump(); next(new().scan()); next(new().watch('k'))\n"
+        "while psutil.Process().num_threads() > before: gc.collect()"
+    ),
+    "drops them on a loop that goes on": (
+        "new = lambda: AsyncClient(sys.argv[1], timeout=20).__aenter__()\n"
+        "async def main():\n"
+        "    await (await new()).close()\n"
+        "    before = psutil.Process().num_threads()\n"
+        "    await (await new()).typed(str).get('k'); await anext((await new()).scan())\n"
+        "    put = asyncio.create_task((await new()).put('dropped', b'v'))\n"
+        "    ended = asyncio.Event(); put.add_done_callback(lambda _: ended.set()); del put\n"
+        "    while not ended.is_set() or psutil.Process().num_threads() > before + 1:\n"
+        "        await asyncio.sleep(0); gc.collect()\n"
         "asyncio.run(main())"
+    ),
+    "drops its parent's client": (
+        "kv = Client(sys.argv[1], timeout=20); kv.get('k')\n"
+        "warnings.simplefilter('ignore', DeprecationWarning)\n"
+        "if (child := os.fork()) == 0:\n"
+        "    gc.collect(); kv.get('k'); del kv; gc.collect(); sys.exit()\n"
+        "assert os.waitpid(child, 0)[1] == 0; kv.get('k')"
     ),
 }
 
@@ -256,7 +300,8 @@ SCRIPTS = {
 @pytest.mark.parametrize("script", SCRIPTS.values(), ids=SCRIPTS)
 def test_a_program_ends_that_has_not_closed_its_client(node: SmallNode, script: str) -> None:
     """At once, and without a word."""
-    head = "import asyncio, sys, threading, time\nfrom kvctl import AsyncClient, Client\n"
+    head = "import asyncio, gc, os, psutil, sys, threading, time, warnings\n"
+    head += "from kvctl import AsyncClient, Client\n"
     ran = subprocess.run(
         [sys.executable, "-c", head + script, node.address],
         capture_output=True,
