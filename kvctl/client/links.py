@@ -228,6 +228,16 @@ class Links:
         self._links[address].dialer.failing(now)
 
     @property
+    def connected(self) -> set[str]:
+        """The addresses to which a connection stands."""
+        return {address for address, link in self._links.items() if link.connected}
+
+    def stalled(self, seconds: float) -> None:
+        """This process has stood still: new connections get that much longer."""
+        for link in self._links.values():
+            link.dialled_at += seconds
+
+    @property
     def dialling(self) -> bool:
         """Whether messages wait for a connection to be made, so that `look` should be called
         soon.

@@ -29,6 +29,8 @@ LOOK_S = 0.02
 """How often a turn looks at deadlines and connections."""
 DIALLING_S = 0.002
 """How long a turn waits at most while a connection is being made."""
+STALL_S = 0.05
+"""What a turn of a client that connects takes beyond this time is a stall of its process."""
 TRIES = 8
 """How often `update` starts again, unless told, when others write the same key at the same time."""
 
@@ -51,6 +53,7 @@ class Pump:
         """What an endpoint said in the place of a ring."""
         self._addresses = addresses
         self._look_at = 0.0
+        self._ran_at = time.monotonic()
 
     def connect(self, within_s: float = CONNECT_S) -> None:
         """Learn the ring from the endpoints. Raises `NoEndpoint`, or `Invalid` if they are of several
@@ -61,12 +64,14 @@ class Pump:
         session.greet()
         deadline = time.monotonic() + within_s
         while not self.connected(deadline):
-            self.turn(min(max(deadline - time.monotonic(), 0), 0.01))
+            self.turn(0.01)
 
     def connected(self, deadline: float) -> bool:
         """Whether the session has its first ring. Raises as `connect` does."""
         session, first, now = self.session, self._first, time.monotonic()
-        if first.complete(now) or (first.answers and now >= deadline):
+        self._discount_stall(now)
+        first.connected = self.links.connected
+        if first.complete(now) or (first.answers and now >= deadline + first.stalled):
             clusters = first.clusters()
             if len(clusters) > 1:
                 named = (f"{', '.join(at)} of {ring.label}" for ring, at in clusters)
@@ -81,11 +86,20 @@ class Pump:
                     session.lost(address)
             session.now = now
             first.answers.clear()
-        elif session.ring is None:
+        elif session.ring is None and not first.answers:
             refusing = [address for address in self._addresses if address in self.links.refusals]
             if now >= deadline or len(refusing) == len(self._addresses):
                 raise self._refused(refusing[0]) if refusing else self.no_answer()
         return session.ring is not None
+
+    def _discount_stall(self, now: float) -> None:
+        """While the cluster is being chosen, time in which this process stood still does not count
+        against endpoints that have not answered: on a stalled host they had no chance.
+        """
+        gap, self._ran_at = now - self._ran_at - STALL_S, now
+        if gap > 0 and self.session.ring is None:
+            self._first.stalled += gap if self._first.answers else 0
+            self.links.stalled(gap)
 
     @property
     def ring(self) -> Ring:
@@ -115,6 +129,8 @@ class Pump:
         """Send what is to be sent, wait for answers, and take them in."""
         session, links = self.session, self.links
         session.now = now = time.monotonic()
+        if session.ring is None:
+            self._discount_stall(now)
         if now >= self._look_at:
             # Before anything is sent: what waits for a connection that broke while the client was
             # idle has not left, and can go elsewhere.

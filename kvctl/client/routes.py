@@ -26,8 +26,8 @@ REACH_S = 0.15
 Any other owner can coordinate it, or say at once that no majority can be reached; connecting to a
 node that is gone takes longer."""
 SECOND_S, LONE_S = 0.15, 1.0
-"""How long a client that connects waits for further endpoints after the first has answered. The
-longer time holds while only one has, and its ring does not list the others."""
+"""How long a client that connects waits for endpoints to which no connection stands, after the first
+has answered. The longer time holds until two agree."""
 
 
 class FirstAnswers:
@@ -43,6 +43,10 @@ class FirstAnswers:
         """Address -> its answer, and when that came."""
         self.failed: set[str] = set()
         """Addresses at which nobody listens, or a node that has no ring."""
+        self.connected: set[str] = set()
+        """Addresses to which a connection stands. A process runs there, so its answer is waited for."""
+        self.stalled = 0.0
+        """How long this client has stood still since the first answer. That time is no waiting."""
 
     def complete(self, now: float) -> bool:
         """Whether there are answers, and no reason to wait for more."""
@@ -51,10 +55,11 @@ class FirstAnswers:
         rings = [welcome.ring for welcome, _ in self.answers.values()]
         listed = _lists(rings[0], self._addresses)
         agreed = len(rings) > 1 and len({ring.cluster_id for ring in rings}) == 1
-        if (listed and agreed) or self.failed.union(self.answers).issuperset(self._addresses):
+        silent = set(self._addresses).difference(self.failed, self.answers)
+        if (listed and agreed) or not silent:
             return True
-        waited = now - min(at for _, at in self.answers.values())
-        return waited >= (SECOND_S if listed or agreed else LONE_S)
+        waited = now - self.stalled - min(at for _, at in self.answers.values())
+        return silent.isdisjoint(self.connected) and waited >= (SECOND_S if agreed else LONE_S)
 
     def clusters(self) -> list[tuple[Ring, list[str]]]:
         """The cluster that is meant, with the endpoints that answered for it; all, if none is."""

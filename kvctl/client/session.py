@@ -60,6 +60,11 @@ KNOCK_S = 0.01
 """How often a request of mode `strong` looks whether its owner has given a sign of life."""
 
 __all__ = ["Call", "Outcome", "Session"]
+FOUNDED_ANEW = (
+    "kvctl check; if the cluster was founded anew, as for a restore, restart this program or make a "
+    "new client"
+)
+"""A client stays with the cluster that it reached first."""
 
 
 class Session:
@@ -330,7 +335,10 @@ class Session:
                 self._learn(message)
             if call is not None:
                 why = f"{who} answers in the place of {self._named(address)}"
-                call.lost, call.refused = True, Unavailable(why, "kvctl check")
+                call.lost, call.refused = (
+                    True,
+                    Unavailable(why, "kvctl check" if ours else FOUNDED_ANEW),
+                )
                 self._retry_or_end(call, why, maybe_applied=not refused)
         self._send_elsewhere(address)
 

@@ -44,6 +44,7 @@ from kvctl.facts.thresholds import (
 from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
 from kvnode.protocol.requests import ClusterReport
+from kvnode.protocol.ring import majority
 
 OK, WARN, FAIL = "OK", "WARN", "FAIL"
 HELP = {
@@ -194,7 +195,12 @@ def _ring(cluster: ClusterReport) -> Finding:
     problem = ring_ready(cluster)
     if problem and epoch_agreed(cluster) and (cluster.ring.moves or cluster.ring.leaving):
         # What is on its way is as it should be, and not at rest.
-        return Finding("ring agreed", WARN, problem)
+        away, members = silent(cluster), len(cluster.ring.members)
+        if members - len(away) >= majority(members):
+            return Finding("ring agreed", WARN, problem)
+        text = f"{problem}; without {', '.join(away)} the change can neither end nor be cancelled"
+        way_out = "start them; if they are gone for good: kvctl cluster force-remove NODE for each"
+        return Finding("ring agreed", WARN, text, way_out)
     if problem:
         epochs = ", ".join(f"{r.id} {r.epoch}" for r in reports_of(cluster))
         return Finding("ring agreed", FAIL, f"{problem} ({epochs})")

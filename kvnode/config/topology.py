@@ -87,9 +87,10 @@ a clone. Before that, heartbeats of a process that has just ended may still go r
 FOUNDER_MS, FOUNDER_LAPSE_MS = 50, 2_000
 """How often a founder without a ring speaks to the others, and how long their words count."""
 
-LONE_FOUNDER_MS = 600
+LONE_FOUNDER_MS, LONE_FOUNDER_FAR_MS = 600, 6_000
 """How long a founder that names no other listens for members of a cluster that it founded before,
-on a disk that is lost."""
+on a disk that is lost. The longer time holds beyond loopback, where a member may need `DIAL_ANEW_S` and
+`RESOLVE_S_MAX` to call."""
 
 KNOCK_MS = 500
 """How often a node outside of the cluster tells members that it is there."""

@@ -22,7 +22,13 @@ from kvnode import config
 from kvnode.auth import handshake
 from kvnode.auth.keyfile import CurveKey
 from kvnode.auth.zap import MONITOR_EVENT
-from kvnode.core.placement.founding import differing_flags, found, founded_alike
+from kvnode.core.placement.founding import (
+    differing_flags,
+    found,
+    founded_alike,
+    is_loopback,
+    parse_address,
+)
 from kvnode.core.placement.soundness import member_problem, ring_problem
 from kvnode.net.dialer import Dialer, new_dealer
 from kvnode.net.resolver import Resolver
@@ -133,6 +139,10 @@ class Founding:
         self._differing: dict[NodeId, tuple[str, float]] = {}
         """Founder with other flags -> which, and when it spoke last."""
         self._began = time.monotonic()
+        self._listened = 0.0
+        """For how long members could have been heard. A stall of this host does not count."""
+        near = is_loopback(parse_address(mine.member.address)[0])
+        self._patience = (config.LONE_FOUNDER_MS if near else config.LONE_FOUNDER_FAR_MS) / 1000
         self.existed = False
         """Whether the ring came from a member."""
 
@@ -140,9 +150,10 @@ class Founding:
         """Wait for the ring, however long that takes. Raises `CannotJoin`."""
         transport = self._transport
         transport.join_ring(replace(self._planned, cluster_id=0))
-        tell_at = 0.0
+        tell_at, now = 0.0, time.monotonic()
         while True:
-            now = time.monotonic()
+            before, now = now, time.monotonic()
+            self._listened += min(now - before, config.FOUNDER_MS / 2000)
             if now >= tell_at:
                 tell_at = now + config.FOUNDER_MS / 1000
                 transport.tell({peer: [self._mine] for peer in self._others})
@@ -195,7 +206,7 @@ class Founding:
     def _made(self, now: float) -> Ring | None:
         """The ring of a new cluster, if this node is the one to make it, and all agree."""
         me = self._mine.member
-        patient = not self._others and now - self._began < config.LONE_FOUNDER_MS / 1000
+        patient = not self._others and self._listened < self._patience
         if patient or me.id != self._mine.founders[0].id or self._missing(now):
             return None
         members = (me, *(self._agreed[name][0] for name in self._others))

@@ -61,6 +61,10 @@ NOBLOCK = int(zmq.NOBLOCK)
 SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 EVENTS, RCVMORE = int(zmq.EVENTS), int(zmq.RCVMORE)
 POLLIN, POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
+LOST_DISK = (
+    ". If this node is that member, and has lost its disk: stop it, and start it on an empty "
+    "directory with --join"
+)
 
 
 class Transport:
@@ -365,6 +369,8 @@ class Transport:
             if greeting.cluster_id and ring.cluster_id:
                 of = "this cluster" if ours else f"another cluster (id {greeting.cluster_id:016x})"
                 text = f"{greeting.name} of {of} looks for its member {greeting.to} at this address"
+                if not ours and len(ring.members) == 1:
+                    text += LOST_DISK
                 self.strangers.warn(text, time.monotonic())
             return self._drop("foreign")
         hellos: list[Message] = [ask for ask in messages if ours and type(ask) is Hello]

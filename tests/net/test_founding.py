@@ -6,11 +6,19 @@ import json
 import shutil
 import socket
 from contextlib import suppress
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl import Client, KvError, NoEndpoint
+from kvnode.core.placement.founding import found
 from kvnode.protocol.requests import ChangeKind
+from kvnode.protocol.ring import Member
+from kvnode.protocol.topology import Founder
+from kvnode.protocol.types import NodeId
+from kvnode.shell import joining
+from kvnode.shell.strangers import Strangers
 from tests.conftest import eventually
 from tests.harness.live.nodes import Nodes, free_address
 from tools.live.procs import START_S, free_ports
@@ -36,7 +44,6 @@ def test_founders_have_racks_and_are_told_which_flag_differs(nodes: Nodes) -> No
     assert labels == [("n1", "a", 2), ("two", "b", 1), ("n3", "c", 1)]
 
 
-@pytest.mark.usefixtures("every_answer")
 def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -> None:
     """A disk of the first is a stranger to the second. A new disk in its place is a member."""
     nodes.found(disks="-old")
@@ -128,6 +135,28 @@ def test_a_founder_that_has_left_joins_again_under_its_name_with_a_new_disk(node
     nodes.stop("n2")
     with Client(nodes.at["n3"], 10) as kv:
         assert kv.get("k", mode="strong").value == b"v"
+
+
+@pytest.mark.parametrize(
+    ("address", "stall_s", "looks"), [("127.0.0.1:1", 60, 10), ("kv1:1", 0.01, 500)]
+)
+def test_a_lone_founder_does_not_take_a_stall_or_a_slow_network_for_silence(
+    address: str, stall_s: float, looks: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each look at its sockets takes `stall_s`. A member's call comes after so many."""
+    me = Member(NodeId("n1"), address, "n1")
+    grown = found("local", (me,), 3, 16, 7)
+    transport = Mock(offered={}, security=None, strangers=Strangers())
+    transport.take_returned.return_value = transport.receive.return_value = []
+
+    def now() -> float:
+        if transport.router.poll.call_count == looks:
+            transport.offered[grown.cluster_id] = grown
+        return transport.router.poll.call_count * stall_s
+
+    monkeypatch.setattr(joining, "time", SimpleNamespace(monotonic=now))
+    mine = Founder(member=me, cluster="local", founders=(me,), n=3, q=16)
+    assert joining.Founding(mine, transport, Mock()).run() == grown
 
 
 def test_a_lone_founder_that_lost_its_disk_returns_to_the_cluster_that_has_grown(

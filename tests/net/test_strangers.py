@@ -6,12 +6,14 @@ import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 import zmq
 from msgspec.structs import replace
 
 from kvctl import AsyncClient, Client, Indeterminate, Invalid, Unavailable
+from kvctl.client import pump
 from kvctl.client.call import Call
 from kvctl.client.routes import LONE_S, SECOND_S, FirstAnswers
 from kvctl.client.session import Session
@@ -37,7 +39,6 @@ def prod(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield nodes
 
 
-@pytest.mark.usefixtures("every_answer")
 def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
     prod: Nodes, tmp_path: Path
 ) -> None:
@@ -54,8 +55,12 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
                 assert (earlier, later, of_all)[i % 3].put(
                     key, key.encode(), mode="strong"
                 ).acked == 2
-            with pytest.raises(Unavailable, match=r"n3 of cluster local .* in the place of n3"):
+            with pytest.raises(
+                Unavailable, match=r"n3 of cluster local .* in the place of n3"
+            ) as raised:
                 later.get("first", via="n3")
+            assert "restart this program" in raised.value.hint
+            assert "with --join" in prod.log("empty")
 
     named = f"a stranger answers at {prod.at['n3']}, the address of n3: n3 of cluster local"
     assert prod.logged("n1", named)["level"] == "warning"
@@ -73,7 +78,6 @@ def test_a_stranger_at_the_address_of_a_member_costs_no_write_and_is_named(
         assert [kv.get(key, mode="strong").value for key in keys] == [k.encode() for k in keys]
 
 
-@pytest.mark.usefixtures("every_answer")
 def test_endpoints_of_two_clusters_are_an_error_that_names_both(prod: Nodes, nodes: Nodes) -> None:
     nodes.start("n1", "--cluster", "staging")
     nodes.wait_whole(1)
@@ -121,6 +125,29 @@ def test_the_first_answer_does_not_decide_which_cluster_is_meant() -> None:
     first.failed.add(B)
     assert first.complete(0.1)
     assert first.clusters() == [(RING, [A])]
+
+
+def test_an_endpoint_that_is_only_slow_is_heard_before_the_cluster_is_chosen() -> None:
+    """An old disk answers first, and its ring lists all endpoints."""
+    first = FirstAnswers((A, B, C))
+    first.answers[A] = welcome(replace(RING, cluster_id=5)), 0.0
+    assert not first.complete(SECOND_S)
+    first.connected = {A, B}
+    assert not first.complete(10 * LONE_S)
+    first.connected = {A}
+    assert first.complete(LONE_S)
+
+
+def test_a_stall_of_the_client_does_not_choose_its_cluster(monkeypatch) -> None:
+    clock = SimpleNamespace(now=0.0)
+    monkeypatch.setattr(pump, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    client = pump.Pump((A, B, C), Author(Random(1)))
+    client._collect([(C, [welcome(OTHER)])])
+    clock.now = 30.0
+    assert not client.connected(deadline=2.0)
+    client._collect([(A, [welcome(RING)]), (B, [welcome(RING)])])
+    assert client.connected(deadline=2.0) and client.ring == RING
+    client.links.close()
 
 
 def test_two_clusters_with_the_same_addresses_and_one_answer_each_are_both_named() -> None:

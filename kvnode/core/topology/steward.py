@@ -187,10 +187,22 @@ class Steward:
             if error is None:
                 self._outbox.ack(client, Committed(rid, ring.epoch))
             else:
-                self._refuse(client, rid, error, why, "kvctl status")
+                self._refuse(client, rid, error, why, self._way_out(error))
 
         self._decree.propose(
             ring, min(timeout_ms or config.DECISION_MS_MAX, config.DECISION_MS_MAX), then
+        )
+
+    def _way_out(self, error: Error) -> str:
+        """What helps when a change was not decided."""
+        members, suspected = self._local.routes.members, self._local.peers.suspected
+        out = [member for member in members if member in suspected]
+        if error != Error.UNAVAILABLE or len(members) - len(out) >= majority(len(members)):
+            return "kvctl status"
+        who = ", ".join(out[:5]) + ", ..." * (len(out) > 5)
+        return (
+            f"start {who}, or end the split. If they are gone for good: kvctl cluster force-remove "
+            "NODE for each, then plan and commit"
         )
 
     def _refuse(self, client: Address, rid: int, error: Error, why: str, hint: str) -> None:

@@ -87,6 +87,7 @@ def test_a_minority_installs_no_ring_and_is_told_how_many_it_needs() -> None:
     told = world.reshape("n1", (LEAVE, "n5", ""))
     assert isinstance(told, Failed) and told.error == Error.UNAVAILABLE
     assert "reaches 2 of 5 members, and 3 must agree" in told.message
+    assert "start n3, n4, n5" in told.hint and "kvctl cluster force-remove" in told.hint
 
     committed(world, "n3", (JOIN, "n6", ""))
     world.run(3_000)
