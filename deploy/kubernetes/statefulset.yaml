@@ -34,6 +34,13 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: kvnode
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: kvnode
       containers:
         - name: kvnode
           image: kvctl
@@ -50,6 +57,10 @@ spec:
           env:
             - name: KVNODE_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # Kubernetes copies this label from the machine to the pod from 1.35 on. Without it
+            # the node has no rack.
+            - name: KVNODE_RACK
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: DOMAIN

@@ -43,6 +43,15 @@ groups:
           summary: "A node of {{ $labels.job }} sees no quorum for {{ $value }} partitions"
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodequorumlost"
 
+      - alert: KvnodeRackAtRisk
+        expr: max by (job) (kvnode_partitions_in_one_rack) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The loss of one rack would cost {{ $value }} partitions of {{ $labels.job }} their quorum"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnoderackatrisk"
+
       - alert: KvnodeMemberDown
         expr: max by (job) (kvnode_members{state="down"}) > 0
         for: 2m

@@ -14,6 +14,7 @@ import shlex
 import signal
 import sys
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -92,7 +93,7 @@ CONTEXTS = ("--context", "--if-match")
 NEED_A_TERMINAL = ("dashboard", "serve")
 FLAGS_WITH_VALUE = (
     "--for", "--name", "--jitter", "--seed", "--on", "--partition", "--timeout", "-w", "-r",
-    "--mode", "--via", "--context", "--if-match", "--ttl",
+    "--mode", "--via", "--context", "--if-match", "--ttl", "--rack",
 )  # fmt: skip
 """Flags that are followed by a value."""
 
@@ -149,9 +150,15 @@ class Action(Struct, frozen=True):
         return self.verb in EFFECTS and "--dry-run" not in self.argv
 
     @property
+    def _objects(self) -> tuple[str, ...]:
+        """What the command acts on: the words after its name, or a rack."""
+        racks = (f"rack {name}" for flag, name in pairwise(self.argv) if flag == "--rack")
+        return (*racks, *self.words[2 if self.words[:2] in RESULTS else len(self.verb) :])
+
+    @property
     def effect(self) -> str:
         """What the command will do, in one sentence."""
-        rest = self.words[len(self.verb) :]
+        rest = self._objects
         return EFFECTS[self.verb].format(*rest, *("?", "?"))
 
     @property
@@ -162,7 +169,7 @@ class Action(Struct, frozen=True):
     def result(self, output: Sequence[str], heal_key: str) -> str:
         """What has come of the command, in one line. `output` is what it printed."""
         if self.words[:2] in RESULTS and not self.read_only:
-            return RESULTS[self.words[:2]].format(*self.words[2:], "?", "?", heal=heal_key)
+            return RESULTS[self.words[:2]].format(*self._objects, "?", "?", heal=heal_key)
         if len(output) == 1:
             return f"{self.short}: {output[0].removeprefix('ok  ')}"
         return f"done: {self.short}"

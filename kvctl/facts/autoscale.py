@@ -3,7 +3,9 @@
 Promises: nothing begins while a member is suspect, down or silent, while partitions move, while
 changes are staged, or before the cool-down is over. One change is made at a time, within the
 limits, and at least n members stay. A change never calls for its opposite: the cluster shrinks only
-if one member fewer would not be too full. Never: acts. `operate/scaler.py` does.
+if one member fewer would not be too full. Where racks go before balance, the load is that of the
+members of the busiest rack, and no member leaves that the racks need. Never: acts.
+`operate/scaler.py` does.
 
     mean load of a member    > high   grow
                              < low, and with one member fewer still not above high   shrink
@@ -17,8 +19,10 @@ from enum import StrEnum
 from msgspec import Struct
 
 from kvctl.facts.health import UP, reports_of, size, states
+from kvctl.facts.racks import busiest
 from kvctl.facts.shape import progress
 from kvnode.protocol.requests import Change, ClusterReport
+from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId
 
 
@@ -74,6 +78,13 @@ class Observation(Struct, frozen=True, kw_only=True):
     """The bytes of values on all members together."""
     ops_per_s: float | None = None
     """The requests a second on all members together. None until that is known."""
+    sharing: dict[int, float] = {}
+    """A number of members -> how many share the load as the busiest rack feels it. Only for the present
+    number and one fewer, and only where racks go before balance."""
+    rack: str = ""
+    """The rack in which a new node is of most use; empty without racks."""
+    last_is_needed: bool = False
+    """Whether without the member that joined last the racks would be too few."""
 
 
 class Decision(Struct, frozen=True):
@@ -128,7 +139,7 @@ def _by_load(seen: Observation, limits: Limits) -> Decision:
     if above and count == limits.most:
         return Decision(Do.REST, "at-max", f"{above}, but {count} members are the most allowed")
     if above:
-        return Decision(Do.GROW, "high", above)
+        return Decision(Do.GROW, "high", above + f"; rack {seen.rack} needs it" * bool(seen.rack))
     if not _below(seen, limits, count):
         return Decision(Do.REST, "between", f"{_load(seen, count)}: between the watermarks")
     if count <= max(limits.least, seen.n):
@@ -151,11 +162,15 @@ def _shrink(seen: Observation, cause: str, reason: str) -> Decision:
     """
     if len(seen.members) <= seen.n:
         return Decision(Do.REST, "at-n", f"{reason}, but each key has {seen.n} copies")
+    if seen.last_is_needed:
+        text = f"{reason}, but without {seen.members[-1]} a rack could not be lost"
+        return Decision(Do.REST, "at-racks", text)
     return Decision(Do.SHRINK, cause, reason, seen.members[-1])
 
 
-def _above(seen: Observation, limits: Limits, count: int) -> str:
+def _above(seen: Observation, limits: Limits, members: int) -> str:
     """Which high watermark so many members would exceed, as a sentence. Empty if none."""
+    count = seen.sharing.get(members, members)
     if seen.bytes > limits.high_bytes * count:
         return (
             f"{size(round(seen.bytes / count))} a member, the high watermark is "
@@ -215,6 +230,9 @@ class LoadMeter:
             )
             if state != UP or report is None
         )
+        members, copies = ring.members, min(ring.n, len(ring.members))
+        racked = racks_suffice(members, copies)
+        sizes = [some for some in (members, members[:-1]) if racked and some]
         return Observation(
             now_s=now_s,
             n=ring.n,
@@ -225,6 +243,9 @@ class LoadMeter:
             staged=len(staged),
             bytes=sum(r.value_bytes for r in reports_of(cluster)),
             ops_per_s=ops,
+            sharing={len(some): busiest(some, ring.n)[1] for some in sizes},
+            rack=busiest(members, ring.n)[0] if racked else "",
+            last_is_needed=racked and not racks_suffice(members[:-1], copies),
         )
 
 

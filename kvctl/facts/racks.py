@@ -1,4 +1,4 @@
-"""Racks: what the loss of each one would cost. Pure.
+"""Racks: what the loss of each one would cost, what helps, and where a new node is of use. Pure.
 
 Promises: it follows from the ring alone, so it holds for a planned ring as for the present one. Never:
 looks at who is up now: `quorums.py` does.
@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from kvctl.output import Json, show, tally
-from kvnode.protocol.ring import Ring, majority
+from kvnode.protocol.ring import Member, Ring, majority
+from kvnode.protocol.shares import exact_shares, rack_limit, racks_suffice
 
 
 class RackLoss(Struct, frozen=True):
@@ -65,6 +66,38 @@ def racks_text(losses: Sequence[RackLoss]) -> str:
     ]
     names = ", ".join(loss.name for loss in losses)
     return "; ".join(costly) or (f"any one of the racks {names} can be lost" if losses else "")
+
+
+def staying(ring: Ring) -> list[Member]:
+    """The members that are not leaving."""
+    return [member for member in ring.members if member.id not in ring.leaving]
+
+
+def racks_advice(ring: Ring) -> str:
+    """What lets any one rack be lost, for a ring in which one cannot."""
+    members = staying(ring)
+    copies = min(ring.n, len(members))
+    if unnamed := [show(member.id) for member in members if not member.rack]:
+        return f"replace {', '.join(unnamed)} by nodes that are started with --rack"
+    if racks_suffice(members, copies):
+        return "kvctl cluster plan"
+    racks = -(-copies // rack_limit(copies))
+    return f"join nodes of other racks: {copies} copies need {racks} racks"
+
+
+def busiest(members: Sequence[Member], n: int) -> tuple[str, float]:
+    """The rack whose members own the most for their weight, and how many such members would share all
+    copies. Where racks go before balance, that is fewer than there are.
+    """
+    copies = min(n, len(members))
+    weight = sum(member.weight for member in members) / len(members)
+    loads = [
+        (float(share) * weight / member.weight, member.rack)
+        for member, share in zip(members, exact_shares(members, 1, copies), strict=True)
+        if member.weight
+    ]
+    load, rack = max(loads, key=lambda pair: pair[0], default=(copies / len(members), ""))
+    return rack, copies / load
 
 
 def racks_json(losses: Sequence[RackLoss]) -> Json:

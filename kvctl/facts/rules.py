@@ -33,6 +33,7 @@ from kvctl.facts.health import (
 )
 from kvctl.facts.keys import key_problems
 from kvctl.facts.quorums import of_cluster
+from kvctl.facts.racks import rack_losses, racks_advice, racks_text
 from kvctl.facts.shape import replicas, settled, shares
 from kvctl.facts.thresholds import (
     REPAIR_FAIL_MS,
@@ -125,7 +126,7 @@ def findings(
         _settings,
         _keys,
     )
-    found = [rule(cluster) for rule in rules]
+    found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
     advised = []
     for finding in found:
         advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
@@ -393,6 +394,22 @@ def _balance(cluster: ClusterReport) -> Finding:
     return Finding(
         "balance", WARN, f"{text}; {worst} has {held[worst]}, its share is {due[worst]:.0f}"
     )
+
+
+def _racks(cluster: ClusterReport) -> list[Finding]:
+    """Whether each rack can be lost, once all moves are done. Nothing where no member names one."""
+    ring = settled(cluster.ring)
+    losses = rack_losses(ring)
+    if not losses:
+        return []
+    if len(losses) == 1:
+        return [Finding("racks", OK, f"all copies are in rack {losses[0].name}")]
+    text = racks_text(losses) + ", once the moves are done" * bool(cluster.ring.moves)
+    # With fewer than three copies the loss of any owner costs a quorum.
+    costly = any(loss.without_quorum for loss in losses) and min(map(len, ring.owners)) >= 3
+    return [
+        Finding("racks", WARN, text, racks_advice(ring)) if costly else Finding("racks", OK, text)
+    ]
 
 
 def _messages(cluster: ClusterReport) -> Finding:

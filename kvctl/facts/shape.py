@@ -17,12 +17,12 @@ from msgspec import Struct
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.movetime import Work, mean_partition, seconds_for, slowness
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
-from kvctl.facts.racks import RackLoss, rack_losses
+from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
 from kvctl.output import show, suggest
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.shares import exact_shares
+from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
 
 ROUGHLY = 0.05
@@ -151,7 +151,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         after=stays,
         quorums_before=of_cluster(cluster),
         quorums_after=quorums_if_up(after, _up_then(after, cluster)),
-        warnings=(*plan.warnings, *_warnings(plan, cluster)),
+        warnings=(*plan.warnings, *_warnings(plan, cluster), *_rack_warnings(plan)),
         racks=tuple(rack_losses(after)),
     )
 
@@ -244,6 +244,24 @@ def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
     quiet = [node for node in down if node not in goes]
     if quiet and plan.ring.moves:
         yield f"down: {', '.join(quiet)}. Transfers of their partitions are slower, or wait for them"
+
+
+def _rack_warnings(plan: Plan) -> Iterator[str]:
+    """Say if a rack cannot be lost after a plan, or if a join does little for the other racks."""
+    after = settled(plan.ring)
+    members, losses = staying(after), rack_losses(after)
+    if plan.problem or len(losses) < 2:
+        return
+    copies = min(after.n, len(members))
+    if copies >= 3 and any(loss.without_quorum for loss in losses):
+        yield f"{racks_text(losses)}: {racks_advice(after)}"
+    full, rack = full_racks(members, copies), busiest(members, after.n)[0]
+    for change in plan.changes:
+        if change.kind == ChangeKind.JOIN and change.member and change.member.rack in full:
+            yield (
+                f"{change.node} relieves only rack {change.member.rack}, so that it can still be lost: "
+                f"the next node belongs in rack {rack}"
+            )
 
 
 # ---- on the way ----------------------------------------------------------------------------

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from kvctl.client.errors import Invalid, LaunchFailed
+from kvctl.facts.racks import busiest
 from kvctl.local import addnode
 from kvctl.local.cluster import Cluster
 from kvnode.protocol.requests import ClusterReport
@@ -45,8 +46,8 @@ class LocalLauncher:
         self._cluster = cluster
 
     def grow(self, cluster: ClusterReport) -> None:
-        """Start the next nK."""
-        addnode.add_next(self._cluster, cluster.ring)
+        """Start the next nK, in the rack that needs it most."""
+        addnode.add_next(self._cluster, cluster.ring, labels=addnode.Labels(rack=_rack(cluster)))
 
     def retire(self, cluster: ClusterReport) -> Sequence[str]:
         """Stop the processes of former members."""
@@ -68,7 +69,7 @@ class CommandLauncher:
 
     def grow(self, cluster: ClusterReport) -> None:
         """Ask for one node more than there are members."""
-        self._run("grow", len(cluster.ring.members) + 1, "")
+        self._run("grow", len(cluster.ring.members) + 1, "", _rack(cluster))
 
     def retire(self, cluster: ClusterReport) -> Sequence[str]:
         """When members have left, ask for as many nodes as there are members."""
@@ -79,8 +80,8 @@ class CommandLauncher:
         self._run("shrink", members, last)
         return (last,)
 
-    def _run(self, action: str, replicas: int, node: str) -> None:
-        filled = {"{replicas}": str(replicas), "{node}": node, "{action}": action}
+    def _run(self, action: str, replicas: int, node: str, rack: str = "") -> None:
+        filled = {"{replicas}": str(replicas), "{node}": node, "{action}": action, "{rack}": rack}
         words = list(self._words)
         for name, value in filled.items():
             words = [word.replace(name, value) for word in words]
@@ -102,6 +103,11 @@ class CommandLauncher:
             words_of = (done.stderr or done.stdout).strip()[-400:]
             raise LaunchFailed(f"{line} ended with {done.returncode}: {words_of}")
         self._wanted = replicas
+
+
+def _rack(cluster: ClusterReport) -> str:
+    """The rack in which a new node is of most use; empty without racks."""
+    return busiest(cluster.ring.members, cluster.ring.n)[0]
 
 
 def command_words(text: str) -> list[str]:

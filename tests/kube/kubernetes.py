@@ -131,7 +131,10 @@ class Kubelet:
             field = (
                 each.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath", "").partition(".")[2]
             )
-            value = meta[field] if field else each["value"]
+            if label := re.fullmatch(r"labels\['(.+)'\]", field):
+                value = meta["labels"].get(label[1], "")
+            else:
+                value = meta[field] if field else each["value"]
             env[each["name"]] = re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], value)
         sources = {
             v["name"]: self._volume(v, objects, host, security["fsGroup"]) for v in spec["volumes"]

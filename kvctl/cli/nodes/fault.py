@@ -22,12 +22,15 @@ from kvctl.cli.nodes.localcluster import (
     ClusterName,
     NodeArg,
     NodeArgs,
+    NodesOrRack,
+    WholeRack,
     askable,
     distinct,
     local_cluster,
     loss_of,
     own_cluster,
     quorum_risks,
+    with_rack,
 )
 from kvctl.client.errors import NoEndpoint
 
@@ -86,14 +89,17 @@ def _inflict(
 @command(app)
 def kill(
     ctl: Ctl,
-    nodes: NodeArgs,
+    nodes: NodesOrRack = None,
+    rack: WholeRack = None,
     for_: For = None,
     yes: Yes = False,
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
     """Kill nodes (SIGKILL). They stay down until the fault is healed."""
-    _inflict(ctl, "kill", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
+    racks = {node.name: node.rack for node in own_cluster(ctl, name).spec.nodes} if rack else {}
+    targets = with_rack(nodes, rack, racks)
+    _inflict(ctl, "kill", targets, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
 
 
 @command(app)

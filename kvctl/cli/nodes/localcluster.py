@@ -6,7 +6,7 @@ name for an address, or an address for a name.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
@@ -30,6 +30,25 @@ ClusterName = Annotated[
 ]
 NodeArg = Annotated[str, typer.Argument(metavar="NODE", show_default=False)]
 NodeArgs = Annotated[list[str], typer.Argument(metavar="NODE...", show_default=False)]
+NodesOrRack = Annotated[list[str] | None, typer.Argument(metavar="[NODE...]", show_default=False)]
+WholeRack = Annotated[
+    str | None, typer.Option("--rack", metavar="R", help="All nodes of this rack, too.")
+]
+
+
+def with_rack(nodes: list[str] | None, rack: str | None, racks: Mapping[str, str]) -> list[str]:
+    """These nodes and those of a rack, each once. `racks` has the rack of each node. Raises `Usage` or
+    `NoSuchObject`.
+    """
+    from kvctl.cli.line.words import Usage
+    from kvctl.client.errors import NoSuchObject
+
+    inside = [node for node, its in racks.items() if rack and its == rack]
+    if rack is not None and not inside:
+        raise NoSuchObject(f"no node is in rack {rack!r}", "kvctl ring show")
+    if not (nodes or inside):
+        raise Usage("name a NODE, or a rack by --rack")
+    return list(dict.fromkeys((*(nodes or ()), *inside)))
 
 
 def local_cluster(ctl: Ctl, name: str | None = None) -> Cluster | None:

@@ -24,12 +24,15 @@ from kvctl.cli.nodes.localcluster import (
     ClusterName,
     NodeArg,
     NodeArgs,
+    NodesOrRack,
+    WholeRack,
     distinct,
     local_cluster,
     loss_of,
     own_cluster,
     process_faults,
     quorum_risks,
+    with_rack,
 )
 from kvctl.client.errors import KvError, Unavailable
 from kvctl.output import suggest
@@ -151,7 +154,7 @@ def _one(ctl: Ctl, node: str) -> tuple[ClusterReport, Member, NodeReport | None]
 
 
 @command(app, name="can-stop")
-def can_stop(ctl: Ctl, nodes: NodeArgs) -> None:
+def can_stop(ctl: Ctl, nodes: NodesOrRack = None, rack: WholeRack = None) -> None:
     """Tell whether nodes can be stopped now without the loss of a quorum.
 
     Exit 0 if so, and 8 if not. It stops nothing, and works for any cluster.
@@ -161,7 +164,9 @@ def can_stop(ctl: Ctl, nodes: NodeArgs) -> None:
     from kvctl.facts.stopping import stop_problem
     from kvctl.output import Table, View, show
 
-    cluster, targets = ctl.look(), list(dict.fromkeys(nodes))
+    targets = with_rack(nodes, None, {}) if rack is None else []  # a wrong line needs no cluster
+    cluster = ctl.look()
+    targets = targets or with_rack(nodes, rack, {m.id: m.rack for m, _ in known(cluster)})
     names = {member.id for member, _ in known(cluster)}
     if unknown := [node for node in targets if node not in names]:
         raise NoSuchObject(f"the cluster has no node {unknown[0]}", "kvctl node ls")

@@ -1,7 +1,8 @@
 """Assignment: which members own which partition, balanced and the same everywhere.
 
 Promises: each partition has min(n, members) distinct owners, on distinct hosts where there are
-enough and on as many racks as balance allows; per member both its replicas and its first places
+enough, with a minority in each rack where those are enough (`protocol/shares.py`), and else on as many
+racks as balance allows; per member both its replicas and its first places
 differ from its weighted share by less than one. Where a share cannot be had (a member or, where
 hosts are to differ, a host owns each partition once at most) what is over goes to the others.
 Never: depends on the order of a set, the hash seed, or chance: the same input, the same output.

@@ -25,7 +25,7 @@ from kvnode.core.placement.reassignment import reassign
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import Member, Move, Ring
-from kvnode.protocol.shares import exact_shares
+from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
 
 ID_BYTES = 6
@@ -48,8 +48,9 @@ def plan_of(ring: Ring, changes: Iterable[Change]) -> Plan:
         )
     base = without(ring, {c.node for c in staged if c.kind == ChangeKind.FORCE_REMOVE})
     stays, after = _changed(ring, base, staged)
-    if base is not ring:
-        # The id becomes the number of the branch, and releases may plan different rings.
+    if base is not ring or full_racks(stays, min(base.n, len(stays))):
+        # An older release plans another ring here. It must not commit its own under this id, which
+        # would give up the racks, or begin this branch with a second ring.
         name = plan_id(after, staged)
     if not staged and (after.owners, after.moves) == (base.owners, ()):
         problem = "nothing is staged, and every partition is where it belongs"

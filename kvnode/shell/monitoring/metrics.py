@@ -18,6 +18,7 @@ from prometheus_client.registry import Collector
 from kvnode.config import keystate
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import majority
+from kvnode.protocol.shares import rack_limit
 from kvnode.shell.monitoring.monitor import Figures
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -64,6 +65,18 @@ def _without_quorum(sample: Figures) -> Value:
     return sum(n for each, n in owner_sets.items() if len({*each} - lost) < majority(len(each)))
 
 
+def _in_one_rack(sample: Figures) -> Value:
+    """Where there is one rack, or a partition has fewer than three copies, there is nothing to spread."""
+    racks = [member.rack for member in sample.ring.members]
+    owner_sets = Counter(sample.ring.owners) if len(set(racks)) > 1 else {}
+    return sum(
+        partitions
+        for owners, partitions in owner_sets.items()
+        if len(owners) >= 3
+        and max(Counter(racks[i] for i in owners).values()) > rack_limit(len(owners))
+    )
+
+
 def _hint_age(sample: Figures) -> Value:
     report = sample.report
     return max([0, *(report.wall_ms - h.oldest_ms for h in report.hints if h.count)]) / 1000
@@ -106,6 +119,8 @@ METRICS = (
     Declared("members", "Members by their state, as this node sees them.", _members, ("state",)),
     Declared("partitions_without_quorum", "Partitions most of whose owners are down for this node.",
              _without_quorum),
+    Declared("partitions_in_one_rack", "Partitions that the loss of one rack would cost their quorum.",
+             _in_one_rack),
     Declared("partitions_recovering", "Partitions in which this node counts for no quorum yet.",
              lambda s: max(s.report.recovering, s.report.voteless)),
     Declared("requests_total", "Requests that clients sent to this node.", lambda s: s.requests,

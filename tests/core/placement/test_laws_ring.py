@@ -23,7 +23,7 @@ from kvnode.core.placement.founding import (
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.names import valid_name
 from kvnode.protocol.ring import SLOTS, Member, Ring, hash_slot, majority, partition_of, shift_of
-from kvnode.protocol.shares import exact_shares
+from kvnode.protocol.shares import exact_shares, full_racks, racks_suffice
 from kvnode.protocol.types import NodeId
 from tests.harness.cases import many
 from tests.harness.core.hand import N1, N2, ring_of
@@ -204,7 +204,7 @@ def test_replicas_and_first_places_are_within_one_of_the_weighted_share(
 
 @given(memberships(), _q, _n)
 @LAWS
-def test_the_weighted_share_is_proportional_where_no_member_or_host_is_full(
+def test_the_weighted_share_is_proportional_where_no_member_host_or_rack_is_full(
     members: list[Member], q: int, n: int
 ) -> None:
     """Nobody's share is above q; below it, twice the weight is twice the share."""
@@ -218,6 +218,8 @@ def test_the_weighted_share_is_proportional_where_no_member_or_host_is_full(
         for m in members
         if apart and sum(s for o, s in zip(members, shares, strict=True) if o.host == m.host) == q
     }
+    racks = {m.host: m.rack for m in reversed(members)}
+    full |= {host for host, rack in racks.items() if rack in full_racks(members, copies)}
     free = [
         (m.weight, s) for m, s in zip(members, shares, strict=True) if s < q and m.host not in full
     ]
@@ -237,6 +239,19 @@ def test_racks_are_spread_as_far_as_balance_allows(members: list[Member], q: int
     total = Counter(racks[members[i].host] for places in owners for i in places)
     spread = sum(len({racks[members[i].host] for i in places}) for places in owners)
     assert spread == sum(min(places, q) for places in total.values())
+
+
+@given(memberships(), _q, st.integers(3, 5))
+@example(CROWDED, 16, 3)
+@LAWS
+def test_where_racks_are_enough_any_one_can_be_lost(members: list[Member], q: int, n: int) -> None:
+    """Racks go before balance: whatever the weights, each has a minority of every partition."""
+    copies = min(n, len(members))
+    racks = {m.host: m.rack for m in reversed(members)}
+    with_weight = {racks[m.host] for m in members if m.weight}
+    if copies >= 3 and (len(with_weight) >= copies or racks_suffice(members, copies)):
+        for places in assign(members, q, n):
+            assert 2 * max(Counter(racks[members[i].host] for i in places).values()) < copies
 
 
 def test_copies_of_two_racks_alternate_and_of_three_equal_ones_are_one_in_each() -> None:
