@@ -9,9 +9,11 @@ calls a cluster stopped that has a process.
 from __future__ import annotations
 
 import os
+import sys
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -134,8 +136,19 @@ class ConfigFile(msgspec.Struct):
         return self.contexts.get(self.context) or ContextSettings()
 
 
+UnknownKeys = dict[str | None, dict[str, Any]]
+"""The name of a context, or None for the top of the file -> its unknown keys, with their values."""
+MISSPELT = 0.75
+"""How similar to a known key an unknown one must be to count as a mistake. `comment` is no `connect`."""
+
+
 def read_config() -> ConfigFile:
     """Read config.toml; it is empty if there is no such file. Raises `Invalid`."""
+    return read_whole_config()[0]
+
+
+def read_whole_config() -> tuple[ConfigFile, UnknownKeys]:
+    """The same, and the keys that mean nothing to kvctl. It warns of each once, on stderr."""
     from kvnode.config.tomlfile import TomlError, convert, read_toml
 
     try:
@@ -143,13 +156,43 @@ def read_config() -> ConfigFile:
         table = read_toml(path)
         for key in sorted(table.keys() & set(ContextSettings.__struct_fields__)):
             raise Invalid(f"{path}: `{key}` belongs below a line [contexts.NAME]")
-        return convert(table, ConfigFile)
+        unknown: UnknownKeys = {None: _take_unknown(table, ConfigFile.__struct_fields__)}
+        contexts = table.get("contexts")
+        for name, context in contexts.items() if isinstance(contexts, dict) else ():
+            if isinstance(context, dict):
+                unknown[name] = _take_unknown(context, ContextSettings.__struct_fields__)
+        config = convert(table, ConfigFile)
     except (FileNotFoundError, NoHome):
-        return ConfigFile()
+        return ConfigFile(), {}
     except OSError as error:
         raise Invalid(f"cannot read {path}: {error.strerror}") from error
     except TomlError as error:
         raise Invalid(f"{path}: {error}") from error
+    for name, keys in unknown.items():
+        where = "" if name is None else f" of context {name!a:.80}"
+        for key in keys:
+            _warn_once(f"kvctl: warning: {path}: the unknown key {key!a:.80}{where} is ignored")
+    return config, unknown
+
+
+def _take_unknown(table: dict[str, Any], known: tuple[str, ...]) -> dict[str, Any]:
+    """Remove and return the keys that are not close to a known one. The others are mistakes."""
+    return {key: table.pop(key) for key in list(table) if not _is_close(key, known)}
+
+
+def _is_close(key: str, known: tuple[str, ...]) -> bool:
+    if key in known:
+        return True
+    from difflib import get_close_matches
+
+    word = key[:80].lower()
+    swapped = any(sorted(word) == sorted(name) for name in known)
+    return swapped or bool(get_close_matches(word, known, 1, MISSPELT))
+
+
+@cache
+def _warn_once(text: str) -> None:
+    print(text, file=sys.stderr)
 
 
 def _last_up() -> Endpoints:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import re
 from pathlib import Path
 
 import pytest
@@ -77,6 +78,9 @@ def test_a_wrong_key_is_named_with_the_nearest_right_one(
     ("text", "cause"),
     [
         ('context = "prod"\n[contexts.prod]\nconect = "127.0.0.1:1"', "`conect`"),
+        ('[contexts.prod]\nkye = "k"', "`kye`"),
+        ('[contexts.prod]\nTIMEOUT = "1s"', "`TIMEOUT`"),
+        ('[context_s.prod]\nconnect = "127.0.0.1:1"', "`context_s`"),
         ('connect = "127.0.0.1:1"', "`connect` belongs below"),
         ('context = "Prod"\n[contexts.prod]\nconnect = "127.0.0.1:1"', "'Prod'.*mean `prod`"),
         ('context = "p"\n[contexts.p]\nconnect = ["127.0.0.1:1"]', "connect: Expected `str`"),
@@ -90,6 +94,24 @@ def test_a_mistake_in_config_toml_never_leads_to_another_cluster(
     (tmp_path / "config.toml").write_text(text)
     with pytest.raises(Invalid, match=cause):
         resolve(None)
+
+
+def test_a_key_of_config_toml_that_is_like_no_known_one_is_a_warning_and_stays(kvctl) -> None:
+    """Programs keep notes there."""
+    kvctl.home.mkdir(exist_ok=True)
+    path = kvctl.home / "config.toml"
+    path.write_text(
+        'context = "p"\nowner = {name = "a\\nb", since = 2020-01-02T03:04:05Z, of = [1.5, true]}\n'
+        '[contexts.p]\nnote = "staging"\ncomment = 1\ntimeout = "7s"\n'
+    )
+    before = read_toml(path)
+
+    ran = kvctl("config", "view")
+
+    assert ran.code == 0 and b"7s" in ran.out
+    assert re.findall(r"unknown key '(\w+)'", ran.errors) == ["owner", "note", "comment"]
+    assert kvctl("config", "set", "timeout", "7s").code == 0
+    assert read_toml(path) == before
 
 
 def test_any_bytes_give_a_table_or_one_error(tmp_path: Path) -> None:

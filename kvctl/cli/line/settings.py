@@ -16,7 +16,7 @@ from pathlib import Path
 
 from msgspec import Struct, to_builtins
 
-from kvctl.client.endpoints import home, read_config
+from kvctl.client.endpoints import home, read_config, read_whole_config
 from kvctl.client.errors import Invalid
 
 KEYS = {"connect": None, "output": None, "timeout": "2s", "key": None}
@@ -63,13 +63,16 @@ def contexts() -> dict[str, dict[str, str]]:
 
 
 def save(current: str | None, all_contexts: dict[str, dict[str, str]]) -> None:
-    """Write config.toml in one step. Raises `Invalid`."""
+    """Write config.toml in one step. Unknown keys stay. Raises `Invalid`."""
+    unknown = read_whole_config()[1]
     lines = [] if current is None else [f"context = {_quoted(current)}"]
+    lines += _assignments(unknown.get(None, {}))
     for name, table in sorted(all_contexts.items()):
         lines += [
             "",
             f"[contexts.{_quoted(name)}]",
             *(f"{k} = {_quoted(v)}" for k, v in sorted(table.items())),
+            *_assignments(unknown.get(name, {})),
         ]
     path = config_path()
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -81,6 +84,25 @@ def save(current: str | None, all_contexts: dict[str, dict[str, str]]) -> None:
         error.filename = str(path)  # a full disk is no error of `open`, which would name the file
         draft.unlink(missing_ok=True)
         raise
+
+
+def _assignments(table: dict[str, object]) -> list[str]:
+    return [f"{_toml(key)} = {_toml(value)}" for key, value in table.items()]
+
+
+def _toml(value: object) -> str:
+    """Any value that was read from TOML, as TOML."""
+    import json
+
+    match value:
+        case dict():
+            return f"{{{', '.join(_assignments(value))}}}"
+        case list():
+            return f"[{', '.join(map(_toml, value))}]"
+        case str() | bool():
+            return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+        case _:
+            return str(value)  # a number, a date or a time
 
 
 def _quoted(text: str) -> str:
