@@ -5,13 +5,17 @@ The release's own code fills a cluster. One node is stopped, the others are kill
 
     sqlite.tar.xz, rocksdb.tar.xz   its KVCTL_HOME: four data directories, after a join, with hints
     export.jsonl, console.kvrec     an export and a recording of that cluster
+    backup.kvbackup, export.jsonl.gz, files.json    a backup and an `export --file` of another cluster,
+                                    and what that held
     frames.json                     what its client sent to one node, and what the node answered
     clients.txt                     the layout of those frames
     protocol.txt                    the layout of frames between members, which the next release keeps
     manifest.json                   its protocol and format, and what was written
 
-and `surface.txt` gains its public surface. Its clock is a year behind, so that the tests read old
-data from the first day on. This module uses only what every release has.
+and `surface.txt` gains its public surface, with the columns of its tables and the exit codes of its manual.
+If the release is recorded already, only those and the missing files are added. Its clock is a year
+behind, so that the tests read old data from the first day on.
+This module uses only what every release has.
 """
 
 from __future__ import annotations
@@ -200,6 +204,40 @@ def data(folder: Path, engine: str, *, doors: bool) -> dict[str, Any]:
     return told
 
 
+def files(folder: Path) -> None:
+    """Write a backup and a framed export of keys of each kind, in two databases."""
+    from kvctl import Client
+
+    told: dict[str, Any] = {"keys": {}, "other_keys": {}, "door_prefixes": []}
+    with cluster(3) as (_, port), Client(timeout=20) as kv:
+        fill(kv, "file:", told["keys"])
+        fill(kv.database(3), "three:", told["other_keys"])
+        through_doors(port, "file:", told)
+        kvctl(f"backup create {folder}/backup.kvbackup --timeout 20s")
+        kvctl(f"export --file {folder}/export.jsonl.gz --timeout 20s")
+    (folder / "files.json").write_text(json.dumps(told) + "\n")
+
+
+def tables(source: Path) -> Iterator[str]:
+    """The columns of every command, by the release's own test that runs them all."""
+    from tests.releases.surface import columns_fact
+
+    test = "tests/kvctl/cli/test_formats.py::test_a_command_prints_every_format"
+    if not (source / test.partition("::")[0]).exists():
+        return
+    with tempfile.TemporaryDirectory() as plugins:
+        shutil.copy(HERE / "columns.py", Path(plugins, "note_columns.py"))
+        noted = Path(plugins, "columns.tsv")
+        env = os.environ | {
+            "PYTHONPATH": f"{source}{os.pathsep}{plugins}",
+            "COLUMNS_FILE": str(noted),
+        }
+        env |= {"PYTHONDONTWRITEBYTECODE": "1", "HYPOTHESIS_STORAGE_DIRECTORY": plugins}
+        words = ["-m", "pytest", "-q", "-p", "note_columns", "-p", "no:cacheprovider", test]
+        subprocess.run([sys.executable, *words], cwd=source, env=env, check=True)
+        yield from (columns_fact(*line.split("\t", 1)) for line in noted.read_text().splitlines())
+
+
 def converse(address: str) -> None:
     """What a program does with the release's client."""
     from kvctl import Client, Conflict
@@ -253,13 +291,26 @@ def frames() -> dict[str, Any]:
     return {"wall_ms": began_ms, "sent": sent, "answered": answered}
 
 
-def record(folder: Path) -> None:
-    """Write all fixtures with the code that is imported."""
-    from tests.releases import layouts, surface
+def record(folder: Path, source: Path) -> None:
+    """Write the missing fixtures with the code that is imported, which is that of `source`."""
+    from tests.releases import surface
 
     facts = {*surface.python(), *surface.commands(), *surface.settings()}
+    facts.update(tables(source), surface.exit_codes(source))
+    recorded = (folder / "manifest.json").exists()
     with cluster(3):
-        facts.update(surface.fields(run))
+        facts.update(surface.other_tables(run), () if recorded else surface.fields(run))
+    if "command kvctl backup create" in facts and not (folder / "files.json").exists():
+        files(folder)
+    if not recorded:
+        directories(folder, facts)
+    surface.RECORD.write_text("".join(f"{fact}\n" for fact in sorted(facts | surface.recorded())))
+
+
+def directories(folder: Path, facts: set[str]) -> None:
+    """Write the data directories, the frames, their layouts and the manifest."""
+    from tests.releases import layouts
+
     engines = ("sqlite", "rocksdb") if "command kvctl up --engine" in facts else ("sqlite",)
     doors = "command kvnode run --redis" in facts
     told = layouts.numbers() | {
@@ -270,7 +321,6 @@ def record(folder: Path) -> None:
     if told["protocol"] > 1:  # no later release speaks protocol 1 with members
         layouts.write(folder / "protocol.txt", layouts.protocol())
     (folder / "manifest.json").write_text(json.dumps(told) + "\n")
-    surface.RECORD.write_text("".join(f"{fact}\n" for fact in sorted(facts | surface.recorded())))
 
 
 def main(name: str, source: str = ".") -> None:
@@ -278,7 +328,8 @@ def main(name: str, source: str = ".") -> None:
     from tools.live.procs import free_ports
 
     folder = HERE / "stored" / name
-    folder.mkdir(parents=True)  # what a release wrote is never replaced
+    new = not folder.exists()
+    folder.mkdir(parents=True, exist_ok=True)  # what a release wrote is never replaced
     with tempfile.TemporaryDirectory() as packages:
         for package in ("kvctl", "kvnode"):
             Path(packages, package).symlink_to(Path(source, package).resolve())
@@ -286,10 +337,12 @@ def main(name: str, source: str = ".") -> None:
         env = {key: value for key, value in os.environ.items() if not key.startswith("KVCTL_")}
         env["PYTHONPATH"] = os.pathsep.join((packages, str(HERE.parents[1])))
         env["FIRST_PORT"] = str(free_ports(4, in_a_row=True, beside=(1_000, 2_000))[0])
-        code = "import sys, tests.releases.record as r; r.record(r.Path(sys.argv[1]))"
+        code = "import sys, tests.releases.record as r; r.record(*map(r.Path, sys.argv[1:]))"
         command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", code, str(folder)]
+        command.append(str(Path(source).resolve()))
         if subprocess.run(command, cwd=packages, env=env, check=False).returncode:
-            shutil.rmtree(folder)
+            if new:
+                shutil.rmtree(folder)
             sys.exit(1)
 
 

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Callable, Iterator
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -212,6 +213,52 @@ def _paths(value: Any, at: str) -> Iterator[str]:
             yield from _paths(each, path)
 
 
+# ---- tables and exit codes ---------------------------------------------------------------------
+
+OTHER_TABLES = """
+    get t --siblings; scan --count; explain --partition 0; node ls --matrix; config view --origin
+    simulate --nodes 3 --minutes 1 --rate 1 --profile calm
+"""
+"""Command lines whose flags give them another table than the one in `tests/kvctl/cli/test_formats.py`."""
+
+
+def columns_fact(name: str, header: str) -> str:
+    """The fact that a table has this header, as it is printed into a pipe."""
+    return f"columns {name}: {' | '.join(header.split(chr(9)))}"
+
+
+def other_tables(run: Run) -> Iterator[str]:
+    """The columns of `OTHER_TABLES`, on a cluster of three nodes."""
+    run("put", "t", "1", "--timeout", "20s")
+    for line in filter(None, (line.strip() for line in re.split("[;\n]", OTHER_TABLES))):
+        code, out, _ = run(*line.split(), "-o", "tsv", "--header", "--timeout", "20s")
+        if code == 0:
+            yield columns_fact(line, out.decode().splitlines()[0])
+    run("delete", "t", "--timeout", "20s")
+
+
+def moved_columns(fact: str) -> list[str]:
+    """The recorded facts of a table that this one contradicts. New columns may follow the old ones."""
+    table = fact.partition(": ")[0] + ": "
+    return [
+        old
+        for old in recorded()
+        if old.startswith(table) and not f"{fact} |".startswith(f"{old} |")
+    ]
+
+
+def exit_codes(root: Path) -> Iterator[str]:
+    """The exit code of each line of kvctl in the examples of a checkout's manual."""
+    for page in (root / "README.md", *sorted(root.glob("docs/*.md"))):
+        for block in re.findall(r"(?ms)^```sh\n(.*?)^```$", page.read_text()):
+            for line in block.splitlines():
+                command, *comment = re.split(r"\s{2,}# ", line, maxsplit=1)
+                named = re.search(r"\bexit (\d+)", "".join(comment))
+                if command.startswith("kvctl "):
+                    yield f"exit {named[1] if named else 0}: {command}"
+
+
+@cache
 def recorded() -> set[str]:
     """The facts of all releases."""
     return set(RECORD.read_text().splitlines())

@@ -131,15 +131,20 @@ def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl:
                 raw = key.encode("latin-1")
                 kv.put(raw, b"new", mode=was["mode"], if_match=was["context"])
                 assert kv.get(raw, mode=was["mode"]).value == b"new"
+    assert_doors_show(ports[3], told)
+
+
+def assert_doors_show(port: int, told: dict[str, Any]) -> None:
+    """What was written through the doors is there, by the doors of the node at this port."""
     for prefix in told["door_prefixes"]:
-        with redis.Redis("127.0.0.1", ports[3] + REDIS_PORTS) as door:
+        with redis.Redis("127.0.0.1", port + REDIS_PORTS) as door:
             assert door.hgetall(prefix + "hash") == {b"f": b"1", b"g": b"2"}
             assert door.incr(prefix + "counter") == 42
             if told.get("collections"):
                 assert door.lrange(prefix + "list", 0, -1) == [b"b", b"a", b"b"]
                 assert door.smembers(prefix + "set") == {b"a", b"b"}
                 assert door.zmscore(prefix + "zset", ["a", "b"]) == [1.5, -2]
-        address = ("127.0.0.1", ports[3] + MEMCACHED_PORTS)
+        address = ("127.0.0.1", port + MEMCACHED_PORTS)
         with closing(pymemcache.Client(address, deserializer=lambda *got: got[1:])) as other:
             assert other.get(prefix + "flags") == (b"v", 42)
 
@@ -163,6 +168,35 @@ def test_the_export_of_a_release_imports(release: Path, kvctl: Kvctl, tmp_path: 
         assert_holds(kv, written(release)["keys"], expiry_ms=20_000)
 
 
+FILES = [
+    pytest.param(release / name, command, id=f"{release.name}-{name}")
+    for release in RELEASES
+    if (release / "files.json").exists()
+    for name, command in (
+        ("backup.kvbackup", "backup restore --yes"),
+        ("export.jsonl.gz", "import"),
+    )
+]
+
+
+@pytest.mark.parametrize(("path", "command"), FILES)
+def test_the_backup_and_the_export_file_of_a_release_come_back_whole(
+    path: Path, command: str, kvctl: Kvctl
+) -> None:
+    """With both databases, kinds and flags."""
+    told = json.loads(path.with_name("files.json").read_text())
+    kvctl.up(1, "-q", "16", "--fronts")
+    address = kvctl("status", "-o", "json").json["nodes"][0]["address"]
+
+    ran = kvctl(*command.split(), str(path), "--timeout", "20s")
+
+    assert ran.code == 0, ran.errors
+    with Client(address, timeout=20) as kv:
+        assert_holds(kv, told["keys"])
+        assert_holds(kv.database(3), told["other_keys"])
+    assert_doors_show(int(address.rpartition(":")[2]), told)
+
+
 @EACH_RELEASE
 def test_the_recording_of_a_release_replays(release: Path, kvctl: Kvctl, tmp_path: Path) -> None:
     """Its report has the figures that the release itself found."""
@@ -178,7 +212,7 @@ def test_the_recording_of_a_release_replays(release: Path, kvctl: Kvctl, tmp_pat
 AT_THAT_TIME = """
 import runpy, sys, time
 began = time.monotonic_ns()
-time.time_ns = lambda: {wall_ms} * 10**6 + (time.monotonic_ns() - began) // 10
+time.time_ns = lambda: {wall_ms} * 10**6 + (time.monotonic_ns() - began) // 1000
 sys.argv = sys.argv[3:]
 runpy.run_module("kvnode", run_name="__main__")
 """

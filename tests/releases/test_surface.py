@@ -10,6 +10,7 @@ from collections.abc import Iterable
 import pytest
 
 from tests.conftest import Kvctl
+from tests.harness.source import ROOT
 from tests.releases import surface
 
 CORRECTED = "(mode=) defaults to 'eventual'"
@@ -40,7 +41,32 @@ def test_every_setting_is_still_there() -> None:
     assert_kept(surface.settings(), "setting", "variable", "keys.toml")
 
 
+def test_the_examples_of_the_manual_keep_their_exit_codes() -> None:
+    """`make test-docs` runs them. One that shows a failure stays in the manual; others may go."""
+    today = set(surface.exit_codes(ROOT))
+    commands = {fact.partition(": ")[2] for fact in today}
+    gone = {
+        fact
+        for fact in surface.recorded()
+        if fact.startswith("exit 0: ") and fact.partition(": ")[2] not in commands
+    }
+    assert_kept(today | gone, "exit")
+
+
+def test_a_column_may_be_added_only_at_the_end() -> None:
+    """`tests/kvctl/cli/test_formats.py` holds the table of every command against the record."""
+    recorded = "columns version: KVCTL | PYTHON"
+    assert surface.moved_columns(f"{recorded} | NEW") == surface.moved_columns(recorded) == []
+    for columns in ("KVCTL | NEW | PYTHON", "KVCTL | PYTHONS", "KVCTL"):
+        assert surface.moved_columns(f"columns version: {columns}") == [recorded]
+
+
 def test_every_field_of_json_is_still_printed(kvctl: Kvctl) -> None:
-    """By the same command lines on real nodes, under the same schema."""
+    """By the same command lines on real nodes, under the same schema. So are the columns of the
+    tables that only a flag shows.
+    """
     kvctl.up(3, "-q", "16", "--fronts")
+    tables = list(surface.other_tables(kvctl))
+    assert len(tables) == surface.OTHER_TABLES.count(";") + 2
+    assert not [old for fact in tables for old in surface.moved_columns(fact)]
     assert_kept(surface.fields(kvctl), "json")

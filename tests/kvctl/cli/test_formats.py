@@ -22,6 +22,7 @@ from kvctl.cli.line.running import Ctl, Shared
 from kvctl.cli.line.tree import invoke, tree_of
 from kvctl.output import FORMATS, Stream, Table, View, write, write_stream
 from tests.conftest import Kvctl
+from tests.releases.surface import columns_fact, moved_columns
 
 STORY = Path(__file__).parents[2] / "harness" / "kvctl" / "story.kvrec"
 RUNS = {
@@ -222,6 +223,7 @@ def test_a_command_prints_every_format(command: str, runner: Runner) -> None:
     assert out["table"] and out["wide"]
 
     header, *rows = runner.again(line, "tsv", header=True)
+    assert not moved_columns(columns_fact(command, header)), "a release had these columns"
     assert bool(rows) == bool(out["tsv"]) == bool(objects)
     assert header not in rows + out["tsv"], "the columns are named once, and only when asked"
     assert all(row.count("\t") == header.count("\t") for row in rows)
