@@ -130,7 +130,7 @@ class GroupPlan:
                 case 4:
                     self.add(at_ms, Act.CONVERT, (a, b""))
                 case _:
-                    self._native(at_ms, b"SET", a, *rng.choice(((), (b"PX", b"20"))))
+                    self._native(at_ms, b"SET", a, *rng.choice(((), *[(b"PX", b"60")] * 2)))
         for act in (Act.FLUSH, Act.FILL):
             if not rng.randrange(8):
                 self._disturb(begins + rng.randrange(2 * RESTORE_AT_MS), act)

@@ -1,7 +1,7 @@
 """Transactions, and the mixed workload, at simulated nodes: a few short runs of each.
 
 kvctl simulate --clients transactions --profile hostile --reshape --seed 1..100     # more seeds
-kvctl simulate --clients mixed --profile hostile --seconds 15 --seed 1..100
+kvctl simulate --clients mixed --profile hostile --seed 1..100
 """
 
 from __future__ import annotations

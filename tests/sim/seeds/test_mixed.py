@@ -1,0 +1,59 @@
+"""The mixed workload lets every two features meet. `make test-mixed` runs a thousand seeds of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cli import run as kvctl
+from kvctl.scenarios.simulating import Wanted, run_all
+from kvnode.sim.judge.serial import unserializable
+from kvnode.sim.judge.transactions import Transaction
+from kvnode.sim.mixed.features import PAIRS
+
+SEEDS_MAX = 60
+
+
+def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None:
+    """About ten seeds are enough."""
+    wanted = Wanted(mode="strong", clients="mixed", seconds=4, rate=32, reshape=True)
+    missing = set(PAIRS)
+    for verdict in run_all(range(1, SEEDS_MAX + 1), wanted, 1):
+        assert verdict.passed, verdict.explain()
+        assert verdict.report.pairs.keys() <= set(PAIRS), "a pair has met that is said not to"
+        missing -= verdict.report.pairs.keys()
+        if not missing:
+            break
+
+    assert not missing
+
+
+def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:
+    assert kvctl("simulate --clients mixed --profile calm --seconds 1".split()) == 0
+
+    met, _, missing = capsys.readouterr().err.partition("Never met: ")
+    assert f"of {len(PAIRS)} pairs of features met on one key" in met
+    assert "move+skew" in missing and "move+skew" not in met
+
+
+@pytest.mark.parametrize(
+    ("invoked", "values", "fits"),
+    [
+        (200, [b"1", b"1"], True),
+        (200, [None, None], True),
+        (200, [b"1", None], False),
+        (50, [None, None], False),
+    ],
+)
+def test_the_checker_wants_one_time_and_no_early_expiry(invoked, values, fits) -> None:
+    """Both keys may expire from 100 on."""
+    sets = tuple((b"SET", key, b"1", b"PXAT", b"100") for key in (b"a", b"b"))
+    write = Transaction(client="w", commands=sets, told=[b"OK"] * 2, invoked=0, ended=10)
+    read = Transaction(
+        client="r",
+        commands=((b"MGET", b"a", b"b"),),
+        told=[values],
+        invoked=invoked,
+        ended=invoked + 9,
+    )
+
+    assert (unserializable([write, read]) is None) == fits
