@@ -28,7 +28,7 @@ def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None
 
 
 def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:
-    assert kvctl("simulate --clients mixed --profile calm --seconds 1".split()) == 0
+    assert kvctl(["simulate", "--clients", "mixed", "--profile", "calm", "--seconds", "1"]) == 0
 
     met, _, missing = capsys.readouterr().err.partition("Never met: ")
     assert f"of {len(PAIRS)} pairs of features met on one key" in met
