@@ -223,7 +223,7 @@ class Runner:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
             start_new_session=True,
-            env=os.environ | {"NO_COLOR": "1", "COLUMNS": ""},  # a dialog is not that wide
+            env=os.environ | {"NO_COLOR": "1", "COLUMNS": "75"},  # a dialog of 80 columns
         )
         self._running.add(process)
         try:

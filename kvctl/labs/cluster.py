@@ -74,7 +74,7 @@ def started(lab: Lab) -> Iterator[LabCluster]:
     """Start the cluster of a lab, and remove it after the `with` block. Raises `KvError`."""
     with ExitStack() as stack:
         sandbox = Sandbox(Path(tempfile.mkdtemp(prefix="kvctl-lab-")))
-        sandbox.env.pop("COLUMNS", None)  # a browser sets it, and a dialog is not that wide
+        sandbox.env["COLUMNS"] = "75"  # so that sentences fit a dialog of 80 columns
         stack.enter_context(sandbox.guarded())
         ports = stack.enter_context(Reservation(lab.nodes + SPARE_PORTS, in_a_row=True)).ports
         settings = sandbox.home / "settings.toml"

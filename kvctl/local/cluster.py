@@ -454,7 +454,7 @@ class Cluster:
             try:
                 with self.client([self.node(name).address]) as client:
                     # On a busy machine half a second may never be enough for all reports.
-                    told = _status_by(client, name, 0.5 + (time.monotonic() - began) / 10)
+                    told = _status_by(client, name, wanted, 0.5 + (time.monotonic() - began) / 10)
             except KvError as error:
                 # An empty founder can do no more while the nodes that it waits for are stopped.
                 if "a founder that waits" in error.message and len(wanted) < len(self.spec.nodes):
@@ -475,15 +475,15 @@ class Cluster:
                 )
 
 
-def _status_by(client: Client, name: str, wait_s: float) -> ClusterReport:
-    """The status of the cluster. Any node gives it; if that one does not reach this member, the
-    member is asked itself. Raises `KvError`.
+def _status_by(client: Client, name: str, wanted: set[str], wait_s: float) -> ClusterReport:
+    """The status of the cluster. Any node gives it; if that one does not reach all `wanted`
+    members, as in a split, the member `name` is asked itself. Raises `KvError`.
     """
     from kvnode.protocol.requests import ClusterReport, Status
 
     status = client.admin.status(wait_s)
     pairs = zip(status.ring.members, status.reports, strict=True)
-    if all(report is not None for member, report in pairs if member.id == name):
+    if status.asked == name or all(report for member, report in pairs if member.id in wanted):
         return status
     own = client.admin.ask_each(
         lambda rid, _: Status(rid, round(wait_s * 1000)), [name], 2 * wait_s

@@ -15,7 +15,7 @@ from kvnode.protocol.types import AUTHOR_BIT, Version
 
 Dot: TypeAlias = tuple[int, int]
 """An actor and a time."""
-LEGEND = "a:1 names a write: a is its node, which may have several letters; 1 is its counter"
+LEGEND = "a:1 names a write: node a, counter 1. A node may have several letters"
 
 
 class DotNames:

@@ -123,7 +123,8 @@ def cost_text(trace: ExchangeTrace, keys: int) -> str:
     if trace.keys_repaired > 1 and 2 * trace.keys_repaired >= keys:
         return f"Most keys differed, so next to nothing could be skipped: {done}"
     hashes_compared = counted(trace.nodes_compared, "hash", "hashes")
-    return f"{hashes_compared} compared for about {counted(keys, 'key')}: {done}"
+    few = ", too few to gain by a tree" * (trace.keys_repaired == 1 and keys < trace.nodes_compared)
+    return f"{hashes_compared} compared for about {counted(keys, 'key')}{few}: {done}"
 
 
 def step_text(trace: ExchangeTrace, path: TreePath, step: int) -> str:

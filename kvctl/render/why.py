@@ -160,7 +160,11 @@ def why_view(key: bytes, sides: Sequence[Explained], wall_ms: int, width: int = 
     paragraphs = ["\n".join(reason_lines(reason, width)) for reason in found]
     if history.versions:
         vectors = any(reason.topic == VECTORS for reason in found)
-        paragraphs.append("\n".join((LEGEND, *wrap(SHORT * vectors, max(20, width)))))
+        paragraphs.append(
+            "\n".join(
+                line for text in (LEGEND, SHORT * vectors) for line in wrap(text, max(20, width))
+            )
+        )
     return View(
         command="why",
         data={**key_fields(key), "reasons": lines, "versions": versions},

@@ -362,3 +362,14 @@ def test_the_bar_measures_the_repair_against_its_peak() -> None:
     reports = (None, report(N2, peers=(), needs_repair=7), view.sample.reports[2])
     view = advance(view, replace(view.sample, reports=reports), None)
     assert "7 exchanges to go, waits for n1" in text([progress_line(view, 120)])
+
+
+@pytest.mark.parametrize("lost", [range(0, 256, 4), range(3), range(256)])
+def test_the_red_share_of_the_ring_is_the_share_without_a_quorum(lost: range) -> None:
+    """It is the one mark at full strength. Three partitions of 256 still get an arc."""
+    view = view_of(CALM)
+    live = tuple(1 if partition in lost else 3 for partition in range(256))
+    scene = scene_of(replace(view, quorums=replace(view.quorums, live=live)))
+    tones = arc_tones(ring_lines(scene, BIG), 32)
+    assert sum(tone == "red" for tone in tones) == max(1, len(lost) // 8)
+    assert not any(tone.endswith("/100") for tone in tones)

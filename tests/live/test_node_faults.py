@@ -367,6 +367,14 @@ def test_an_order_that_a_paused_node_reads_too_late_is_not_obeyed(
     assert faults(client).faults[N3] == ()
 
 
+def test_a_node_is_started_while_the_network_is_split(kvctl: Kvctl) -> None:
+    """kvctl waits neither for nodes that are cut off from it, nor for others to see all."""
+    kvctl.up(3, "-q", "16")
+    for line in ("partition n1 n2 --for 10m --yes", "restart n3 --yes", "restart n2 --yes"):
+        ran = kvctl("fault", *line.split())
+        assert ran.code == 0, ran.errors
+
+
 def test_jitter_goes_with_delay_alone(cluster: Cluster) -> None:
     """A usage error that says so."""
     for kind in ("drop", "duplicate", "reorder", "corrupt"):

@@ -48,8 +48,6 @@ PAST_COLUMNS = (
     Column("LASTED", right=True),
     Column("", flex=True, rank=3),
 )
-TALL = 30
-"""The height from which there is room for explanations."""
 KINDS = fault_kinds((), {})
 CAN_INJECT = "What n can inject"
 FRAMES = 4
@@ -111,17 +109,12 @@ class Faults(Page):
         fault = self._selected()
         pane = self.query_one("#kinds", Text)
         pane.border_title = CAN_INJECT if fault is None else f"Fault {clean(fault.id)}"
-        tall = self.size.height >= TALL
         facts: list[Line] = []
         if fault is not None:
             facts = fault_lines(fault, self.board.view, self.size.width - FRAMES)
         kinds: list[Line] = [((f"{n:<12}", "accent"), k.about) for n, k in KINDS.items()]
-        if tall:
-            pane.show([*facts, (), ((CAN_INJECT, "head"),), *kinds] if facts else kinds)
-        else:
-            pane.show(facts)
-        pane.display = tall or (bool(facts) and not self.has_class("-low"))
-        pane.styles.height = "1fr" if tall else len(facts) + 2
+        pane.show([*facts, (), ((CAN_INJECT, "head"),), *kinds] if facts else kinds)
+        pane.display = not self.has_class("-low")
 
     def _selected(self) -> Listed | None:
         """The active fault under the cursor."""
@@ -135,10 +128,9 @@ class Faults(Page):
     def _share_out(self, active: int, past: int) -> None:
         """Give each table the lines it needs, and the rest to the explanations."""
         most = max(4, (self.size.height - FRAMES) // 3)
-        tall = self.size.height >= TALL
         low = self.has_class("-low")
         self.query_one("#faults").styles.height = "1fr" if low else min(active + 3, most)
-        self.query_one("#over").styles.height = min(past + 3, most) if tall else "1fr"
+        self.query_one("#over").styles.height = min(past + 3, most)
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
         """Show all details of an active fault."""

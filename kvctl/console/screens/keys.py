@@ -89,7 +89,7 @@ class Keys(Page):
             yield KeyTable(
                 COLUMNS,
                 id="keys",
-                empty="No keys. Press / to search by prefix, or n to write a key.",
+                empty="No keys to show. Press / to search by prefix, or n to write a key.",
                 opens="key",
             )
             yield Pane(id="value")

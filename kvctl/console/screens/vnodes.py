@@ -43,7 +43,8 @@ class VirtualNodes(Page):
         """Show the schemes on the members of this view."""
         drawing = self.query_one("#schemes", Text)
         title = f"Virtual nodes: the same {KEYS:,} keys, placed in four ways"
-        drawing.entitle(title, "outer band: a key's node   inner band: where a join moves it")
+        bands = "outer band: a key's node   inner band: where a join moves it"
+        drawing.entitle(title, bands * (drawing.size.height >= HEAD + FIGURES + RADIUS_MIN + 3))
         if view.ring is None or not compared(view.ring):
             drawing.show([(("there is no ring that a node could join", "dim"),)])
         else:
@@ -61,7 +62,8 @@ def scheme_lines(ring: Ring, width: int, height: int) -> list[Line]:
     schemes = list(compared(ring).values())
     canvas, each = Canvas(width, height), width // len(schemes)
     spare = height - HEAD - FIGURES
-    bars = min(len(schemes[0].nodes) - 1, BARS_MAX, max(0, spare))
+    bars = min(len(schemes[0].nodes) - 1, BARS_MAX)
+    bars *= bars <= spare  # some of them would hide the fullest node
     radius = min(spare - bars, each // 2 - 1)
     radius *= radius >= RADIUS_MIN
     gap = max(0, min(1, (spare - bars - radius) // 3))

@@ -89,7 +89,7 @@ def _tones(
 ) -> list[str]:
     """The tone of each copy of a partition. Where nodes have no colours, givers and takers have."""
     nodes = [member.id for member in ring.members]
-    coloured = style.colour and len(nodes) <= len(COLOURS)
+    coloured = (style.colour or not ring.moves) and len(nodes) <= len(COLOURS)
     colours: Mapping[str, str] = cells.colours(nodes)
     tones = []
     for before, after in places:

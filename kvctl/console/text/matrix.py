@@ -2,7 +2,7 @@
 functions.
 
 Promises: a cell shows what the observer itself reported, or `?`; up to `WORDS_MAX` nodes the cells
-are words, beyond that letters. Never: makes a line that is not on the screen.
+are words, beyond that single marks under a ruler. Never: makes a line that is not on the screen.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from itertools import groupby
 
 from kvctl.console.model.view import ClusterView, NodeRow
-from kvctl.console.text.cells import letter
 from kvctl.console.widgets.pane import LazyLines
 from kvctl.console.widgets.tones import Cell, Line
 from kvctl.output import show
@@ -19,8 +18,10 @@ from kvctl.output import show
 WORDS_MAX = 10
 WORD = 9
 """The width of a cell such as `suspect`, with the gap after it."""
-LETTERS = {"up": "·", "suspect": "S", "down": "D"}
-LETTER_TONES = {"·": "good", "S": "warn", "D": "bad"}
+MARKS = {"up": "·", "suspect": "▒", "down": "█"}
+MARK_TONES = {"·": "good", "▒": "warn", "█": "red"}
+PLACE, RULER = 4, 5
+"""The width of a node's number before its row, and how many columns lie between two numbers above."""
 TONES = {"up": "good", "suspect": "warn", "down": "bad"}
 NAME_MIN, NAME_MAX = 8, 20
 
@@ -37,13 +38,13 @@ def legend(view: ClusterView) -> str:
         return "  ".join(f"side {i}: {show(','.join(side.nodes))}" for i, side in sides)
     if in_words(view):
         return "state and phi, the suspicion level"
-    return "· up  S suspect  D down  ? unknown"
+    return "· up  ▒ suspect  █ down  ? unknown"
 
 
 def width_of(view: ClusterView) -> int:
     """Return the width of the matrix."""
     count = len(view.rows)
-    return _name(view) + 2 + (count * WORD if in_words(view) else 2 + count)
+    return _name(view) + 2 + (count * WORD if in_words(view) else PLACE + count)
 
 
 def matrix(view: ClusterView) -> LazyLines:
@@ -61,16 +62,17 @@ def _head(view: ClusterView) -> Line:
     name = f"{'OBSERVER':<{_name(view)}}  "
     if in_words(view):
         return ((name, "head"), *((f"{show(r.id)[: WORD - 2]:<{WORD}}", "head") for r in view.rows))
-    return ((f"{name}  {''.join(letter(i) for i in range(len(view.rows)))}", "head"),)
+    ruler = "".join(f"{at:>{RULER}}" for at in range(RULER, len(view.rows) + 1, RULER))
+    return ((name + " " * PLACE + ruler, "head"),)
 
 
 def _line(view: ClusterView, row: NodeRow, at: int) -> Line:
     size = _name(view)
-    mark = "" if in_words(view) else f"{letter(at)} "
+    mark = "" if in_words(view) else f"{at + 1:>{PLACE - 1}} "
     label = (f"{show(row.id)[:size]:<{size}}  {mark}", "plain" if row.fresh else "dim")
     if not row.fresh or row.report is None:
         return (label, ("? no report", "dim"))
-    return (label, *(_words(view, row) if in_words(view) else _letters(view, row)))
+    return (label, *(_words(view, row) if in_words(view) else _marks(view, row)))
 
 
 def _words(view: ClusterView, row: NodeRow) -> Iterator[Cell]:
@@ -87,11 +89,11 @@ def _words(view: ClusterView, row: NodeRow) -> Iterator[Cell]:
             yield (f"{text:<{WORD}.{WORD - 1}}", TONES.get(peer.state, "dim"))
 
 
-def _letters(view: ClusterView, row: NodeRow) -> Iterator[Cell]:
-    """Yield the letters of all nodes, with neighbours of one tone in one cell."""
+def _marks(view: ClusterView, row: NodeRow) -> Iterator[Cell]:
+    """Yield the marks of all nodes, with neighbours of one tone in one cell."""
     assert row.report is not None
-    marks: dict[str, str] = {p.node: LETTERS.get(p.state, "?") for p in row.report.peers}
+    marks: dict[str, str] = {p.node: MARKS.get(p.state, "?") for p in row.report.peers}
     marks[row.id] = "-"
     line = "".join(marks.get(other.id, "?") for other in view.rows)
     for mark, alike in groupby(line):
-        yield ("".join(alike), LETTER_TONES.get(mark, "dim"))
+        yield ("".join(alike), MARK_TONES.get(mark, "dim"))

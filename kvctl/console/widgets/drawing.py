@@ -63,7 +63,7 @@ class RingDrawing(Text):
             self._style = style
             self.show(ring_lines(scene, style))
             title = title_of(scene)
-            title = title if len(title) < style.width else title.removeprefix("Ring · ")
+            title = title if len(title) < style.width else title.rpartition(" · ")[2]
             self.entitle(title, scale_text(scene, style))
         if moving:
             self._paint_soon()

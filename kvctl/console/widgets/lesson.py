@@ -28,11 +28,13 @@ from kvctl.labs.lesson import PASS, QUIT, SKIP, Interrupted, LessonState, Note
 BESIDE_FROM, COLUMNS, ROWS = 116, 43, 12
 """From this width on the pane stands beside the page, so many columns wide; below it, so many rows high."""
 PAGE_ROWS_MIN, FOLDED_ROWS = 10, 3
+FEWER_ROWS = 8
+"""So many it has below the virtual nodes, which need a bar for each node."""
 RING_COLUMNS = 40
 """The ring needs rows more than columns: it stays beside the pane while each has so many."""
 OUTPUT_LINES = 4
 """How much of a command's output stands in the pane."""
-UNBROKEN = re.compile(r"\d (%|s\b)|R \+ W( > N)?")
+UNBROKEN = re.compile(r"\d (%|s\b)|R \+ W( > N)?|\[\w, \d+\]")
 WIDE_GAP = re.compile(r"^(\S+(?: \S+)*) {16,}(\S+(?: \S+)*)$")
 """A row of two columns that are far apart."""
 TONES = {
@@ -105,7 +107,8 @@ class ConsoleLearner:
             return Size(max(COLUMNS, terminal.width // 3), 0)
         if page == "ring" and terminal.width >= 2 * RING_COLUMNS:
             return Size(RING_COLUMNS, 0)
-        return Size(0, max(FOLDED_ROWS, min(ROWS, terminal.height - PAGE_ROWS_MIN)))
+        rows = FEWER_ROWS if page == "vnodes" else ROWS
+        return Size(0, max(FOLDED_ROWS, min(rows, terminal.height - PAGE_ROWS_MIN)))
 
 
 class LessonPane(Pane):
