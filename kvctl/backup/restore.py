@@ -55,8 +55,14 @@ class RestorePlan(NamedTuple):
     """Keys that have expired by then are left out."""
 
 
-def plan_restore(members: MemberAccess, manifest: Manifest) -> RestorePlan:
-    """Look at the cluster, and change nothing. Raises `KvError` if it cannot take this backup."""
+def plan_restore(
+    members: MemberAccess, manifest: Manifest, *, dry_run: bool = False
+) -> RestorePlan:
+    """Look at the cluster. Raises `KvError` if it cannot take this backup.
+
+    This changes nothing, but that a cluster with keys serves again if a restore was interrupted before
+    its first block: otherwise nobody could delete those keys. Not so in a dry run.
+    """
     deadline = members.now() + config.RESTORE_WAIT_S
     while True:
         report = members.look()
@@ -66,7 +72,10 @@ def plan_restore(members: MemberAccess, manifest: Manifest) -> RestorePlan:
             text = f"a restore needs every member, and {', '.join(down)} did not answer"
             raise Unavailable(text, "kvctl status")
         states = _ask_all(members, ring, RestoreState, lambda rid, _: AskRestore(rid))
-        progress = _resumed(states, manifest, ring) or _fresh(members, states, manifest, ring)
+        progress = _resumed(states, manifest, ring)
+        if progress is None and not dry_run and any(state.keys for state in states.values()):
+            _abandon(members, states)
+        progress = progress or _fresh(members, states, manifest, ring)
         _check_size(states, manifest)
         waiting = {node: state.waiting for node, state in states.items() if state.waiting}
         if not waiting:
@@ -97,6 +106,15 @@ def _resumed(
     known = len(same) == len(states) and all(each.epoch == ring.epoch for each in same)
     blocks = min(each.blocks for each in same) if known else 0
     return replace(found, epoch=ring.epoch, blocks=blocks, loading=True)
+
+
+def _abandon(members: MemberAccess, states: dict[NodeId, RestoreState]) -> None:
+    """End the restores that have begun and have stored nothing."""
+    begun = {
+        n: s.progress.stamp for n, s in states.items() if s.progress and not s.progress.finished
+    }
+    if begun:
+        members.ask(lambda rid, node: EndRestore(rid, begun[node]), begun, config.BACKUP_STEP_S)
 
 
 def _fresh(

@@ -117,6 +117,26 @@ def test_a_key_that_is_written_at_the_last_moment_stops_it_and_the_cluster_serve
     assert values_of(back_up(world)) == {"mine": ["1"]}
 
 
+def test_a_cluster_with_a_key_serves_again_after_a_restore_that_had_only_begun() -> None:
+    """kvctl is ended before it can call the restore off. The key can be deleted after the next try."""
+    world = world_of(5)
+
+    def write_and_die(requests) -> None:
+        if isinstance(requests["n1"], BeginRestore):
+            ask(world, "n1", "SET mine 1")
+        elif isinstance(requests["n1"], EndRestore):
+            interrupt()
+
+    with pytest.raises(Interrupted):
+        load(SimMembers(world, write_and_die), ENTRIES)
+    assert not world.well
+
+    with pytest.raises(Refused, match="is not empty"):
+        load(world, ENTRIES)
+
+    assert world.well
+
+
 def test_keys_that_transactions_have_locked_are_restored_too() -> None:
     """An application looks for its keys in the empty cluster, until it is refused."""
     world = world_of(3)

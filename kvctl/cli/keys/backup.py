@@ -112,7 +112,7 @@ def restore(
     bytes_per_s, started = byte_rate(rate), time.monotonic()
     with open_backup(path) as reader:
         manifest, members = reader.manifest, LiveMembers(ctl.client())
-        plan = restoring.plan_restore(members, manifest)
+        plan = restoring.plan_restore(members, manifest, dry_run=dry_run)
         expired = _check(reader, lambda entry: has_expired(entry, plan.wall_ms))
         into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
         if plan.progress.loading:

@@ -5,7 +5,7 @@ keep. No write or delete of another client is undone. Never: sends anything: a c
 simulator, sends each request that `steps` yields.
 
     1 read the register, then the versions from all owners
-    2 mark the version that is to be copied, at all owners
+    2 mark the version that is to be copied, at all owners, and see that the key was not deleted meanwhile
     3 write the register, if it is still as it was read
     4 delete the versions that were read, and the mark, at all owners; then begin again
 
@@ -67,30 +67,37 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
         if versions.found:
             new, result = choose(versions, register, None if done else keep)
             if new is not None:
-                mark, written = yield from _copy(register, new)
-                seen, copy = seen | mark, (new, written)
+                marking = partial(write_mark, register=register, value=new)
+                mark = _past_of(requests.written_of((yield marking)))
+                if not requests.item_of((yield partial(read_versions, key=key))).found:
+                    continue
+                copy = new, (yield from _copy(register, new, mark))
+                seen |= mark
         elif not missed_deletes(versions.record, register.record):
             return done or Converted(key, register.value, (), changed=False)
         else:
             result = yield from _settle_delete(versions, register, None if done else keep, copy)
             done = done and result._replace(dropped=done.dropped)
-        requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
+        yield from _delete(key, seen)
         done = done or result
 
 
-def _copy(register: Item, new: Sibling) -> Generator[Request, Call, tuple[Past, Past]]:
-    """Steps 2 and 3. Ends with the causal histories that cover the mark, and the copy."""
+def _delete(key: bytes, seen: Past) -> Generator[Request, Call, None]:
+    """Step 4."""
+    requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
+
+
+def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, Past]:
+    """Step 3. mark: the causal history that covers the mark. Ends with that of the copy."""
     key = register.key
-    marked = requests.written_of((yield partial(write_mark, register=register, value=new)))
-    mark = _past_of(marked)
     try:
         written = requests.written_of((yield partial(write_register, register=register, value=new)))
     except Conflict as error:
         if _is_strong(register, new) and error.applied == "no":
             # The next run would take the write that came between for one over the copy.
-            requests.written_of((yield partial(delete_versions, key=key, seen=mark)))
+            yield from _delete(key, mark)
         raise
-    return mark, _past_of(written)
+    return _past_of(written)
 
 
 def _settle_delete(

@@ -10,7 +10,7 @@ others alone. What is planned from `second_act` on belongs to the restore (`run.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from itertools import count
 from random import Random
@@ -65,7 +65,11 @@ def database_of(group: bytes) -> int:
 class GroupPlan:
     """The plan of one group."""
 
-    def __init__(self, rng: Random, number: int, ring: Ring, *, calm: bool) -> None:
+    def __init__(
+        self, rng: Random, number: int, ring: Ring, skews: Mapping[str, int], *, calm: bool
+    ) -> None:
+        """skews: node -> how far its clock is off."""
+        self._skews = skews
         self._rng = rng
         self._ring = ring
         self._calm = calm
@@ -109,6 +113,8 @@ class GroupPlan:
                 self._disturb(begins + rng.randrange(takes_ms), act)
         if not self._calm and not rng.randrange(16):
             self._minority(begins + 500)
+        elif request == self._strong_request:
+            self._claim(begins)
 
     def second_act(self, begins: int, *, creates: bool) -> None:
         """Plan clients that come while the group is restored, and afterwards.
@@ -188,7 +194,7 @@ class GroupPlan:
                 self.add(at_ms, Act.PACKET, (b"MGET", *keys))
             case 4 | 5:
                 keep = rng.choice((b"", b"eventual", b"eventual", b"strong"))
-                self.add(at_ms, Act.CONVERT, (key, keep), count=rng.choice((0, 0, 0, 3, 4, 5)))
+                self.add(at_ms, Act.CONVERT, (key, keep), count=rng.choice((0, 0, 0, 4, 5, 6)))
             case 6 | 7 if self._deletes:
                 self._native(at_ms, b"DEL", key)
             case 8 if self._deletes:
@@ -223,18 +229,31 @@ class GroupPlan:
             at_ms += rng.randint(20, 40)
             self.add(at_ms, Act.PACKET, rng.choice(((b"GET", a), (b"MGET", a, b))))
 
+    def _claim(self, begins: int) -> None:
+        """A key is renamed just as it expires at its fastest owner, and then read at its first one.
+        That is slow, if possible: it would end the value by itself.
+        """
+        rng, skew, ends = self._rng, self._skews.__getitem__, begins + 550
+        a, b, _ = sorted(self._keys, key=lambda key: skew(self._owners(key)[0]))
+        first, fast = self._owners(a)[0], max(self._owners(a), key=skew)
+        expiry = b"PXAT", b"%d" % (WALL + ends)
+        self.add(ends - 130, Act.PACKET, (b"SET", a, next(self._items), *expiry))
+        at_ms = ends - skew(fast) - rng.randint(6, 16)
+        self.add(at_ms, Act.PACKET, (b"RENAME", a, b), client=fast)
+        self.add(at_ms + rng.randint(28, 40), Act.PACKET, (b"GET", a), client=first)
+
     def _race(self, begins: int) -> None:
         """A key is deleted or written while it is converted."""
         rng, key = self._rng, self._keys[0]
         self._native(begins, b"SET", key, mode="eventual")
         self.add(begins + 40, Act.CONVERT, (key, b""))
-        self._native(begins + 40 + rng.randrange(25), rng.choice((b"DEL", b"DEL", b"SET")), key)
+        self._native(begins + 40 + rng.randrange(35), rng.choice((b"DEL", b"DEL", b"SET")), key)
 
     def _rerun(self, begins: int) -> None:
         """A conversion is interrupted, the key is written, and the conversion runs again."""
         key = self._keys[0]
         self._native(begins, b"SET", key, mode="eventual")
-        self.add(begins + 40, Act.CONVERT, (key, b"eventual"), count=self._rng.choice((3, 4, 4)))
+        self.add(begins + 40, Act.CONVERT, (key, b"eventual"), count=self._rng.choice((4, 5, 5)))
         self.add(begins + 150, Act.PACKET, (b"APPEND", key, next(self._items)))
         self.add(begins + 220, Act.CONVERT, (key, b"eventual"))
 
@@ -270,7 +289,9 @@ def plan_mixed(
 ) -> tuple[tuple[PlannedOp, ...], list[PlannedFault]]:
     """The operations of a run, ordered by time, and the faults that belong to them."""
     starts = range(0, lasts_ms, max(1, BURST * 1000 // load.rate))
-    groups = [GroupPlan(rng, number, ring, calm=calm) for number in range(len(starts))]
+    amounts = (-SKEW_MS, 0, SKEW_MS) if not calm and rng.randrange(3) else (0,)
+    skews: dict[str, int] = {member.id: rng.choice(amounts) for member in ring.members}
+    groups = [GroupPlan(rng, number, ring, skews, calm=calm) for number in range(len(starts))]
     for group, begins in zip(groups, starts, strict=True):
         group.first_act(begins)
     second, creates = second_act(lasts_ms), not rng.randrange(3)
@@ -278,12 +299,11 @@ def plan_mixed(
         group.second_act(second, creates=creates)
     groups[0].add(second + RESTORE_AT_MS, Act.RESTORE, count=rng.choice((0, 0, rng.randint(2, 8))))
     faults = [fault for group in groups for fault in group.faults]
-    if not calm and rng.randrange(3):
-        faults += [
-            PlannedFault(at_ms=at_ms, lasts_ms=ms, kind="skew", nodes=(member.id,), amount=amount)
-            for member in ring.members
-            if (amount := rng.choice((-SKEW_MS, 0, SKEW_MS)))
-            for at_ms, ms in ((0, second), (second, 2 * RESTORED_FROM_MS))
-        ]
+    faults += [
+        PlannedFault(at_ms=at_ms, lasts_ms=ms, kind="skew", nodes=(node,), amount=amount)
+        for node, amount in skews.items()
+        for at_ms, ms in ((0, second), (second, 2 * RESTORED_FROM_MS))
+        if amount
+    ]
     ops = sorted((op for group in groups for op in group.ops), key=lambda op: op.at_ms)
     return tuple(replace(op, number=number) for number, op in enumerate(ops)), faults

@@ -364,4 +364,6 @@ def _undoes(run: ConversionRun, delete: Written) -> bool:
     """Whether a conversion has kept a version although it has seen this delete of it."""
     seen = any((v.actor, v.time) == (delete.actor, delete.time) for v in _versions_read(run))
     deleted = [v.value for v in _copies(run) if delete.past.get(v.actor, 0) >= v.time]
-    return seen and run.kept is not None and run.kept[0] in deleted
+    registers = [c for c in run.calls if isinstance(c.result, Got) and c.result.register]
+    still_there = bool(registers) and any(value in deleted for value in registers[-1].values)
+    return seen and still_there and run.kept is not None and run.kept[0] in deleted
