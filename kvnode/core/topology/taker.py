@@ -555,7 +555,10 @@ class Taker:
             return (
                 f"this disk is new or lost data: it waits {self.wait_ms // 1000} s for late writes"
             )
-        return next((t.waiting for t in self._taken.values() if t.waiting and not t.ready), "")
+        # One that is overdue only waits for its turn: what held it up once may be long over.
+        lately = self._local.now - config.TRANSFER_RETRY_MS
+        tried = (t for t in self._taken.values() if not t.ready and t.due >= lately)
+        return next((t.waiting for t in tried if t.waiting), "")
 
     @property
     def timed(self) -> bool:

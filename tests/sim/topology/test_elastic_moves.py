@@ -131,7 +131,14 @@ def test_a_copy_begins_only_under_the_fence() -> None:
     assert world.node("n4").node.ring.epoch == 2
     assert not world.node("n4").disk.keys
     assert "not on epoch 2 yet" in world.node("n4").node.shaping.view().waiting
+    assert isinstance(world.ask("n4", ThrottleMoves(rid(), 500)), Done)
     world.heal()
+    shaping = world.node("n4").node.shaping
+    partitions = shaping.view().partitions_left
+    world.run_until(lambda: shaping.view().partitions_left < partitions)
+    world.run(2 * config.TRANSFER_RETRY_MS)
+    assert shaping.view().partitions_left > config.TRANSFERS_ACTIVE_MAX
+    assert not shaping.view().waiting, "those that only wait for their turn are not held up"
     until_shaped(world)
     read_back(world, "n4")
 
