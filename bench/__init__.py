@@ -5,6 +5,8 @@
     pipelines.py `make bench-pipelines`: long pipelines in order, and one hot counter
     apps.py      `make bench-apps`: locks and rate limiters that are scripts, beside Redis with WAIT
     costs.py     `make bench-costs`: where the time of a request goes
+    counts.py    `make bench-counts`: instructions for a request; `counted.py` has the loads, which
+                 `lockstep.py` runs on nodes in one process, and `marks.c` talks to valgrind
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
     expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side
@@ -23,5 +25,5 @@ These only print their figures:
     overload.py  `make bench-overload`: more requests than can be answered
     plans.py     `make bench-plans`: what a change of members moves
     reshaping.py `make bench-reshape`: a change of members under load
-    seeds.py     `make test-seeds`: hostile seeds of the simulator, with every write in a batch
+    seeds.py     `make test-seeds`: hostile seeds of the simulator
 """
