@@ -94,7 +94,7 @@ bench-peers: setup  ## measure beside Redis, etcd and memcached
 	$(BIN)/python -m bench.peers
 
 # The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
-bench-doors bench-costs bench-steady bench-pipelines: bench-%: setup
+bench-doors bench-costs bench-counts bench-steady bench-pipelines: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
 # Locks and rate limiters beside Redis with WAIT: two minutes (or FOR="SECONDS ROUNDS").
@@ -157,7 +157,7 @@ test-detection: setup
 test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
 
-# 2,000 hostile seeds with batches (or FOR=COUNT): half an hour.
+# 2,000 hostile seeds (or FOR=COUNT): half an hour.
 test-seeds: setup
 	$(BIN)/python -m bench.seeds $(FOR)
 

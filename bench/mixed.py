@@ -1,6 +1,6 @@
 """`make test-mixed`: hostile seeds of the mixed workload, in which all features meet on the same keys.
 
-Promises: half of the seeds change the ring, and half of each half batch every write. A seed that fails
+Promises: half of the seeds change the ring, and a quarter of each half upgrade. A seed that fails
 is shown with the command that runs it again. Never: passes a run that was not judged.
 
     python -m bench.mixed [COUNT [FIRST [JOBS]]]

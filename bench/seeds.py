@@ -1,4 +1,4 @@
-"""`make test-seeds`: many short hostile runs of the simulator, in which nodes batch every write.
+"""`make test-seeds`: many short hostile runs of the simulator.
 
 Promises: every kind of client gets the same number of seeds, half of them while nodes join and leave.
 A seed that fails is shown with the command that runs it again. Never: passes a run that was not judged.
@@ -31,8 +31,7 @@ def main() -> int:
     groups, failed = list(product(KINDS, (False, True))), 0
     for place, (kind, reshape) in enumerate(groups, 1):
         wanted = replace(kind, profile="hostile", reshape=reshape)
-        # The simulator batches every write if the seed is even.
-        seeds = range(2 * place, 2 * count + 1, 2 * len(groups))
+        seeds = range((place - 1) * count // len(groups) + 1, place * count // len(groups) + 1)
         verdicts = list(run_all(seeds, wanted, os.cpu_count() or 1))
         for verdict in verdicts:
             if not verdict.passed:

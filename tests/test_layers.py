@@ -132,9 +132,9 @@ def test_in_core_no_wing_knows_another_one() -> None:
     """
     wrong = []
     for path in CORE:
-        folder = Path(path).parent.name
-        if folder == "core":
+        if Path(path).parent.name == "core":
             continue
+        folder = Path(path).parts[Path(path).parts.index("core") + 1]
         assert folder in WINGS or folder in BELOW, (
             f"{path}: {folder} is no wing yet: say what it may import"
         )

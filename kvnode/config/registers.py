@@ -53,6 +53,10 @@ already. Writes of further keys take two trips."""
 PREPARED_BYTES_MAX = 32 * 1024 * 1024
 """Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
 
+BUSY_ROUNDS, PREPARED_AGAIN_MS = 8, 2_000
+"""A node with so many rounds and batches under way prepares a ballot for a command of a front door only
+if it has written that key itself, no longer ago than this."""
+
 PREPARED_DELETE_MS = 500
 """Greatest age of a prepared ballot that may delete its key, as the release of a lock does."""
 
@@ -66,6 +70,19 @@ REREADS_MAX = 6
 YIELD_MS, YIELDS_MAX = 250, 100
 """How long a proposer lets another node's older request for the key finish before it outbids it, and for how
 many ticks one request does so in all."""
+
+# ---- promises in memory ------------------------------------------------------------------------
+
+PROMISE_MS, PROMISES_MAX = 1_000, 65_536
+"""After how long a promise that no Accept has replaced is written to its row, and how many are kept in
+memory. Further ones are written at once."""
+
+CEILING_STEP_MS, CEILING_IDLE_MS = 500, 5_000
+"""How far above a ballot the ceiling is set once that ballot is within half of this; and how long after
+the last promise it is removed, so that a start has nothing to verify."""
+
+CEILING_AHEAD_MS_MAX = 2_000
+"""The promise of a ballot that is further ahead of the clock is written to its row."""
 
 # ---- transactions ------------------------------------------------------------------------------
 
@@ -82,6 +99,9 @@ TRANSACTION_KEYS_MAX, TRANSACTION_KEY_BYTES_MAX = 16_384, 1024 * 1024
 
 TRANSACTION_STEPS_MAX = 32_768
 """Commands on single keys in one transaction. More are refused."""
+
+TRANSACTIONS_TOGETHER_MAX = 64
+"""Transactions that have waited for one key at a node, and run as one."""
 
 TRANSACTION_TRIES = 16
 """How often a transaction begins, if others keep aborting it. Then it is refused."""
@@ -114,7 +134,7 @@ REGISTER_STEP_MS = 500
 """A repair goes on without an owner that has not answered for so long."""
 
 REGISTER_REPAIRS_MAX, REGISTERS_PER_S = 64, 500
-"""Registers that a node repairs at once, and that it begins to repair in a second: clients' rounds
+"""Repairs of registers that a node begins in one tick, and in a second: clients' rounds
 come between."""
 
 REGISTERS_WAITING_MAX = 8_192

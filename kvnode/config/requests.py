@@ -35,18 +35,17 @@ HURRIED_MS = 5 * GLANCE_MS
 """A get with no more time than this is read in full at once: a glance in vain would cost it too much.
 """
 
+EVERYONE_MS = 1_000
+"""For how long digest reads of registers ask all owners, once one has promised more than this node."""
+
 GLANCE_KEYS_MAX = 512
 """Keys in one glance. Further gets of the turn begin another one."""
-
-BATCH_FROM = 8
-"""Writes under way at a node from which further ones are batched. Fewer gain nothing by it."""
 
 BATCH_KEYS_MAX = 512
 """Keys in one batch of writes. Further writes of the turn begin another one."""
 
-BATCHED_BYTES_MAX, BATCH_KEY_BYTES = 4 * 1024 * 1024, 200
-"""Bytes of records in all batches of puts, or in one batch of strong writes; and what a put counts
-beside its record. Further writes go one by one."""
+BATCHED_BYTES_MAX = 1024 * 1024
+"""Bytes of values after which a batch takes no further write."""
 
 AVOID_MS = 1_000
 """How long a peer that failed a request is not waited for, unless it is heard from: the default of

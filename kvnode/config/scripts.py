@@ -31,8 +31,8 @@ SCRIPTS_WAITING_MAX = 8_192
 SCRIPT_BATCH_MAX = 256
 """Scripts on the same keys that are run and written as one. The others wait for the next batch."""
 
-SCRIPT_LOCKING_MS = 1_000
-"""After a batch has met another writer, those that queue behind it lock their key for so long."""
+SCRIPT_SWAPS_MAX = 4
+"""How often a batch on one key is evaluated without a lock. Then it takes one."""
 
 SCRIPT_WAIT_S = 10.0
 """A script that has waited so long for the Lua process is refused with TRYAGAIN."""

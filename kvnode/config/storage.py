@@ -18,14 +18,7 @@ for a slow flush."""
 REPLAY_BYTES_MAX = 32 * 1024 * 1024
 """Bytes of batches after which a flush begins, however small the memtable is. Keys that are written over
 and over do not make it larger, but the log, and so the time that a start takes: a replay takes a second for
-5 to 15 MB."""
-
-LOG_BYTES_MIN, LOG_SHARE = 5 * 1024 * 1024, 0.25
-"""In a small store a flush begins sooner: after so many bytes of batches, plus this share of the live
-bytes. The log's file holds up to twice that, and does not shrink."""
-
-LOG_TOMBSTONE_BYTES = 400
-"""And after so many more for each register without a value, which a flush may have to write, too."""
+5 to 15 MB. The log's file holds up to twice as much, and does not shrink."""
 
 LOG_CHECKPOINT_BYTES = 4 * 1024 * 1024
 """Bytes of batches after which the log's WAL is copied into its file, behind the acks."""

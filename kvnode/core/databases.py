@@ -6,6 +6,8 @@ databases, but for the scanner, whose pages have keys. Never: touches what a mem
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from msgspec.structs import replace
 
 from kvnode import config
@@ -17,6 +19,13 @@ from kvnode.protocol.types import Address
 
 ABOUT_KEYS = frozenset((Get, Put, Explain, Scan, Transact))
 AboutKeys = Get | Put | Explain | Scan | Transact
+
+
+def are_stored_keys(gets: list[Get]) -> bool:
+    """Whether `with_stored_keys` leaves all of these as they are."""
+    keys = list(map(attrgetter("key"), gets))
+    usual = max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX
+    return usual and max(map(attrgetter("db"), gets)) <= 0
 
 
 def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys | None:

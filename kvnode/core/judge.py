@@ -19,8 +19,9 @@ right.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from typing import Any, TypeVar
+from zlib import crc32
 
 import msgspec
 
@@ -29,6 +30,7 @@ from kvnode.core.placement.soundness import member_problem, ring_problem, succes
 from kvnode.core.state.dispatch import Handler
 from kvnode.core.state.local import Local
 from kvnode.core.topology.speakers import name_of
+from kvnode.core.values.consensus import highest_promise
 from kvnode.core.values.hashtree import LEAVES
 from kvnode.protocol import messages as m
 from kvnode.protocol.names import dialable, valid_name
@@ -61,6 +63,9 @@ class Judge:
                 rule(m.DecreePromised, self._decree_promised),
                 rule(m.DecreeAccept, self._decree_accept),
                 rule(m.DecreeOutbid, self._promised),
+                rule(m.PrepareRegisters, self._prepare_registers),
+                rule(m.AcceptRegisters, self._accept_registers),
+                rule(m.Votes, self._votes),
                 rule(m.Prepare, self._ballot),
                 rule(m.Accept, self._accept),
                 rule(m.Promised, self._accepted),
@@ -133,6 +138,28 @@ class Judge:
     def _ballot(self, _: Address, ask: m.Prepare | m.DecreePrepare) -> str:
         return self._dated(ask.ballot)
 
+    def _prepare_registers(self, _: Address, request: m.PrepareRegisters) -> str:
+        columns = request.epochs, request.accepted, request.ranks
+        return unfit_columns(request.keys, *columns) or self._dated(request.ballot)
+
+    def _accept_registers(self, sender: Address, request: m.AcceptRegisters) -> str:
+        keys, registers = request.keys, request.registers
+        if sender == self._local.me:
+            return ""
+        if crc32(b"".join(keys + registers)) != request.checksum:
+            return "it fails its checksum"
+        if problem := unfit_columns(keys, request.epochs, registers):
+            return problem
+        promised = highest_promise(registers)
+        return "a register is malformed" if promised is None else self._dated(promised)
+
+    def _votes(self, _: Address, answer: m.Votes) -> str:
+        for vote in answer.votes:
+            problem = self._dated(vote.promised, vote.accepted)
+            if problem := problem or half_a_value(vote.accepted, vote.record):
+                return problem
+        return ""
+
     def _accept(self, _: Address, ask: m.Accept) -> str:
         if ask.ballot.time < ask.next.time <= self._local.clock.latest:
             return ""  # as nearly always
@@ -166,10 +193,12 @@ class Judge:
         return "" if len(ask.keys) == len(ask.digests) else "not every key has one digest"
 
     def _write_batch(self, _: Address, ask: m.WriteBatch | m.AcceptBatch) -> str:
+        if type(ask) is m.WriteBatch and len(ask.epochs) not in (0, len(ask.keys)):
+            return "not every key has one epoch"
         return "" if len(ask.keys) == len(ask.records) else "not every key has one record"
 
     def _prepare_batch(self, _: Address, ask: m.PrepareBatch) -> str:
-        if len(ask.keys) != len(ask.accepted) or max(ask.vacant, default=-1) >= len(ask.keys):
+        if len(set(ask.keys)) != len(ask.accepted) or len(ask.keys) != len(ask.accepted):
             return "its columns do not fit its keys"
         return self._dated(ask.ballot)
 
@@ -256,6 +285,12 @@ class Judge:
 def rule(kind: type[M], problem: Callable[[Address, M], str]) -> tuple[type, Rule]:
     """A type of message, and what may be wrong with one. As in `state/dispatch.py` both must fit."""
     return kind, problem
+
+
+def unfit_columns(keys: list[bytes], *columns: Sized) -> str:
+    """Why these are not the columns of one batch."""
+    fit = keys and {len(set(keys)), *map(len, columns)} == {len(keys)}
+    return "" if fit else "not every key is there once, and in every column"
 
 
 def half_a_value(accepted: Ballot, record: bytes) -> str:

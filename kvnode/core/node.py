@@ -370,8 +370,8 @@ class Node:
         # Every message comes through here. So all of one sender are one call.
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
-        if peer is None and len(messages) >= config.BATCH_FROM:
-            self._reception.prefetch(messages)
+        if peer is None:
+            messages = self._reception.take_list(sender, messages)
         for message in messages:
             kind = type(message)
             if peer is not None:

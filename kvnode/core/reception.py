@@ -15,8 +15,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from kvnode import config
+from kvnode.core.databases import are_stored_keys
 from kvnode.core.diskfull import disk_problem
 from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.round import refuse
@@ -43,11 +45,14 @@ class Reception:
         self.keyspace = Keyspace(local, self._on_request)
         self.glances = Glances(local, self._after_glance)
         self.transactions = Transactions(
-            local, self.on_own, settled=partial(registering.proposer.wake, settled=True)
+            local,
+            self.on_own,
+            settled=partial(registering.proposer.wake, settled=True),
+            read_list=self.glances.takes_list,
         )
         ledgers = self._writer.ledger, self._reader.ledger
-        self._batches = self.glances, self._writer.batches, registering.proposer.batches
-        self._filling = [batches.filling for batches in self._batches]
+        self._batches = self.glances, self._writer.batches, registering.proposer
+        self._filling = [each.filling for each in (*self._batches, registering.proposer.batches)]
         awaited = (
             *ledgers,
             self._writer.batches,
@@ -56,6 +61,18 @@ class Reception:
             self.glances,
         )
         self.admission = Admission(local, self._writer, awaited)
+
+    def _take_gets(self, sender: Address, messages: Sequence[Any]) -> Sequence[Any]:
+        gets = [message for message in messages if type(message) is Get]
+        crowded = self.admission.pressed or self.glances.load + len(gets) > config.PENDING_MAX
+        if crowded or not are_stored_keys(gets):
+            return messages
+        left = self.glances.takes(sender, gets)
+        return (
+            left + [ask for ask in messages if type(ask) is not Get]
+            if messages[len(gets) :]
+            else left
+        )
 
     def on_get(self, sender: Address, ask: Get, *, glance: bool = True) -> None:
         """A get of a client, or one that a member has forwarded."""
@@ -68,14 +85,12 @@ class Reception:
         peers = (routes.peers if mode == EVENTUAL else routes.asked)[partition]
         if peers is None:
             return self._forwarder.on_request(sender, ask)
-        if ask.force:
-            glance = False  # the full read tells whether other owners have a register
-        elif mode != STRONG and self._outbox.any_registers and self.keyspace.takes(sender, ask):
-            return None
-        if glance and partition not in routes.pending and self.glances.takes(sender, ask, peers):
+        if glance and not self.glances.takes(sender, [ask]):
             return None
         if mode == STRONG:
-            return self._intake.on_request(sender, ask, peers)
+            return self._intake.on_request(sender, ask, partition)
+        if not ask.force and self._outbox.any_registers and self.keyspace.takes(sender, ask):
+            return None
         return self._reader.on_get(sender, ask, peers)
 
     def _after_glance(self, sender: Address, ask: Get) -> None:
@@ -91,25 +106,32 @@ class Reception:
         if self.admission.pressed and not self.admission.admits(sender, ask):
             return
         local, routes = self._local, self._local.routes
-        peers = routes.asked[hash_slot(ask.key) >> routes.shift]
+        partition = hash_slot(ask.key) >> routes.shift
+        peers = routes.asked[partition]
         if peers is None:
             self._forwarder.on_request(sender, ask)
         elif (local.store.fullness or local.peers.full) and (why := disk_problem(local, ask)):
             refuse(local, sender, ask, Error.REFUSED, why, "kvctl check")
         elif ask.mode == STRONG:
-            self._intake.on_request(sender, ask, peers)
+            self._intake.on_request(sender, ask, partition)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
 
-    def prefetch(self, requests: Sequence[object]) -> None:
-        """Read at once the records that the puts among these will write over."""
-        keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
-        if keys:
+    def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
+        """Do for a client's requests what is done for all at once. Returns those that are left: digest
+        reads take most gets, and the records that puts will write over are read by one statement.
+        """
+        kinds = set(map(type, requests))
+        if Get in kinds:
+            requests = self._take_gets(client, requests)
+        if Put in kinds and requests[1:] and self._outbox.any_records:
+            keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)
+        return requests
 
     def seal(self) -> None:
         """The turn ends, and what its requests ask together leaves."""
-        if any(self._filling):
+        while any(self._filling):
             for batches in self._batches:
                 batches.seal()
 

@@ -65,7 +65,11 @@ class Lookups(Struct):
 
     def count(self, runs: Sequence[Run], replies: Reply) -> None:
         """Count the replies to runs that were asked together."""
-        if type(replies) is tuple:
+        if type(replies) is not tuple:
+            return
+        if set(map(type, replies)) == {bytes} and {run.function for run in runs} == {b"GET"}:
+            self.hits += len(replies)
+        else:
             for run, reply in zip(runs, replies, strict=False):
                 if run.function in LOOKUPS:
                     self.count_one(run, reply)
@@ -120,22 +124,17 @@ class Desk:
 
     def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
         """The message for the connection's lone command. None if it must go through the pipeline."""
-        assert self.connection.lone is not None
-        lone = self.connection.lone[0]
-        message = self._run(rid, lone, wall) if isinstance(lone, Run) else self._transact(rid, lone)
-        return message if isinstance(message, ToNode) else None
+        lone = self.connection.lone[0]  # type: ignore[index]
+        message = self._run(rid, lone, wall) if type(lone) is Run else self._transact(rid, lone)  # type: ignore[arg-type]
+        return message if rid in self._asked else None  # type: ignore[return-value]
 
     def hear_alone(self, rid: int, message: m.Message, wall: WallMillis) -> bytes | None:
         """The packed reply to the lone command. None if the node was too busy to begin it."""
         connection, (question, known) = self.connection, self._asked.pop(rid)
-        if (
-            type(message) is m.Failed
-            and message.error == m.Error.OVERLOADED
-            and not message.maybe_applied
-        ):
+        failed = type(message) is m.Failed
+        if failed and message.error == m.Error.OVERLOADED and not message.maybe_applied:  # type: ignore[union-attr]
             return None
-        assert connection.lone is not None
-        packer, connection.lone = connection.lone[1], None
+        packer, connection.lone = connection.lone[1], None  # type: ignore[index]
         return packer(self._heard(message, question, known, wall))
 
     def _heard(
@@ -144,21 +143,21 @@ class Desk:
         """The reply that an answer gives. `reply` is the one that was known when it was asked."""
         if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
             self._story = message.story
-        if type(message) is m.Written:
-            if message.reply:
-                reply = unpack_reply(message.reply)
-            elif type(question) is Run and question.mode == STRONG:  # its key is eventual
-                reply = blind_outcome(question.function, question.args, wall).reply
-        elif type(question) is not Run or type(message) is not m.Got:
+        if type(message) is m.Got and type(question) is Run:
+            reply = shown(question, message, wall)
+        elif type(message) is not m.Written:
             reply = self._reply(message, question, wall)
-        elif question.mode == STRONG and message.register:
-            reply = as_given(question, message.record, wall)
-        else:
-            reply = as_newest(question, message.record, wall)
-        if type(question) is Together:
+        elif message.reply:
+            reply = unpack_reply(message.reply)
+        elif type(question) is Run and question.mode == STRONG:  # its key is eventual
+            reply = blind_outcome(question.function, question.args, wall).reply
+        if type(question) is Run:
+            if type(reply) is bytes and question.function == b"GET":
+                self._lookups.hits += 1
+            elif question.function in LOOKUPS:
+                self._lookups.count_one(question, reply)
+        elif type(question) is Together:
             self._lookups.count(question.runs, reply)
-        elif type(question) is Run and question.function in LOOKUPS:
-            self._lookups.count_one(question, reply)
         return reply
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
@@ -234,12 +233,12 @@ class Desk:
         known: Reply = None
         if run.function in READS:
             message: ToNode = m.Get(
-                rid=rid,
-                key=run.key,
-                r=DEFAULT,
-                mode=run.mode,
-                timeout_ms=config.FRONT_TIMEOUT_MS,
-                story=self._remembers,
+                rid,
+                run.key,
+                DEFAULT,
+                run.mode,
+                config.FRONT_TIMEOUT_MS,
+                self._remembers,
                 follow=run.mode == STRONG,
                 db=STORED,
             )
@@ -267,9 +266,11 @@ class Desk:
             pipelined=together.pipelined,
             db=STORED,
         )
-        for key in ask.keys:
-            usual = 0 < len(key) <= config.KEY_BYTES_MAX and key < MARK
-            if not usual and (problem := no_key(key)):
+        keys = ask.keys
+        if keys and not (
+            min(keys) and max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX
+        ):
+            for problem in filter(None, map(no_key, keys)):
                 return problem
         self._asked[rid] = (together, None)
         return ask
@@ -355,24 +356,21 @@ def no_key(key: bytes) -> Problem | None:
     return Problem(f"ERR {problem}") if problem else None
 
 
-def as_given(run: Run, record: bytes, wall: WallMillis) -> Reply:
-    """The reply to a read in mode `strong`, where a key has one version. What the owners gave is there,
-    whatever the clock of this node says: they decide together when a value has expired.
+def shown(run: Run, got: m.Got, wall: WallMillis) -> Reply:
+    """The reply to a read. What the owners of a register gave is there, whatever the clock of this node
+    says: they decide together when a value has expired. In another mode a key may have siblings.
     """
-    version = decode_record(record)[0]
-    if run.function == b"GET" and not version.meta:
-        return version.value  # as the function would
-    if version.expires_at:
-        wall = min(wall, version.expires_at - 1)
-    return apply(run.function, run.args, content_of(version), wall).reply
-
-
-def as_newest(run: Run, record: bytes, wall: WallMillis) -> Reply:
-    """The reply to a read in another mode, where a key may have siblings."""
-    versions = decode_record(record) if record and run.function == b"GET" else ()
-    if len(versions) == 1 and not (versions[0].meta or versions[0].expires_at):
-        return versions[0].value  # as the function would
-    return apply(run.function, run.args, newest(record, wall), wall).reply
+    versions = decode_record(got.record) if got.record else ()
+    given = got.register and run.mode == STRONG
+    if len(versions) == 1 and run.function == b"GET":
+        version = versions[0]
+        if not version.meta and (given or not version.expires_at):
+            return version.value  # as the function would
+    if not given:
+        return apply(run.function, run.args, newest(got.record, wall), wall).reply
+    if versions[0].expires_at:
+        wall = min(wall, versions[0].expires_at - 1)
+    return apply(run.function, run.args, content_of(versions[0]), wall).reply
 
 
 def alive_in(record: bytes, wall: WallMillis) -> list[Version]:

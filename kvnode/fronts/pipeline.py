@@ -22,6 +22,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import islice, takewhile
+from typing import Any
 
 from msgspec import Struct
 
@@ -53,9 +54,9 @@ class Entry(Struct, eq=False):
     packer: Packer
     ordered: bool
     """Whether it has to wait for earlier commands on other keys."""
-    steps: list[Callable[[Reply], Request]] = []
+    steps: tuple[Callable[[Reply], Request], ...] = ()
     """What is to follow from the next reply; the last one comes first."""
-    replies: dict[int, Reply] = {}
+    replies: dict[int, Reply] | None = None
     """Question -> its reply, in the order of the questions, while several are asked."""
     missing: int = 0
     """How many of those replies are still to come."""
@@ -106,7 +107,7 @@ class Pipeline:
             # The short way for nearly all commands: the reply to the question is the client's.
             entry.shown = entry.packer(reply)
             return None
-        if entry.missing:
+        if entry.missing and entry.replies:
             entry.replies[number] = reply
             entry.missing -= 1
             if entry.missing:
@@ -152,7 +153,9 @@ class Pipeline:
                 self._going_on += [waiting.popleft() for _ in range(count)]
             elif (count := _together(waiting)) > 1:
                 entries = [waiting.popleft() for _ in range(count)]
-                runs = tuple([run for entry in entries for run in _runs(entry)])
+                runs: Any = tuple([entry.request for entry in entries])
+                if Fan in map(type, runs):
+                    runs = tuple([run for entry in entries for run in _runs(entry)])
                 asked.append(self._ask(entries, Together(runs, pipelined=True)))
             else:
                 self._go_on(waiting.popleft(), asked)
@@ -168,12 +171,13 @@ class Pipeline:
         while type(request := entry.request) is not Run and type(request) is not Together:
             match request:
                 case Known() if entry.steps:
-                    entry.request = entry.steps.pop()(request.reply)
+                    step, entry.steps = entry.steps[-1], entry.steps[:-1]
+                    entry.request = step(request.reply)
                 case Known():
                     entry.shown = entry.packer(request.reply)
                     return None
                 case Then():
-                    entry.steps.append(request.then)
+                    entry.steps += (request.then,)
                     entry.request = request.first
                 case Fan(runs, _, order) if order is Order.ANY or not (runs[1:] or runs[0].more):
                     asked += [self._ask([entry], run) for run in runs]
@@ -221,7 +225,10 @@ def _side_by_side(waiting: deque[Entry]) -> int:
 
 def _together(waiting: deque[Entry]) -> int:
     """How many of the first commands are best asked as one."""
-    commands = list(takewhile(bool, map(_runs, islice(waiting, waiting[0].group_max))))
+    requests = [entry.request for entry in islice(waiting, waiting[0].group_max)]
+    if all([type(run) is Run and run.function in READS and run.mode == STRONG for run in requests]):  # noqa: C419
+        return len(requests)
+    commands = list(takewhile(bool, map(_runs, islice(waiting, len(requests)))))
     reads = sum(1 for _ in takewhile(lambda runs: runs[0].function in READS, commands))
     if reads == len(commands):
         return reads

@@ -20,15 +20,18 @@ from typing import TypeAlias
 from kvnode.protocol.consensus import (
     Accept,
     Accepted,
+    AcceptRegisters,
     CopyRegisters,
     Outbid,
     Prepare,
+    PrepareRegisters,
     Promised,
     ReadRegister,
     ReapRegister,
     RegisterRead,
     RegisterReapAnswer,
     RegistersCopied,
+    Votes,
 )
 from kvnode.protocol.faults import Fault, FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.liveness import Alive, AskDisk, Beat, DiskRemembered, Gossip, Suspicion
@@ -158,6 +161,9 @@ Message: TypeAlias = (
     | Glance
     | Glanced
     | WriteBatch
+    | PrepareRegisters
+    | AcceptRegisters
+    | Votes
     | PrepareBatch
     | AcceptBatch
     | BatchAnswer
@@ -229,6 +235,7 @@ __all__ = [
     "CONTROL",
     "Accept",
     "AcceptBatch",
+    "AcceptRegisters",
     "Accepted",
     "Accepting",
     "Alive",
@@ -311,6 +318,7 @@ __all__ = [
     "Planned",
     "Prepare",
     "PrepareBatch",
+    "PrepareRegisters",
     "Promised",
     "Put",
     "ReadHint",
@@ -358,6 +366,7 @@ __all__ = [
     "Token",
     "Transact",
     "TreeCompared",
+    "Votes",
     "VotesKnown",
     "WaiveVotes",
     "Welcome",

@@ -11,7 +11,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, field
 
 from kvnode import config
-from kvnode.protocol.consensus import Partitions, RegisterRow
+from kvnode.protocol.consensus import COLUMN, Keys, Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
 from kvnode.protocol.types import Ballot, WireKey
@@ -23,13 +23,14 @@ RECOVERING = "recovering"
 """Reason of a refusal: the copy here may lack writes that this node once acknowledged."""
 STRONG_KEY = "the key has mode strong"
 """Reason of a refusal: the write follows the mode of its key, and is to be made in the register."""
+STALE_EPOCH = "the sender lacks a later ring"
+"""Reason of a refusal: the owners of the key have changed since."""
 BUSY = "busy"
 """Reason of a refusal: another exchange of the partition is under way here. It may be asked again
 in a moment."""
 
-BALLOTS_BYTES = 39
-"""An encoded register begins with its two ballots, which take at most so many bytes. Two registers
-that begin alike have promised the same, and accepted the same value."""
+DIGEST_BYTES_MAX = 39
+"""Release 0.2.0 names a register by so many of its first bytes, which no register of today has."""
 
 
 class Glance(Wire, frozen=True, tag=101):
@@ -41,14 +42,16 @@ class Glance(Wire, frozen=True, tag=101):
     mode: Annotated[int, Meta(ge=0, le=2)]
     keys: Annotated[list[WireKey], Meta(max_length=config.GLANCE_KEYS_MAX)]
     digests: Annotated[
-        list[Annotated[bytes, Meta(max_length=BALLOTS_BYTES)]],
+        list[Annotated[bytes, Meta(max_length=DIGEST_BYTES_MAX)]],
         Meta(max_length=config.GLANCE_KEYS_MAX),
     ]
-    """For each key the digest of its record, or in mode `strong` the beginning of its register."""
+    """For each key the digest of its record, or in mode `strong` the ballot that it has accepted."""
     vacant: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)] = field(
         default_factory=list
     )
     """Places of registers without a value. These differ where the receiver has a live version."""
+    everyone: bool = False
+    """Whether all owners must confirm. Then a register may have promised more than it has accepted."""
 
 
 class Glanced(Wire, frozen=True, tag=102):
@@ -56,6 +59,8 @@ class Glanced(Wire, frozen=True, tag=102):
 
     rid: Rid
     differing: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)]
+    ahead: bool = False
+    """Whether one of them differs only in that more may have been promised here."""
 
 
 class ReadReplica(Wire, frozen=True, tag=40):
@@ -111,12 +116,10 @@ class ReplicaRefused(Wire, frozen=True, tag=45):
 
 
 # A batch carries the writes of one turn as columns. Each key is treated as in its single message
-# (`WriteReplica`, `Prepare`, `Accept`), or skipped without a trace.
+# (`WriteReplica`, `Prepare`, `Accept`), or skipped. Only release 0.2.0 sends the two about registers.
 
-_COLUMN = Meta(max_length=config.BATCH_KEYS_MAX)
-Keys: TypeAlias = Annotated[list[WireKey], _COLUMN]
-Records: TypeAlias = Annotated[list[Blob], _COLUMN]
-Places: TypeAlias = Annotated[list[Count], _COLUMN]
+Records: TypeAlias = Annotated[list[Blob], COLUMN]
+Places: TypeAlias = Annotated[list[Count], COLUMN]
 """Indexes into the keys of a batch."""
 
 
@@ -125,11 +128,15 @@ class WriteBatch(Wire, frozen=True, tag=103):
 
     rid: Rid
     epoch: Count
-    """Of the whole ring, as in the two messages below."""
+    """The latest of `epochs`; without those that of the whole ring, as in the two messages below."""
     deadline: Count
     """Wall ms of the receiver's steady clock, after which it must not act on this."""
     keys: Keys
     records: Records
+    epochs: Places = field(default_factory=list)
+    """For each key the epoch in which its owners changed last. Protocol 2 has none."""
+    follow: Places = field(default_factory=list)
+    """The keys that are to be refused if they are strong there."""
 
 
 class PrepareBatch(Wire, frozen=True, tag=104):
@@ -140,7 +147,7 @@ class PrepareBatch(Wire, frozen=True, tag=104):
     deadline: Count
     ballot: Ballot
     keys: Keys
-    accepted: Annotated[list[Ballot], _COLUMN]
+    accepted: Annotated[list[Ballot], COLUMN]
     """For each key the ballot under which the sender has accepted its value."""
     vacant: Places
     """Registers without a value or an intent. They are skipped where the key has a live version."""
@@ -153,7 +160,7 @@ class AcceptBatch(Wire, frozen=True, tag=105):
     epoch: Count
     deadline: Count
     keys: Keys
-    ballots: Annotated[list[Ballot], _COLUMN]
+    ballots: Annotated[list[Ballot], COLUMN]
     records: Records
     next: Ballot
     ahead: Places
@@ -166,6 +173,8 @@ class BatchAnswer(Wire, frozen=True, tag=106):
     rid: Rid
     count: Annotated[int, Meta(ge=0, le=config.BATCH_KEYS_MAX)]
     skipped: Places
+    reasons: Annotated[list[Text], COLUMN] = field(default_factory=list)
+    """Why each of those was skipped."""
 
 
 class ScanReplica(Wire, frozen=True, tag=46):

@@ -23,6 +23,9 @@ ENDINGS = frozenset((COMMIT, ABORT, RELEASE))
 INTENT_WRITES = ENDINGS | {HOLD}
 NO_INTENT, DONE = 0, 1
 """Replies of the three endings. A committed intent answers with its other keys instead."""
+SWAP = b"kv:swap"
+"""Writes what scripts have made of one key, if that still holds what they were given."""
+
 SCRIPT = b"EVAL"
 """The function of a step that is a Lua script (`fronts/scripts`). Without keys, its key is empty."""
 

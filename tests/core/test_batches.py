@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -9,10 +10,14 @@ from kvnode import config
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
-from kvnode.core.state.modes import has_stray
+from kvnode.core.state.modes import has_stray, strong_here
+from kvnode.core.state.room import DISK_FULL
 from kvnode.core.state.routes import Routes
-from kvnode.core.values.consensus import decode_register, encode_register
+from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.protocol import messages as m
+from kvnode.protocol.consensus import KeyVote, Verdict
+from kvnode.protocol.replication import STALE_EPOCH
+from kvnode.protocol.ring import Move, Partition
 from kvnode.protocol.types import AUTHOR_BIT, EVENTUAL, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (
     CLIENT,
@@ -24,18 +29,31 @@ from tests.harness.core.hand import (
     blob,
     one,
     put,
+    ring_of,
     to,
     values,
     version,
 )
-from tests.harness.core.trio import KEYS, LATE, NOW, OLD, Cluster, keep_register
+from tests.harness.core.trio import (
+    EARLY,
+    KEYS,
+    LATE,
+    NOW,
+    OLD,
+    Cluster,
+    accept,
+    keep_register,
+    newest,
+    prepare,
+    verdicts,
+)
 
 
 def accept_is_outbid(cluster, *names):
     """Another node is promised `b` between the two phases."""
 
     def meddle(message):
-        if isinstance(message, m.Accept | m.AcceptBatch):
+        if isinstance(message, m.Accept | m.AcceptRegisters):
             cluster.meddle = lambda message: None
             for name in names:
                 keep_register(cluster.hands[name], b"b", promised=LATE)
@@ -63,6 +81,11 @@ TROUBLES = {
 }
 
 
+WAYS = [(2, False), (2, True), (3, False), (3, True)]
+"""The member protocol, and whether the requests come in one turn."""
+BATCHES = {m.WriteBatch, m.BatchAnswer, m.PrepareRegisters, m.AcceptRegisters, m.Votes}
+
+
 @pytest.mark.parametrize("mode", [EVENTUAL, STRONG])
 @pytest.mark.parametrize("trouble", TROUBLES)
 def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
@@ -70,18 +93,21 @@ def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
     write = put(follow=True) if mode == EVENTUAL else put(value=None, mode=mode, function=b"INCR")
     requests = [replace(write, rid=rid, key=key) for rid, key in enumerate(KEYS, 1)]
     outcomes = []
-    for batches in (False, True):
-        cluster = Cluster(batches=batches)
+    for protocol, together in WAYS:
+        cluster = Cluster(protocol)
         for hand in cluster.hands.values():
             for key in KEYS[:2] if mode == STRONG else ():
                 keep_register(hand, key)
         TROUBLES[trouble](cluster)
-        outcomes.append(cluster.outcome(requests))
-        counters = cluster.hands[N1].counters
-        assert ("batched_puts" in counters or "batched_rounds" in counters) == batches
-    assert outcomes[1] == outcomes[0]
+        outcomes.append(cluster.outcome(requests, together=together))
+        if protocol == 2:
+            assert not cluster.kinds & BATCHES
+    assert outcomes == outcomes[:1] * len(WAYS)
+    failed = [reply for reply in outcomes[0][0].values() if isinstance(reply, tuple)]
+    refused = trouble == "the others have a version" and mode == STRONG
+    assert len(failed) == (3 if trouble.startswith("two owners") else refused)
     if trouble == "none":
-        assert cluster.kinds <= {m.WriteBatch, m.PrepareBatch, m.AcceptBatch, m.BatchAnswer}
+        assert cluster.kinds <= BATCHES
 
 
 def acquire(rid, key):
@@ -105,22 +131,23 @@ def test_a_batch_under_prepared_ballots_ends_as_its_writes_would_one_by_one(trou
     """Three new keys with a time to live, and then an INCR of each."""
     write = put(value=None, mode=STRONG, function=b"INCR")
     outcomes = []
-    for batches in (False, True):
-        cluster = Cluster(batches=batches)
+    for protocol, together in WAYS:
+        cluster = Cluster(protocol)
         cluster.carry(N1, cluster.hands[N1].hear(CLIENT, *map(acquire, (7, 8, 9), KEYS)))
         cluster.replies, cluster.kinds = [], set()
         SECOND_TROUBLES[trouble](cluster)
-        outcomes.append(cluster.outcome([replace(write, rid=n, key=k) for n, k in enumerate(KEYS)]))
+        requests = [replace(write, rid=n, key=k) for n, k in enumerate(KEYS)]
+        outcomes.append(cluster.outcome(requests, together=together))
         assert cluster.hands[N1].counters["strong_prepared"] == 3
-    assert outcomes[1] == outcomes[0]
+    assert outcomes == outcomes[:1] * len(WAYS)
     if trouble == "none":
-        assert cluster.kinds == {m.AcceptBatch, m.BatchAnswer}
+        assert cluster.kinds == {m.AcceptRegisters, m.Votes}
 
 
 def test_a_batch_that_one_owner_refuses_does_not_wait_for_a_mute_one():
     outcomes = []
-    for batches in (False, True):
-        cluster = Cluster(batches=batches)
+    for protocol in (2, 3):
+        cluster = Cluster(protocol)
         cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"b")))
         cluster.replies = []
         cluster.mute.add(N3)
@@ -137,9 +164,9 @@ DELETES = {
 }
 
 
-def written_then(batches, ms):
+def written_then(ms):
     """`a` is written, which prepares a ballot, and so much time passes."""
-    cluster = Cluster(batches=batches)
+    cluster = Cluster()
     cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"a")))
     for _ in range(ms // 20):
         for name, hand in cluster.hands.items():
@@ -148,69 +175,111 @@ def written_then(batches, ms):
     return cluster
 
 
-@pytest.mark.parametrize("batches", [False, True])
 @pytest.mark.parametrize("delete", DELETES)
-def test_a_delete_hides_a_stray_that_is_newer_than_the_prepared_ballot(delete, batches):
-    cluster = written_then(batches, config.PREPARED_DELETE_MS + 40)
+def test_a_delete_hides_a_stray_that_is_newer_than_the_prepared_ballot(delete):
+    cluster = written_then(config.PREPARED_DELETE_MS + 40)
     cluster.carry(N1, cluster.hands[N1].hear(CLIENT, DELETES[delete]))
     assert [type(reply) for reply in cluster.replies] == [m.Written]
-    assert (m.PrepareBatch if batches else m.Prepare) in cluster.kinds
+    assert m.PrepareRegisters in cluster.kinds
     for hand in cluster.hands.values():
         hand.keep(b"a", (version(7, config.PREPARED_DELETE_MS),))
         assert has_stray(hand.local, b"a")
         assert values(decode_register(hand.store.register(b"a")).value) == [None]
 
 
-@pytest.mark.parametrize("batches", [False, True])
 @pytest.mark.parametrize(
     ("function", "ms"), [(b"DEL", 100), (b"INCR", config.PREPARED_DELETE_MS + 40)]
 )
-def test_a_prompt_delete_and_any_other_write_take_one_trip(function, ms, batches):
-    cluster = written_then(batches, ms)
+def test_a_prompt_delete_and_any_other_write_take_one_trip(function, ms):
+    cluster = written_then(ms)
     cluster.carry(
         N1, cluster.hands[N1].hear(CLIENT, put(b"a", None, mode=STRONG, function=function))
     )
     assert [type(reply) for reply in cluster.replies] == [m.Written]
-    assert not cluster.kinds & {m.Prepare, m.PrepareBatch}
+    assert m.PrepareRegisters not in cluster.kinds
 
 
-def test_an_owner_promises_the_next_ballot_for_the_keys_that_the_batch_names():
+def test_an_owner_promises_the_next_ballot_for_the_keys_that_an_old_batch_names():
     hand = Hand()
     order = replace(ORDERS["accept"], keys=KEYS[:2], ballots=[NOW] * 2, records=[blob(OLD)] * 2)
     hand.say(N2, replace(order, ahead=[1]))
     assert [decode_register(hand.store.register(key)).promised for key in KEYS[:2]] == [NOW, LATE]
 
 
-def test_a_batch_prepares_no_ballot_for_a_key_that_another_node_wrote_last():
-    hand = batching()
-    keep_register(hand, b"a")
-    ahead = []
-    for _ in range(2):
-        asked = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.PrepareBatch)
-        order = one(N2, hand.say(N2, m.BatchAnswer(asked.rid, 1, [])), m.AcceptBatch)
-        assert one(CLIENT, hand.say(N2, m.BatchAnswer(order.rid, 1, [])), m.Written)
-        ahead.append(order.ahead)
-    assert ahead == [[], [0]]
+def prepared_after(hand, keys, **options):
+    """Write these keys in one turn. For each, whether its Accept promises a next ballot."""
+    writes = [replace(put(key, mode=STRONG, **options), rid=n) for n, key in enumerate(keys)]
+    asked = one(N2, hand.say(CLIENT, *writes), m.PrepareRegisters)
+    order = one(N2, hand.say(N2, m.Votes(asked.rid, [])), m.AcceptRegisters)
+    assert len(to(CLIENT, hand.say(N2, m.Votes(order.rid, [])))) == len(keys)
+    return {kept.promised > kept.accepted for kept in map(decode_register, order.registers)}
 
 
-@pytest.mark.parametrize(("author", "ahead"), [(0, []), (AUTHOR_BIT | 5, [0])])
-def test_a_batch_prepares_a_ballot_for_a_new_key_if_a_native_client_writes_it(author, ahead):
-    hand = batching()
-    write = put(b"a", mode=STRONG, author=author, number=NOW.time if author else 0)
-    asked = one(N2, hand.say(CLIENT, write), m.PrepareBatch)
-    assert one(N2, hand.say(N2, m.BatchAnswer(asked.rid, 1, [])), m.AcceptBatch).ahead == ahead
+MANY = [b"%d" % n for n in range(config.BUSY_ROUNDS)]
 
 
-def test_a_batch_leaves_under_the_ring_in_which_its_ballots_were_promised():
-    cluster = Cluster(batches=True)
-    hand = cluster.hands[N1]
-    cluster.carry(N1, hand.hear(CLIENT, acquire(7, b"a")))
+def test_an_accept_carries_the_promise_of_the_prepared_ballot():
+    hand = newest()
+    asked = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.PrepareRegisters)
+    order = one(N2, hand.say(N2, m.Votes(asked.rid, [])), m.AcceptRegisters)
+    hand.say(N2, m.Votes(order.rid, []))
+    second = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.AcceptRegisters)
+    promised = decode_register(order.registers[0]).promised
+    assert asked.ballot < promised == decode_register(second.registers[0]).accepted
+
+
+def test_a_get_sees_a_register_that_is_not_durable_yet():
+    hand = newest()
+    hand.hear(N2, accept())
+    assert strong_here(hand.local, b"a") and not strong_here(hand.local, b"b")
+    assert not hand.store.register(b"a")
+
+
+def test_a_busy_node_prepares_a_ballot_only_for_keys_that_it_has_just_written():
+    hand = newest()
+    assert [prepared_after(hand, MANY) for _ in range(2)] == [{False}, {True}]
+    assert prepared_after(hand, [b"alone"]) == {True}
+
+
+def test_a_busy_node_prepares_a_ballot_for_a_new_key_if_a_native_client_writes_it():
+    assert prepared_after(newest(), MANY, author=AUTHOR_BIT | 5, number=NOW.time) == {True}
+
+
+def test_a_value_whose_owners_change_before_it_leaves_needs_new_promises():
+    hand = newest()
+    asked = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.PrepareRegisters)
     hand.node.begin(hand.now, hand.wall, hand.local.outbox.durable)
-    hand.node.receive(CLIENT, [put(b"a", mode=STRONG)])
-    hand.local.routes = Routes(replace(hand.local.routes.ring, epoch=2), N1)
-    hand.node._proposer.on_ring([])
-    sent = hand.local.outbox.take().sends[N2]
-    assert [order.epoch for order in sent if type(order) is m.AcceptBatch] == [1]
+    hand.node.receive(N2, [m.Votes(asked.rid, [])])
+    ring = hand.local.routes.ring
+    hand.local.routes = Routes(replace(ring, epoch=2, since=(2,) * ring.q), N1)
+    hand.node._proposer.on_ring(range(ring.q))
+    again = one(N2, hand._leaving(hand.node.end().sends), m.PrepareRegisters)
+    assert again.epochs == [2] and again.ballot > asked.ballot
+
+
+def test_a_batch_of_a_moving_partition_needs_a_majority_of_both_sets_of_owners():
+    ring = ring_of("n1 n2 n3 n4")
+    moves = tuple(Move(Partition(p), (0, 1, 3)) for p in range(ring.q))
+    hand = newest(ring=replace(ring, owners=((0, 1, 2),) * ring.q, moves=moves))
+    writes = [replace(put(key, mode=STRONG), rid=rid) for rid, key in enumerate(KEYS)]
+    asked = one("n4", hand.say(CLIENT, *writes), m.PrepareRegisters)
+    assert asked.keys == KEYS
+    assert not to(N2, hand.say(N3, m.Votes(asked.rid, [])))
+    assert one(N2, hand.say("n4", m.Votes(asked.rid, [])), m.AcceptRegisters).keys == KEYS
+
+
+def test_the_own_copy_counts_only_if_an_owner_that_has_promised_holds_it():
+    """n1 may not vote, and still has a value that the others have deleted and reaped."""
+    hand = newest()
+    keep_register(hand, b"a")
+    hand.local.standing.voteless.update(range(hand.ring.q))
+    incr = put(b"a", None, mode=STRONG, function=b"INCR")
+    nothing = m.Votes(
+        one(N2, hand.hear(CLIENT, incr), m.PrepareRegisters).rid, [KeyVote(0, Verdict.YES)]
+    )
+    hand.hear(N2, nothing)
+    order = one(N2, hand.hear(N3, nothing), m.AcceptRegisters)
+    assert values(decode_register(order.registers[0]).value) == [b"1"]
 
 
 def test_a_bug_in_one_write_of_a_batch_costs_only_that_write(monkeypatch):
@@ -220,50 +289,61 @@ def test_a_bug_in_one_write_of_a_batch_costs_only_that_write(monkeypatch):
         return effect_of(asks, *rest)
 
     monkeypatch.setattr("kvnode.core.registers.proposal.effect_of", effect)
-    cluster, bugs = Cluster(batches=True), []
+    cluster, bugs = Cluster(), []
     cluster.hands[N1].node._on_bug = lambda *bug: bugs.append(bug)
-    monkeypatch.setattr(cluster.hands[N1].node, "check_invariants", lambda: None)
     requests = [replace(put(key, mode=STRONG), rid=rid) for rid, key in enumerate(KEYS, 1)]
     replies, _ = cluster.outcome(requests)
-    assert replies == {1: b"", 2: (m.Error.UNAVAILABLE, False), 3: b""}
+    assert replies == {1: b"", 2: (m.Error.INDETERMINATE, True), 3: b""}
     assert bugs and not cluster.hands[N1].node._proposer.load
 
 
 def test_a_batch_waits_for_slow_commits_until_its_deadline():
     """Each of two commits takes 450 ms of the 1,000 that the write has."""
-    hand = batching()
+    hand = newest()
     hand.node._proposer.batches._silent = lambda _: False
     sent = hand.say(CLIENT, put(mode=STRONG))
-    for kind in (m.PrepareBatch, m.AcceptBatch):
+    for kind in (m.PrepareRegisters, m.AcceptRegisters):
         order = one(N2, sent, kind)
         assert hand.wait(450) == []
-        sent = hand.say(N2, m.BatchAnswer(order.rid, 1, []))
+        sent = hand.say(N2, m.Votes(order.rid, []))
     assert one(CLIENT, sent, m.Written).acked == 2
 
 
-def batching():
-    hand = Hand()
-    hand.local.batch_from = 0
-    return hand
+def test_a_batch_dies_with_its_first_round_and_the_others_go_into_a_later_one():
+    hand = newest()
+    hand.node._proposer.batches._silent = lambda _: False
+    writes = [replace(put(k, mode=STRONG), timeout_ms=ms) for k, ms in ((b"a", 900), (b"b", 600))]
+    asked = one(N2, hand.say(CLIENT, *writes), m.PrepareRegisters)
+    assert (asked.keys, asked.deadline) == ([b"a", b"b"], WALL + 600)
+    sent = hand.wait(600)
+    assert not one(CLIENT, sent, m.Failed).maybe_applied
+    assert [key for _, again in sent for key in getattr(again, "keys", ())] == [b"a"] * 2
+
+
+def test_a_ballot_far_ahead_dates_no_other_key():
+    hand, far = newest(), Ballot((WALL + 3_600_000) << 16, 9)
+    keep_register(hand, b"a", promised=far)
+    sent = to(N2, hand.hear(CLIENT, put(b"a", mode=STRONG), put(b"b", mode=STRONG)))
+    assert {asked.keys[0]: asked.ballot > far for asked in sent} == {b"a": True, b"b": False}
 
 
 def test_a_batch_of_puts_is_acknowledged_by_w_durable_copies():
     """An owner that answers twice is one vote, and this node's own counts after its commit."""
-    hand = batching()
+    hand = newest()
     order = one(N2, hand.hear(CLIENT, put(b"a"), put(b"b")), m.WriteBatch)
     answer = m.BatchAnswer(order.rid, 2, [])
     assert hand.hear(N2, answer, answer) == []
     assert [written.acked for written in to(CLIENT, hand.commit())] == [2, 2]
 
 
-def test_an_answer_that_comes_after_a_split_counts_for_each_put():
-    hand = batching()
-    order = one(N2, hand.hear(CLIENT, put(b"a"), put(b"b")), m.WriteBatch)
+@pytest.mark.parametrize("reason", [DISK_FULL, STALE_EPOCH])
+def test_an_answer_that_comes_after_a_split_counts_for_each_put_that_it_does_not_skip(reason):
+    hand = newest()
+    order = one(N2, hand.hear(CLIENT, put(b"a"), replace(put(b"b"), rid=2)), m.WriteBatch)
     hand.lose(N3)
     assert to(CLIENT, hand.commit()) == []
-    sent = hand.hear(N2, m.BatchAnswer(order.rid, 2, [1]))
-    assert one(CLIENT, sent, m.Written).acked == 2
-    assert one(N2, sent, m.WriteReplica).key == b"b"
+    told = to(CLIENT, hand.hear(N2, m.BatchAnswer(order.rid, 2, [1], [reason])))
+    assert [type(reply) for reply in told] == [m.Written] + [m.Failed] * (reason == DISK_FULL)
 
 
 ORDERS = {
@@ -271,65 +351,93 @@ ORDERS = {
     "prepare": m.PrepareBatch(5, 1, WALL + 900, NOW, [b"a"], [NO_BALLOT], [0]),
     "accept": m.AcceptBatch(5, 1, WALL + 900, [b"a"], [NOW], [blob(OLD)], LATE, []),
 }
+"""As release 0.2.0 sends them."""
 
 
 @pytest.mark.parametrize("kind", ORDERS)
 def test_an_owner_answers_after_its_commit_and_only_in_time_under_the_same_ring(kind):
     hand, order = Hand(), ORDERS[kind]
-    for wrong in (replace(order, epoch=2), replace(order, deadline=WALL - 1)):
+    for wrong in (replace(order, epoch=0), replace(order, deadline=WALL - 1)):
         assert one(N2, hand.say(N2, wrong), m.BatchAnswer).skipped == [0]
     assert Cluster.held(hand, b"a") == ([], []) and not hand.store.register(b"a")
     assert hand.hear(N2, order) == []
     assert one(N2, hand.commit(), m.BatchAnswer) == m.BatchAnswer(5, 1, [])
 
 
-@pytest.mark.parametrize("kind", ["prepare", "accept"])
-@pytest.mark.parametrize("why", ["outbid", "floor", "voteless", "damaged"])
-def test_an_owner_casts_no_vote_in_a_batch_that_it_would_not_cast_alone(kind, why):
-    hand = Hand()
-    partition = hand.local.routes.partition(b"a")
+@pytest.mark.parametrize("request_for", [prepare, accept])
+@pytest.mark.parametrize("why", ["outbid", "floor", "voteless", "damaged", "stale"])
+def test_a_key_on_which_an_owner_may_not_vote_costs_the_others_of_its_batch_nothing(
+    request_for, why
+):
+    hand, request = newest(), request_for(keys=[b"a", b"b"])
+    partition, verdict = hand.local.routes.partition(b"a"), Verdict.OUTBID
+    assert partition != hand.local.routes.partition(b"b")
     if why == "outbid":
         keep_register(hand, b"a", LATE, NO_BALLOT, None)
     elif why == "floor":
-        hand.store.facts[f"{FLOOR}{partition}"] = encode_register(LATE)
-    elif why == "voteless":
-        hand.local.standing.voteless.add(partition)
+        hand.store.facts[f"{FLOOR}{partition}"] = msgspec.msgpack.encode(LATE)
+    elif why == "stale":
+        request, verdict = replace(request, epochs=[0, 1]), Verdict.STALE
     else:
-        hand.store.damaged_registers.add(b"a")
-    before = dict(hand.store.kept_registers)
-    hand.node.begin(hand.now, hand.wall, 0)
-    hand.node.receive(N2, [ORDERS[kind]])
-    assert hand.local.outbox.take().aside is None
-    assert hand.store.kept_registers == before
+        verdict = Verdict.REFUSED
+        hand.local.standing.voteless.update([partition] * (why == "voteless"))
+        hand.store.damaged_registers.update([b"a"] * (why == "damaged"))
+    before = hand.store.kept_registers.get(b"a")
+    assert verdicts(hand, request) == {0: verdict}
+    assert hand.store.kept_registers.get(b"a") == before and b"a" not in hand.local.promises.ballots
+    assert verdicts(hand, prepare(EARLY, [b"b"])) == {0: Verdict.OUTBID}
 
 
-def test_a_recent_promise_for_a_missing_key_is_left_to_a_single_round():
-    """Only that learns of it, and ends what the other round may have left half done."""
-    hand = Hand()
-    keep_register(hand, b"a", Ballot(NOW.time - 1, 9), NO_BALLOT, None)
-    assert one(N2, hand.say(N2, ORDERS["prepare"]), m.BatchAnswer).skipped == [0]
+def test_a_batch_of_a_later_ring_waits_for_that_ring():
+    hand = newest()
+    assert m.Votes not in map(type, to(N2, hand.say(N2, replace(prepare(), epoch=2, epochs=[2]))))
+    sent = hand.say(N2, m.RingTold(replace(hand.ring, epoch=2, since=(2,) * hand.ring.q)))
+    assert m.Votes(5, []) in to(N2, sent)
+
+
+def test_a_recent_promise_for_a_missing_key_is_told():
+    """The proposer then ends what the other round may have left half done."""
+    hand, earlier = newest(), Ballot(NOW.time - 1, 9)
+    assert verdicts(hand, prepare(earlier)) == {}
+    assert one(N2, hand.say(N2, prepare()), m.Votes).votes == [KeyVote(0, Verdict.YES, earlier)]
 
 
 def test_the_expiry_of_a_key_and_a_write_of_it_never_share_a_ballot():
-    hand = batching()
+    hand = newest()
     keep_register(hand, b"a", value=version(7, -60_000, expires_at=WALL - 1))
-    hand.node.begin(hand.now, hand.wall, 0)
+    hand.node.begin(hand.now, hand.wall, hand.local.outbox.durable)
     hand.node._proposer.expire(b"a")
-    sent = to(N2, hand.hear(CLIENT, replace(put(b"a", mode=STRONG), timeout_ms=0)))
-    [single], [batch] = ([s for s in sent if type(s) is k] for k in (m.Prepare, m.PrepareBatch))
-    assert batch.keys == [b"a"] and single.ballot != batch.ballot
+    first, second = to(N2, hand.hear(CLIENT, replace(put(b"a", mode=STRONG), timeout_ms=0)))
+    assert first.keys == second.keys == [b"a"] and first.ballot != second.ballot
+
+
+END = Ballot(1 << 62, 1)
 
 
 @pytest.mark.parametrize(
     "order",
     [
         replace(ORDERS["write"], records=[]),
+        replace(ORDERS["write"], epochs=[1, 1]),
         replace(ORDERS["accept"], keys=[]),
         replace(ORDERS["accept"], keys=[b"a"] * 2, ballots=[LATE, NOW], records=[blob(OLD)] * 2),
-        replace(ORDERS["accept"], next=Ballot(1 << 62, 1)),
-        replace(ORDERS["prepare"], vacant=[1]),
-        replace(ORDERS["prepare"], ballot=Ballot(1 << 62, 1)),
+        replace(ORDERS["accept"], next=END),
+        replace(ORDERS["prepare"], accepted=[]),
+        replace(ORDERS["prepare"], ballot=END),
+        prepare(END),
+        prepare(keys=[b"a", b"a"]),
+        prepare(keys=[]),
+        replace(prepare(), ranks=[]),
+        accept(promised=END),
+        accept(keys=[b"a", b"a"]),
+        accept(registers=[b"\x10short"]),
+        accept(registers=[encode_register(Register(EARLY, NOW, blob(OLD)))]),
+        accept(registers=[encode_register(Register(NOW, NO_BALLOT, b""))]),
+        replace(accept(), keys=[b"b"]),
+        m.Votes(5, [KeyVote(0, Verdict.OUTBID, END)]),
+        m.Votes(5, [KeyVote(0, Verdict.YES, accepted=NOW)]),
     ],
+    ids=lambda order: type(order).__name__,
 )
 def test_a_batch_that_makes_no_sense_is_dropped(order):
     hand = Hand()

@@ -311,7 +311,7 @@ def test_the_space_of_deleted_keys_returns(shrinks: bool, tmp_path: Path, monkey
     if not shrinks:
         with closing(sqlite3.connect(path / "table.db", isolation_level=None)) as table:
             table.executescript("PRAGMA auto_vacuum=NONE; VACUUM")
-    with closing(SqliteEngine(path, "n1", "fsync", Settings())) as engine:
+    with closing(SqliteEngine(path, "n1", "fsync", Settings(memtable_bytes=5_000_000))) as engine:
 
         def in_use() -> int:
             engine.durable()

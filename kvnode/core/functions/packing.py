@@ -26,6 +26,7 @@ UNREADABLE = Problem("ERR the answer of another node cannot be read")
 pack_reply = msgspec.msgpack.Encoder().encode
 _OK = pack_reply(OK)
 """The reply to most writes."""
+_FLAT = frozenset((bytes, int, type(None)))
 _decode = msgspec.msgpack.Decoder().decode
 
 
@@ -41,7 +42,7 @@ def unpack_reply(packed: bytes) -> Reply:
 
 def _typed(plain: Any) -> Reply:
     if isinstance(plain, list):
-        return tuple(map(_typed, plain))
+        return tuple(plain if _FLAT.issuperset(map(type, plain)) else map(_typed, plain))
     if not isinstance(plain, dict):
         return plain  # type: ignore[no-any-return]
     match plain["type"]:

@@ -207,13 +207,12 @@ class Responder:
     def _other_registers(
         self, theirs: dict[bytes, Ballot], ours: dict[bytes, Ballot], partition: Partition
     ) -> tuple[bytes, ...]:
-        """The keys whose registers differ; none while this node casts no ballots in the partition,
-        because it could not take part in a repair.
+        """The keys whose registers differ. While this node casts no ballots in the partition it could
+        not take part in a repair, and names only one, so that the two do not count as alike.
         """
-        if not self._local.standing.votes(partition):
-            return ()
+        most = config.EXCHANGE_KEYS_MAX if self._local.standing.votes(partition) else 1
         differ = (key for key in sorted(theirs | ours) if theirs.get(key) != ours.get(key))
-        return tuple(islice(differ, config.EXCHANGE_KEYS_MAX))
+        return tuple(islice(differ, most))
 
     def on_exchange_done(self, sender: NodeId, done: ExchangeDone) -> None:
         """The other side says that the exchange is done."""

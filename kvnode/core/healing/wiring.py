@@ -42,6 +42,7 @@ class Healing:
         """`heal` fetches a damaged copy from all other owners. `exchanged` is told of each
         partition and owner whose exchange is over. The others are explained where they are used.
         """
+        self._local = local
         self._exchanged = exchanged
         self.exchanges = AntiEntropy(
             local,
@@ -74,4 +75,7 @@ class Healing:
 
     def _on_exchanged(self, pair: Pair, since: Millis, alike: bool) -> None:
         self.rounds.on_exchanged(pair, since, alike=alike)
+        local = self._local
+        if alike and local.protocol > 2:  # release 0.2.0 may keep a register to itself
+            local.promises.on_alike(*pair, since - local.started, local.routes)
         self._exchanged(*pair)

@@ -158,7 +158,9 @@ class Restorer:
         """Accept a value over a tombstone, a lock or a promise. Without a version the key is eventual,
         and nothing in its register may hide or lock it. Raises `WrittenMeanwhile`.
         """
-        register = for_ballots(self._outbox, self._local.routes.partition(key), key)
+        partition = self._local.routes.partition(key)
+        register = for_ballots(self._outbox, partition, key)
+        promised = max(register.promised, self._local.promises.in_no_row(key, partition))
         old = decode_record(register.value)[0] if register.value else None
         own = _version(NO_VALUE, progress, config.SIBLINGS_CAP)
         if old and old.value is not None and old.time > progress.time and old.actor != own.actor:
@@ -167,7 +169,7 @@ class Restorer:
             return
         record = encode_record((version or Version(0, 0, {}, None),))
         if record != register.value:
-            ballot = Ballot(max(own.time, register.promised.time + 1), own.actor)
+            ballot = Ballot(max(own.time, promised.time + 1), own.actor)
             self._outbox.keep_register(key, encode_register(Register(ballot, ballot, record)))
 
     def on_end(self, client: ClientId, ask: EndRestore) -> None:

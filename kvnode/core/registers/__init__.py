@@ -8,7 +8,9 @@ choice.py       whether a write was made already. Why each is made once
 writeids.py     the list of its latest writes that a register keeps for that
 effect.py       what a write makes of a register, by its value or by a function
 acceptor.py     the owner's side: promises and accepts
-batches.py      the writes of one turn under one ballot
+batches.py      sends Prepare and Accept for the rounds of one turn, and counts the votes
+protocol2.py    the same messages for members of release 0.2.0, key by key
+reads.py        asks all owners of one key what they hold
 round.py        one operation under way
 prepared.py     ballots that are promised in advance, so that a write takes one trip
 lanes.py        lets this node write one key only once at a time
@@ -18,7 +20,6 @@ intents.py      the writes by which a transaction locks, commits and frees a reg
 stragglers.py   owners that had not accepted when the client was answered
 repair.py       brings owners to one value, by a round
 reaper.py       drops deleted registers
-rejoin.py       a node that may have lost votes casts none until that is safe
-holes.py        the same for one register that this disk cannot read
+recovery/       a node that may have lost votes casts none until that is safe
 wiring.py       wires the above together
 """

@@ -1,8 +1,9 @@
 """The acceptor: the owner's side of mode `strong`. It keeps registers, promises and accepts.
 
-Promises: no promise and no acceptance leaves before it is durable, and none is ever taken back; no
-ballot is acted on after its deadline. Never: votes while this node may have lost a vote, or with a
-damaged register. Input: Prepare, Accept, their batches, ReadRegister, CopyRegisters.
+Promises: no acceptance leaves before it is durable, and no promise before it or a ceiling above it is
+(`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
+this node may have lost a vote, or with a damaged register; decodes a value: its proposer has made it, and
+a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ReadRegister, CopyRegisters.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -13,45 +14,39 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvnode import config
+from kvnode.core.registers.round import is_recent
 from kvnode.core.registers.waiting import OpenPrepares, Waiters
-from kvnode.core.state.floors import floor_of, for_ballots, with_floor
+from kvnode.core.state.floors import floor_of, with_floor
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import newest_version, vacant
+from kvnode.core.state.modes import newest_version
 from kvnode.core.state.room import DISK_FULL, register_fits
 from kvnode.core.values.consensus import (
-    EMPTY,
-    Register,
-    accept,
-    acceptable,
-    decode_register,
-    decode_whole_register,
-    encode_register,
-    promise,
+    ACCEPTED,
+    DELETED,
+    HEAD_BYTES,
+    LOCKED,
+    NO_REGISTER,
+    VALUED,
+    PackedBallot,
+    pack_ballot,
+    unpack_ballot,
 )
-from kvnode.core.values.store import EXHAUSTED, OVERFULL, Unreadable, is_hole
+from kvnode.core.values.store import EXHAUSTED, Unreadable, is_hole
 from kvnode.protocol.consensus import (
-    Accept,
-    Accepted,
+    AcceptRegisters,
     CopyRegisters,
     Floor,
-    Outbid,
-    Prepare,
-    Promised,
+    KeyVote,
+    PrepareRegisters,
     ReadRegister,
     RegisterRead,
     RegisterRow,
     RegistersCopied,
+    Verdict,
+    Votes,
 )
-from kvnode.protocol.replication import (
-    RECOVERING,
-    UNREADABLE,
-    AcceptBatch,
-    BatchAnswer,
-    PrepareBatch,
-    ReplicaRefused,
-)
-from kvnode.protocol.ring import hash_slots
-from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time, decode_record, time_to_wall
+from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time
 
 
 class Acceptor:
@@ -69,169 +64,135 @@ class Acceptor:
 
     # ---- votes -----------------------------------------------------------------------------
 
-    def on_prepare(self, sender: NodeId, ask: Prepare) -> None:
-        """Promise this ballot, or say which higher one was promised."""
-        register = self._register(sender, ask)
-        if register is None:
+    def on_prepare(self, sender: NodeId, request: PrepareRegisters) -> None:
+        """Answer a Prepare: mostly at once."""
+        votes, durable = self.promise(sender, request)
+        self._outbox.reply(sender, Votes(request.rid, votes), volatile=not durable)
+
+    def on_accept(self, sender: NodeId, request: AcceptRegisters) -> None:
+        """Answer an Accept, after its commit."""
+        self._outbox.ack(sender, Votes(request.rid, self.accept(sender, request)))
+
+    def promise(self, sender: NodeId, request: PrepareRegisters) -> tuple[list[KeyVote], bool]:
+        """Promise a ballot for each key that has promised no higher one. Returns the votes, and whether
+        they may be told before the next commit.
+        """
+        local, keys, ballot = self._local, request.keys, pack_ballot(request.ballot)
+        kept, promised, votes = self._registers(request)
+        named, vacant, odd = request.accepted, [], DELETED if self._outbox.any_records else 0
+        for place, (register, promise) in enumerate(zip(kept, promised, strict=True)):
+            if register < VALUED:
+                vacant.append(keys[place])
+            elif ballot >= promise and register[ACCEPTED] == named[place] and not register[0] & odd:
+                continue
+            if place not in votes and (vote := self._promise(request, place, register, promise)):
+                votes[place] = vote
+        if sender != local.me:
+            self._prepares.note(sender, keys, request.ranks)
+            self._prepares.close(sender, vacant)  # without a value no Accept need follow
+        granted = dict(zip(keys, kept, strict=True))
+        for place, vote in votes.items():
+            if vote.verdict != Verdict.YES:
+                del granted[keys[place]]
+        durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
+        return list(votes.values()), durable and not self._outbox.changes_registers(keys)
+
+    def _promise(
+        self, request: PrepareRegisters, place: int, kept: bytes, promised: PackedBallot
+    ) -> KeyVote | None:
+        """The vote for one key; None for a yes that tells the proposer nothing new."""
+        earlier = unpack_ballot(promised)
+        if request.ballot < earlier:
+            return KeyVote(place, Verdict.OUTBID, earlier)
+        # Without a value another round may be half done, which the proposer has to end.
+        if kept >= VALUED or earlier == request.ballot or not is_recent(earlier, request.ballot):
+            earlier = NO_BALLOT
+        newest = self._newest(request.keys[place], kept)
+        if kept[ACCEPTED] == request.accepted[place] and earlier is NO_BALLOT and not newest:
             return None
-        if register.value and sender != self._local.me:  # without a value no Accept need follow
-            self._prepares.note(ask.key, sender, ask.began)
-        promised = promise(register, ask.ballot)
-        if promised is None:
-            return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
-        assert promised.promised >= register.promised, f"a promise for {ask.key!r} is taken back"
-        if promised != register:
-            self._outbox.keep_register(ask.key, encode_register(promised))
-        earlier = 0 if register.value or promised == register else register.promised.time
-        newest = self._newest(ask.key, register)
-        told = Promised(ask.rid, register.accepted, register.value, earlier, newest)
-        return self._outbox.ack(sender, told)
+        accepted = unpack_ballot(kept[ACCEPTED])
+        return KeyVote(place, Verdict.YES, earlier, accepted, kept[HEAD_BYTES:], newest)
 
-    def on_accept(self, sender: NodeId, ask: Accept) -> None:
-        """Accept this value, or say which higher ballot was promised."""
-        register = self._register(sender, ask)
-        if register is None:
-            return None
-        if not acceptable(ask.ballot, ask.record):
-            self._local.counters["malformed_records"] += 1
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, "malformed record"))
-        if self._local.store.fullness and not register_fits(
-            self._local, register.value, ask.record
-        ):
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, DISK_FULL))
-        accepted = accept(register, ask.ballot, ask.record, ask.next)
-        if accepted is None:
-            return self._outbox.ack(sender, Outbid(ask.rid, register.promised))
-        assert accepted.accepted >= register.accepted, f"{ask.key!r} goes back to an older value"
-        if accepted != register:
-            self._outbox.keep_register(ask.key, encode_register(accepted))
-            self._prepares.close(ask.key, sender)
-            self._wake(ask.key)
-        return self._outbox.ack(sender, Accepted(ask.rid))
+    def accept(self, sender: NodeId, request: AcceptRegisters) -> list[KeyVote]:
+        """Keep each register as it came, unless its key has promised a higher ballot."""
+        local, keys, registers = self._local, request.keys, request.registers
+        kept, promised, votes = self._registers(request)
+        for place, (register, promise) in enumerate(zip(registers, promised, strict=True)):
+            if register[ACCEPTED] < promise:
+                votes.setdefault(place, KeyVote(place, Verdict.OUTBID, unpack_ballot(promise)))
+        for place, register in enumerate(registers) if local.store.fullness else ():
+            if not register_fits(local, kept[place][HEAD_BYTES:], register[HEAD_BYTES:]):
+                votes.setdefault(place, KeyVote(place, Verdict.REFUSED, reason=DISK_FULL))
+        accepted = dict(zip(keys, registers, strict=True))
+        for place in votes:
+            del accepted[keys[place]]
+        self._outbox.keep_registers(accepted)
+        local.promises.forget(accepted)
+        self._prepares.close(sender, accepted)
+        for key in accepted if self._waiters.count else ():
+            self._wake(key)
+        return list(votes.values())
 
-    def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:
-        """Say what was promised and accepted, once that is durable."""
-        register = self._readable(sender, ask.rid, ask.key, ballot=ask.floor)
-        if register is not None:
-            newest = self._newest(ask.key, register)
-            told = RegisterRead(
-                ask.rid, register.promised, register.accepted, register.value, newest
-            )
-            self._outbox.ack(sender, told)
+    def _registers(
+        self, request: PrepareRegisters | AcceptRegisters
+    ) -> tuple[list[bytes], list[PackedBallot], dict[int, KeyVote]]:
+        """The registers of a batch, the lowest ballot that each takes, and by their places the votes
+        for the keys on which this node may not act.
+        """
+        local, routes, standing = self._local, self._local.routes, self._local.standing
+        keys, votes = request.keys, {}
+        partitions, found = routes.partitions(keys), self._outbox.registers_of(keys)
+        epochs, refusal = list(map(routes.since.__getitem__, partitions)), self._refusal(request)
+        ours = epochs == request.epochs and routes.held.issuperset(partitions)
+        if refusal or not ours or standing.voteless or standing.maybe_flipped or None in found:
+            for place, partition in enumerate(partitions):
+                if epochs[place] != request.epochs[place]:
+                    local.counters["stale_messages"] += 1
+                    votes[place] = KeyVote(place, Verdict.STALE)
+                elif why := refusal or self._abstains(partition, damaged=found[place] is None):
+                    votes[place] = KeyVote(place, Verdict.REFUSED, reason=why)
+        kept = [register or NO_REGISTER for register in found]
+        return kept, local.promises.of(keys, kept, partitions), votes
 
-    def _newest(self, key: bytes, register: Register) -> Time:
-        """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
-        record = decode_record(register.value) if register.value else ()
-        return newest_version(self._local, key) if vacant(record) else 0
-
-    def _register(self, sender: NodeId, ask: Prepare | Accept) -> Register | None:
-        """The register of a ballot that may be acted on. None: the sender has been told why not."""
-        left = ask.deadline - self._local.steady
+    def _refusal(self, request: PrepareRegisters | AcceptRegisters) -> str:
+        """Why no key of a batch is acted on; empty if they may be."""
+        left = request.deadline - self._local.steady
         if not 0 <= left <= config.BALLOT_LIFE_MS + config.SKEW_MS:
             # A deadline too far ahead is as bad as one that has passed: a node that lost its votes
             # waits for the longest life of a ballot, and no longer.
             self._local.counters["late_ballots"] += 1
-            why = "its deadline has passed" if left < 0 else "its deadline is too far ahead"
-            self._outbox.send(sender, ReplicaRefused(ask.rid, why))
-            return None
-        if self._local.store.fullness == EXHAUSTED:
-            self._outbox.send(sender, ReplicaRefused(ask.rid, DISK_FULL))
-            return None
-        return self._readable(sender, ask.rid, ask.key, ballot=True)
+            return "its deadline has passed" if left < 0 else "its deadline is too far ahead"
+        return DISK_FULL if self._local.store.fullness == EXHAUSTED else ""
 
-    def _readable(
-        self, sender: NodeId, rid: int, key: bytes, *, ballot: bool = False
-    ) -> Register | None:
+    def _abstains(self, partition: int, *, damaged: bool) -> str:
+        """Why this node tells nothing of a register; empty if it does."""
         local = self._local
-        partition = local.routes.partition(key)
-        why = ""
         if not local.routes.holds(partition):
-            why = f"not an owner at epoch {local.routes.epoch}"
-        elif not local.standing.votes(partition):
-            why = RECOVERING
-        elif partition in local.routes.taking and partition in local.standing.maybe_flipped:
-            why = "it may have lost a later ring"
-        else:
-            try:
-                if ballot:
-                    return for_ballots(self._outbox, partition, key)
-                return decode_register(self._outbox.register(key))
-            except Unreadable:
-                local.counters["unreadable"] += 1
-                why = UNREADABLE
-        self._outbox.send(sender, ReplicaRefused(rid, why))
-        return None
+            return f"not an owner at epoch {local.routes.epoch}"
+        if not local.standing.votes(partition):
+            return RECOVERING
+        if partition in local.routes.taking and partition in local.standing.maybe_flipped:
+            return "it may have lost a later ring"
+        local.counters["unreadable"] += damaged
+        return UNREADABLE if damaged else ""
 
-    # ---- votes in batches ------------------------------------------------------------------
-    #
-    # A key gets the vote that its single message would have got, or is skipped and stays as it was.
+    def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:
+        """Say what was promised and accepted, once that is durable."""
+        local, partition = self._local, self._local.routes.partition(ask.key)
+        (kept,) = self._outbox.registers_of((ask.key,))
+        if (why := self._abstains(partition, damaged=kept is None)) or kept is None:
+            return self._outbox.send(sender, ReplicaRefused(ask.rid, why))
+        register = local.promises.register(ask.key, partition, kept)
+        if ask.floor and not register.value:
+            register = with_floor(self._outbox, partition, register)
+        newest = self._newest(ask.key, kept)
+        told = RegisterRead(ask.rid, register.promised, register.accepted, register.value, newest)
+        return self._outbox.ack(sender, told)
 
-    def on_prepare_batch(self, sender: NodeId, ask: PrepareBatch) -> None:
-        """Promise the ballot for each key that holds what the sender holds."""
-        if self._refuses(sender, ask):
-            return
-        local, ballot, keys = self._local, ask.ballot, ask.keys
-        vacant = {keys[place] for place in ask.vacant} if self._outbox.any_records else set()
-        local.store.prefetch(vacant)
-        promised, skipped = {}, []
-        for place, register in enumerate(self._open_to(keys, [ballot] * len(keys))):
-            key = keys[place]
-            if (
-                register is None
-                or register.accepted != ask.accepted[place]
-                or (key in vacant and newest_version(local, key))
-                # Another round may be half done, which only a round of its own can end.
-                or not (register.value or _long_before(register.promised, ballot))
-            ):
-                skipped.append(place)
-            else:
-                promised[key] = encode_register(Register(ballot, register.accepted, register.value))
-        self._outbox.keep_registers(promised)
-        self._outbox.ack(sender, BatchAnswer(ask.rid, len(keys), skipped))
-
-    def on_accept_batch(self, sender: NodeId, ask: AcceptBatch) -> None:
-        """Accept each value, unless its key has promised a higher ballot."""
-        if self._refuses(sender, ask):
-            return
-        keys, ballots, records, ahead = ask.keys, ask.ballots, ask.records, set(ask.ahead)
-        accepted, skipped = {}, []
-        for place, register in enumerate(self._open_to(keys, ballots)):
-            ballot, record = ballots[place], records[place]
-            if register is None or not acceptable(ballot, record):
-                skipped.append(place)
-            else:
-                promised = max(ballot, ask.next) if place in ahead else ballot
-                accepted[keys[place]] = encode_register(Register(promised, ballot, record))
-        self._outbox.keep_registers(accepted)
-        for key in accepted if self._waiters.count else ():
-            self._wake(key)
-        self._outbox.ack(sender, BatchAnswer(ask.rid, len(keys), skipped))
-
-    def _refuses(self, sender: NodeId, ask: PrepareBatch | AcceptBatch) -> bool:
-        """Whether this node casts no vote on a batch. Then the sender has been told."""
-        local, routes = self._local, self._local.routes
-        alive = 0 <= ask.deadline - local.steady <= config.BALLOT_LIFE_MS + config.SKEW_MS
-        settled = ask.epoch == routes.epoch and not routes.pending
-        if alive and settled and not local.standing.voteless and local.store.fullness < OVERFULL:
-            return False
-        self._outbox.send(sender, BatchAnswer(ask.rid, len(ask.keys), list(range(len(ask.keys)))))
-        return True
-
-    def _open_to(self, keys: list[bytes], ballots: list[Ballot]) -> list[Register | None]:
-        """The registers that these ballots meet; None for one that is outbid, damaged or not owned."""
-        outbox, peers, shift = self._outbox, self._local.routes.peers, self._local.routes.shift
-        found: list[Register | None] = []
-        columns = zip(hash_slots(keys), outbox.registers_of(keys), ballots, strict=True)
-        for slot, kept, ballot in columns:
-            partition = slot >> shift
-            if kept is None or peers[partition] is None:
-                found.append(None)
-                continue
-            register = decode_whole_register(kept) if kept else EMPTY
-            if not register.value:
-                register = with_floor(outbox, partition, register)
-            found.append(None if ballot < register.promised else register)
-        return found
+    def _newest(self, key: bytes, kept: bytes) -> Time:
+        """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
+        vacant = kept < VALUED or kept[0] & (DELETED | LOCKED) == DELETED
+        return newest_version(self._local, key) if vacant and self._outbox.any_records else 0
 
     # ---- for nodes that lost their registers -----------------------------------------------
 
@@ -267,7 +228,7 @@ class Acceptor:
             if kept is None or is_hole(kept):
                 damaged.append(key)
                 continue
-            register = decode_register(kept)
+            register = local.promises.register(key, local.routes.partition(key), kept)
             if register.accepted != NO_BALLOT:
                 promised = register.promised if many else NO_BALLOT
                 rows.append(RegisterRow(key, register.accepted, register.value, promised))
@@ -278,7 +239,7 @@ class Acceptor:
                 bare.append(Floor(local.routes.partition(key), register.promised))
         done = not page or (last == page[-1][0] and len(page) < config.REGISTERS_PAGE)
         assert done or last > ask.after, f"{sender} would ask for this page for ever"
-        floors = [Floor(p, floor_of(self._outbox, p)) for p in sorted(telling) if done or many]
+        floors = [Floor(p, self._floor(p)) for p in sorted(telling) if done or many]
         told = tuple(floor for floor in floors + bare if floor.ballot != NO_BALLOT)
         after = b"" if done else last
         return self._outbox.ack(
@@ -294,7 +255,6 @@ class Acceptor:
             ),
         )
 
-
-def _long_before(earlier: Ballot, ballot: Ballot) -> bool:
-    """Whether every round under the earlier ballot was over when this one was drawn."""
-    return time_to_wall(ballot.time - earlier.time) >= config.BALLOTS_DEAD_MS
+    def _floor(self, partition: int) -> Ballot:
+        """What a node that lost its registers is to take as promised for those that are not here."""
+        return max(floor_of(self._outbox, partition), self._local.promises.forgotten(partition))

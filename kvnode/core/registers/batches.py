@@ -1,105 +1,91 @@
-"""Batches of rounds: the strong writes of one turn share one ballot, one Prepare and one Accept.
+"""Batches of rounds: the one place where Prepare and Accept are sent, and their votes counted.
 
-Promises: for each key it is the round of `proposer.py`: a value is proposed only over what a
-majority has promised, and chosen only when a majority has accepted it. Never: tries a second ballot.
-Input: first tries at writes, BatchAnswer, the end of a turn, lost peers, ticks.
+Promises: a round goes on only once a majority has said yes for its key, of each set of owners while its
+partition moves. No owner acts on a batch after the deadline of any of its rounds. Never: decides what is
+proposed, or tries a second ballot. Input: rounds, Votes, ReplicaRefused, lost peers, rings, ticks.
 
-    PrepareBatch   "promise this ballot for each key whose value you accepted under the same ballot as I"
-    AcceptBatch    the next value of each key for which a majority has promised, in that PrepareBatch or
-                   with the key's last Accept (`prepared.py`)
+The rounds of one turn that have the same owners and about the same deadline share one message, and in a
+Prepare one ballot. Registers of different keys never meet, so that is safe; a key is in a batch only once.
+A lone round is a batch of one.
 
-One ballot has one value in one key. So an owner that promises has the value that this node has, and
-need not send it. Registers of different keys never meet, so they may use the same ballot.
-
-The first majority of answers decides. A key that one of them skipped goes back to the proposer, which
-begins anew with a higher ballot, as after `Outbid`. So do all keys of a batch that cannot get its
-majority in time. If a value was proposed, its write id tells whether it was chosen (`choice.py`).
-
-Warning. `takes_new` and `_acknowledge` repeat what the proposer does with a write that meets nobody.
-Whoever changes one side must change the other: `tests/core/test_plain_writes.py` compares them.
+A Prepare names the ballot under which this node has accepted each value. One ballot has one value, so an
+owner that has accepted the same says nothing of that key, and neither does one that accepts. Such keys are
+counted together. A key of which an owner has more to say gets a tally of its own from then on.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable
-from itertools import filterfalse
-from typing import Protocol, TypeVar
+from collections.abc import Callable, Collection
+from zlib import crc32
 
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.registers.choice import as_of
-from kvnode.core.registers.lanes import Lanes
-from kvnode.core.registers.prepared import PreparedBallots, prepared_by
-from kvnode.core.registers.proposal import Refusal, proposal_for
-from kvnode.core.registers.round import Round, own_register
+from kvnode.core.registers.protocol2 import Protocol2
+from kvnode.core.registers.round import Proposing, Round, Silent, gives_up, value_of
 from kvnode.core.registers.stragglers import Stragglers
-from kvnode.core.registers.waiting import OpenPrepares, rank_of
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import vacant
-from kvnode.core.values.consensus import ACCEPT, PREPARE, Phase, Poll, Register, poll_of
-from kvnode.protocol.messages import AcceptBatch, BatchAnswer, Get, PrepareBatch, Put, Written
-from kvnode.protocol.ring import majority
-from kvnode.protocol.types import (
-    NO_BALLOT,
-    Address,
-    Ballot,
-    Millis,
-    NodeId,
-    Record,
-    decode_stored_record,
-    encode_record,
+from kvnode.core.values.consensus import (
+    ACCEPT,
+    NOT_ACCEPTED,
+    PREPARE,
+    PackedBallot,
+    Phase,
+    Poll,
+    pack_ballot,
+    pack_register,
+    unpack_ballot,
 )
+from kvnode.core.values.hashtree import entry_of
+from kvnode.core.values.marks import mark_of
+from kvnode.protocol.consensus import AcceptRegisters, KeyVote, PrepareRegisters, Verdict, Votes
+from kvnode.protocol.messages import Error, ReplicaRefused
+from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, Millis, NodeId, Record, encode_record
 
-T = TypeVar("T")
 
+class RoundTally(Struct, gc=False):
+    """The votes for one key of a batch."""
 
-class SingleRounds(Protocol):
-    """The proposer, which takes a round back at each of its steps."""
-
-    lanes: Lanes
-    prepared: PreparedBallots
-    open_prepares: OpenPrepares
-    read_in_vain: set[bytes]
-
-    def retry(self, one: Round) -> None:
-        """Begin anew, with a higher ballot."""
-
-    def promised(self, one: Round, proposal: Record | Refusal) -> None:
-        """Go on with a round for which a majority has promised."""
-
-    def chosen(self, one: Round) -> None:
-        """End a round whose proposal a majority has accepted."""
+    one: Round
+    promises: list[tuple[KeyVote, Record]] = []
+    """The owners' words on what they have accepted, where that is not what this node named."""
 
 
 class RoundBatch(Struct, gc=False):
-    """Writes of different keys that have the same owners, in one phase."""
+    """Rounds of different keys that have the same owners, in one phase."""
 
-    ballot: Ballot
-    """What the owners are to promise: in the phase ACCEPT, for the next write of some keys."""
-    epoch: int
-    """Of the ring in which it began. Promises count among the owners of that ring only."""
-    poll: Poll
-    """Counts the owners that have answered, whatever they skipped."""
     phase: Phase
-    rounds: list[Round]
-    skipped: set[int]
-    """Places that an owner in `poll.agreed` has skipped."""
-    keys: set[bytes] = set()
-    """Kept while it fills: a key that came twice would get two values under one ballot."""
-    records: list[bytes] = []
+    poll: Poll
+    """Counts the owners that have answered: each has said yes for all keys that are not `apart`."""
+    thorough: bool
+    rounds: dict[bytes, Round] = {}
+    values: list[bytes] = []
     """In the phase ACCEPT, what each round proposes."""
     size: int = 0
-    heard: bool = False
-    """Whether a majority had missed no heartbeat when it began to fill."""
-    refused: bool = False
-    """Whether an owner has skipped every key. It may still vote in rounds of their own."""
+    highest: PackedBallot = NOT_ACCEPTED
+    """In the phase PREPARE, what its ballot must be above."""
+    apart: dict[int, RoundTally | None] = {}
+    """Place -> the tally of a key that is counted by itself; None once its round has left."""
+    counting: bool = True
+    """Whether the other rounds are still here."""
     asked: Millis = 0
     deadline: Millis = 0
-    """The earliest among the rounds. No owner acts on the batch after it."""
+
+    def together(self) -> list[Round]:
+        """The rounds that `poll` counts for."""
+        if not (self.apart and self.counting):
+            return list(self.rounds.values()) if self.counting else []
+        return [one for place, one in enumerate(self.rounds.values()) if place not in self.apart]
+
+    def tallies(self) -> list[tuple[int, RoundTally]]:
+        """The open tallies of single keys, with their places."""
+        return [(place, tally) for place, tally in self.apart.items() if tally is not None]
+
+    def waiting(self) -> list[Round]:
+        """All rounds that are still here."""
+        return self.together() + [tally.one for _, tally in self.tallies()]
 
 
 class RoundBatches:
@@ -109,357 +95,293 @@ class RoundBatches:
         self,
         local: Local,
         ballots: Ballots,
-        single: SingleRounds,
+        proposer: Proposing,
         stragglers: Stragglers,
-        silent: Callable[[NodeId], bool],
+        silent: Silent,
     ) -> None:
         self._local = local
         self._ballots = ballots
-        self._single = single
+        self._proposer = proposer
         self._stragglers = stragglers
         self._silent = silent
-        self._rids = local.questions.asker(from_node(BatchAnswer, self._on_answer))
-        self.filling: dict[tuple[Phase, frozenset[NodeId], int], RoundBatch] = {}
-        """Phase, owners and time left, within a factor of two -> the batch that writes of this turn
-        join. Invariant: empty between turns."""
+        self._rids = local.questions.asker(
+            from_node(Votes, self._on_votes), from_node(ReplicaRefused, self._on_refused)
+        )
+        self.protocol2 = Protocol2(local, self._on_votes)
+        self._open: dict[tuple[object, ...], RoundBatch] = {}
+        """Phase, owners, time left within a factor of two, thoroughness -> the batch that rounds join."""
+        self.filling: list[RoundBatch] = []
+        """The batches of this turn. Invariant: none between turns."""
         self._sent: dict[int, RoundBatch] = {}
-        self.load = 0
-        """Invariant: the number of rounds in all batches."""
 
-    def takes(self, one: Round, own: Register, record: Record) -> bool:
-        """Make the first try at a write, or at the deletion of an expired value by a read. False if
-        it needs a round of its own.
+    # ---- asking ----------------------------------------------------------------------------
 
-        own, record: this node's register, and the value in it.
-        """
-        batch = self._open_to(one, PREPARE)
-        if batch is None or own.promised.time >= batch.ballot.time:
-            return False
-        one.ballot, one.accepted, one.record, one.tries = batch.ballot, own.accepted, record, 1
-        self._join(batch, one)
-        return True
+    def prepare(self, one: Round) -> None:
+        """Have a ballot promised that is above `one.highest`."""
+        batch = self._batch_for(one, PREPARE)
+        if one.highest > batch.highest:
+            if self._local.clock.too_far_ahead(unpack_ballot(one.highest).time):
+                batch = self._new(one, PREPARE)  # its ballot must not date other keys
+            batch.highest = one.highest
+        batch.rounds[one.ask.key] = one
 
-    def takes_prepared(self, one: Round, record: bytes) -> bool:
-        """Have a value accepted under a prepared ballot. False if it needs a round of its own."""
-        batch = self._open_to(one, ACCEPT)
-        if batch is None or batch.size + len(record) > config.BATCHED_BYTES_MAX:
-            return False
-        batch.records.append(record)
-        batch.size += len(record)
-        self._join(batch, one)
-        return True
+    def accept(self, one: Round, record: Record) -> None:
+        """Have a value accepted under a ballot that a majority has promised."""
+        value = encode_record(record)
+        batch = self._batch_for(one, ACCEPT)
+        batch.rounds[one.ask.key], one.proposed = one, record
+        batch.values.append(value)
+        batch.size += len(value)
 
-    def takes_new(self, client: Address, ask: Put, owners: tuple[NodeId, ...], ms: int) -> bool:
-        """Begin a write that may take so long, as `Proposer.begin` would. False if it needs more than
-        a place in a batch: then at most its prepared ballot is gone.
-        """
-        local, single, key = self._local, self._single, ask.key
-        began = rank_of(ask, local.cluster_wall)
-        if single.lanes.busy(key) or single.open_prepares.older(key, began):
-            return False
-        own = own_register(local, key)
-        if own is None or (ask.value is None and key in single.prepared):  # it may be a deletion
-            return False
-        deadline = local.now + ms
-        prepared = None if ask.value is None else single.prepared.take(key, deadline)
-        if prepared is not None and own.promised > prepared.ballot:
-            prepared = None
-        batch = self._batch(PREPARE if prepared is None else ACCEPT, owners, ms)
-        one = Round(client, ask, local.now, deadline, batch.poll, None, batch.epoch, began=began)
-        if prepared is None:
-            one.ballot, one.accepted, one.tries = batch.ballot, own.accepted, 1
-            one.record = decode_stored_record(own.value) if own.value else ()
-            fits = own.promised.time < batch.ballot.time
-        else:
-            one.ballot, one.accepted = prepared.ballot, prepared.accepted
-            one.record = prepared.record
-            fits = batch.heard and batch.size < config.BATCHED_BYTES_MAX
-        if not fits or key in batch.keys or (one.record and one.record[0].intent is not None):
-            return False
-        if prepared is not None and not self._adds_value(batch, one):
-            return False
-        single.lanes.enter(one)
-        self._join(batch, one)
-        return True
-
-    def _adds_value(self, batch: RoundBatch, one: Round) -> bool:
-        """Add what a put proposes under its prepared ballot. False if that is no value."""
+    def _batch_for(self, one: Round, phase: Phase) -> RoundBatch:
         local = self._local
-        if one.record[0].time >= one.ballot.time:
-            return False
-        proposal = proposal_for(local, one, as_of(local.expires_by, one.record, one.ballot))
-        if len(proposal) != 1 or proposal[0].value is None:
-            return False
-        one.proposed = proposal
-        batch.records.append(encode_record(proposal))
-        batch.size += len(batch.records[-1])
-        local.counters["strong_prepared"] += 1
-        return True
-
-    def _open_to(self, one: Round, phase: Phase) -> RoundBatch | None:
-        """The batch of this turn that a round may join, if there is one."""
-        local = self._local
-        if local.peers.avoided or local.routes.pending or one.epoch != local.routes.epoch:
-            return None
-        batch = self._batch(phase, one.poll.members, int(one.deadline - local.now))
-        return None if one.ask.key in batch.keys else batch
-
-    def _batch(self, phase: Phase, owners: tuple[NodeId, ...], ms: int) -> RoundBatch:
-        """The batch of this turn for rounds that have so much time left."""
-        group = phase, frozenset(owners), ms.bit_length()
-        batch = self.filling.get(group)
-        if batch is None:
-            batch = self.filling[group] = self._new(phase, poll_of(owners, majority(len(owners))))
-            batch.heard = batch.poll.suffice(list(filterfalse(self._silent, owners)))
+        poll, left = local.routes.poll(one.partition), int(one.deadline - local.now)
+        group = phase, poll.members, poll.sides, left.bit_length(), one.thorough
+        batch = self._open.get(group)
+        if (
+            batch is None
+            or one.ask.key in batch.rounds
+            or len(batch.rounds) == config.BATCH_KEYS_MAX
+            or batch.size >= config.BATCHED_BYTES_MAX
+        ):
+            batch = self._open[group] = self._new(one, phase)
         return batch
 
-    def _new(self, phase: Phase, like: Poll) -> RoundBatch:
-        ballot, epoch = self._ballots.above(NO_BALLOT), self._local.routes.epoch
-        return RoundBatch(ballot, epoch, like.anew(), phase, rounds=[], skipped=set())
-
-    def _join(self, batch: RoundBatch, one: Round) -> None:
-        batch.keys.add(one.ask.key)
-        batch.rounds.append(one)
-        self.load += 1
-        if len(batch.rounds) == config.BATCH_KEYS_MAX:
-            self.seal()
+    def _new(self, one: Round, phase: Phase) -> RoundBatch:
+        local = self._local
+        batch = RoundBatch(phase, local.routes.poll(one.partition).anew(), one.thorough)
+        batch.highest = pack_ballot(Ballot(local.wall << 16, 0))
+        self.filling.append(batch)
+        return batch
 
     def seal(self) -> None:
         """Send the batches of this turn."""
-        for batch in self.filling.values():
-            if batch.rounds:
-                self._prepare(batch) if batch.phase == PREPARE else self._accept(batch)
-                self._local.counters["batched_rounds"] += len(batch.rounds)
+        batches = self.filling.copy()
         self.filling.clear()
+        self._open.clear()
+        for batch in batches:
+            if batch.rounds:
+                self._send(batch)
 
-    def _prepare(self, batch: RoundBatch) -> None:
-        local, rid, rounds = self._local, self._open(batch), batch.rounds
-        keys, accepted = [one.ask.key for one in rounds], [one.accepted for one in rounds]
-        empty = [place for place, one in enumerate(rounds) if vacant(one.record)]
-        for node in batch.poll.members:
-            order = PrepareBatch(
-                rid=rid,
-                epoch=batch.epoch,
-                deadline=local.until(node, max(0, batch.deadline - local.now)),
-                ballot=batch.ballot,
-                keys=keys,
-                accepted=accepted,
-                vacant=empty,
-            )
-            local.outbox.send(node, order)
-        local.counters["strong_rounds"] += len(rounds)
-
-    def _accept(self, batch: RoundBatch) -> None:
-        local, rid, rounds, ahead = self._local, self._open(batch), batch.rounds, []
+    def _send(self, batch: RoundBatch) -> None:
+        local, poll, rounds = self._local, batch.poll, list(batch.rounds.values())
+        batch.asked, batch.deadline = local.now, min([one.deadline for one in rounds])
+        if out := local.peers.avoided if batch.thorough else local.peers.suspected:
+            poll.lost.update(node for node in poll.members if node in out)
         for place, one in enumerate(rounds):
-            one.next = NO_BALLOT
-            if _comes_again(one) and one.ballot.time < batch.ballot.time:
-                one.next = batch.ballot
-                ahead.append(place)
-        keys, ballots = [one.ask.key for one in rounds], [one.ballot for one in rounds]
-        for node in batch.poll.members:
-            order = AcceptBatch(
-                rid=rid,
-                epoch=batch.epoch,
-                deadline=local.until(node, max(0, batch.deadline - local.now)),
-                keys=keys,
-                ballots=ballots,
-                records=batch.records,
-                next=batch.ballot,
-                ahead=ahead,
-            )
-            local.outbox.send(node, order)
-
-    def _open(self, batch: RoundBatch) -> int:
-        batch.asked, batch.deadline = self._local.now, min([one.deadline for one in batch.rounds])
-        rid = self._rids.next()
+            one.phase, one.poll, one.asked, one.again_at = batch.phase, poll, batch.asked, 0
+            if one.answers is not None:
+                self._separate(batch, place, one)
+        message = (self._prepare if batch.phase == PREPARE else self._accept)(batch, rounds)
+        if message is None:
+            return
+        rid, since = self._rids.next(), local.routes.since
         self._sent[rid] = batch
-        return rid
-
-    def _close(self, rid: int) -> RoundBatch:
-        batch = self._sent.pop(rid)
-        self.load -= len(batch.rounds)
-        assert self.load >= 0, "a round has ended twice"
-        return batch
-
-    # ---- answers ---------------------------------------------------------------------------
-
-    def _on_answer(self, sender: NodeId, answer: BatchAnswer) -> None:
-        """An owner has promised, or accepted, for all keys but those that it skipped."""
-        local, batch = self._local, self._sent.get(answer.rid)
-        refused = len(answer.skipped) >= answer.count
-        if batch is None:
-            # One skipped key was outbid, and is carried on by another, or is a hole that heals.
-            self._stragglers.heard(answer.rid, sender, missed=refused)
-        elif local.now >= batch.deadline or sender not in batch.poll.waiting:
-            local.ignore("batch_answer")
-        elif refused:
-            batch.refused = True
-            self._lose(answer.rid, sender)
-        else:
-            batch.poll.agree(sender)
-            batch.skipped.update(answer.skipped)
-            local.peers.served[sender] = batch.asked
-            if batch.poll.enough:
-                self._close(answer.rid)
-                self._propose(batch) if batch.phase == PREPARE else self._finish(answer.rid, batch)
-
-    def _agreed(self, batch: RoundBatch) -> list[Round]:
-        """The rounds that have their majority. The others are retried."""
-        if not batch.skipped:
-            return batch.rounds
-        self._retry(one for place, one in enumerate(batch.rounds) if place in batch.skipped)
-        return [one for place, one in enumerate(batch.rounds) if place not in batch.skipped]
-
-    def _propose(self, batch: RoundBatch) -> None:
-        """A majority has promised: ask the owners to accept the next value of each key."""
-        local, ballot = self._local, batch.ballot
-        if local.standing.refusal:
-            return self._retry(batch.rounds)
-        wall, room = local.expires_by, config.BATCHED_BYTES_MAX
-        rounds, records, others = [], [], []
-        for one in self._agreed(batch):
-            current = as_of(wall, one.record, ballot)
-            try:
-                is_read = isinstance(one.ask, Get)
-                proposal = current if is_read else proposal_for(local, one, current)
-                record = encode_record(proposal) if len(proposal) == 1 and room > 0 else b""
-            except AssertionError:
-                raise
-            except Exception:  # noqa: BLE001 -- a round of its own meets the bug again, and reports it
-                self._retry([one])
-                continue
-            if record:
-                one.proposed = proposal  # type: ignore[assignment]
-                rounds.append(one)
-                records.append(record)
-                room -= len(record)
+        epochs = [since[one.partition] for one in rounds]
+        head, keys, old = (rid, max(epochs)), list(batch.rounds), {}
+        for node in poll.waiting:
+            deadline = local.until(node, max(0, batch.deadline - local.now))
+            if local.protocol > 2 or node == local.me:
+                local.outbox.send(node, message(*head, deadline, keys, epochs))
             else:
-                one.poll, one.asked = batch.poll, batch.asked
-                others.append((one, proposal))
-        if rounds:
-            accepting = self._new(ACCEPT, batch.poll)
-            accepting.rounds, accepting.records = rounds, records
-            self.load += len(rounds)
-            self._accept(accepting)
-        return _each(others, lambda other: self._single.promised(*other))
+                old[node] = message(*head, deadline, keys, epochs)
+        if old:
+            self.protocol2.send(old, batch.deadline)
+        if poll.lost:
+            self._settle(rid, batch)
 
-    def _finish(self, rid: int, batch: RoundBatch) -> None:
-        """A majority has accepted: the values are chosen."""
-        keys, poll = [one.ask.key for one in batch.rounds], batch.poll
-        for node in sorted(poll.lost):
-            self._stragglers.miss(keys, node)
-        self._stragglers.wait(rid, keys, poll.waiting, batch.deadline)
-        rounds = self._acknowledge(batch, self._agreed(batch))
+    def _prepare(
+        self, batch: RoundBatch, rounds: list[Round]
+    ) -> Callable[..., PrepareRegisters] | None:
+        ballot = self._ballots.above(unpack_ballot(batch.highest))
         for one in rounds:
-            one.poll, one.phase, one.asked = poll, ACCEPT, batch.asked
-        _each(rounds, self._single.chosen)
+            one.ballot = ballot
+            if ballot.time > TIME_MAX:
+                self._proposer.fail(one, Error.CONFLICT, "the register is at the end of the clock")
+        if ballot.time > TIME_MAX:
+            return None
+        self._local.counters["strong_rounds"] += len(rounds)
+        accepted, ranks = [one.accepted for one in rounds], [one.began for one in rounds]
+        return lambda *head: PrepareRegisters(*head, ballot, accepted, ranks)  # type: ignore[call-arg]
 
-    def _acknowledge(self, batch: RoundBatch, chosen: list[Round]) -> list[Round]:
-        """End the writes that only their own clients wait for, as `Proposer.chosen` would. Returns the
-        other rounds.
-        """
-        local, single, others, started = self._local, self._single, [], []
-        epoch, acked, need = local.routes.epoch, len(batch.poll.agreed), batch.poll.need
-        for one in chosen:
-            key = one.ask.key
-            if not one.made or key in single.read_in_vain or not single.lanes.leaves_alone(one):
-                others.append(one)
+    def _accept(self, batch: RoundBatch, rounds: list[Round]) -> Callable[..., AcceptRegisters]:
+        following, registers = NO_BALLOT, []
+        busy = len(rounds) + len(self._sent) >= config.BUSY_ROUNDS
+        for one, value in zip(rounds, batch.values, strict=True):
+            accepted = promised = pack_ballot(one.ballot)
+            one.next = NO_BALLOT
+            if one.prepares_next(busy=busy):
+                following = self._ballots.above(NO_BALLOT) if following is NO_BALLOT else following
+                if one.ballot.time < following.time:
+                    one.next, promised = following, pack_ballot(following)
+            entry = entry_of(one.ask.key, mark_of(accepted))
+            registers.append(pack_register(accepted, promised, one.proposed[0], value, entry))
+        checksum = crc32(b"".join([*batch.rounds, *registers]))
+        return lambda *head: AcceptRegisters(*head, registers, checksum)  # type: ignore[call-arg]
+
+    # ---- votes -----------------------------------------------------------------------------
+
+    def _separate(self, batch: RoundBatch, place: int, one: Round) -> None:
+        """Count the votes for a key by themselves from now on."""
+        one.poll = batch.poll.anew()
+        one.poll.agreed.update(batch.poll.agreed)
+        one.poll.lost.update(batch.poll.lost)
+        batch.apart[place] = RoundTally(one)
+
+    def _on_votes(self, sender: NodeId, answer: Votes) -> None:
+        """An owner has said yes for all keys but those that it lists."""
+        local, batch = self._local, self._sent.get(answer.rid)
+        votes = {vote.place: vote for vote in answer.votes}
+        missed = bool(votes) and any(vote.verdict >= Verdict.REFUSED for vote in answer.votes)
+        late = self._stragglers.heard(answer.rid, sender, missed=missed)
+        if batch is None or local.now >= batch.deadline:
+            return None if late else local.ignore("votes")
+        if sender not in batch.poll.members or sender in batch.poll.agreed:
+            return local.ignore("votes")
+        local.peers.served[sender] = batch.asked
+        for place, one in enumerate(batch.rounds.values()) if votes else ():
+            if place in votes and batch.phase == ACCEPT and votes[place].verdict >= Verdict.REFUSED:
+                self._stragglers.miss((one.ask.key,), sender)
+            if place in votes and batch.counting and place not in batch.apart:
+                self._separate(batch, place, one)
+        batch.poll.agree(sender)
+        for place, tally in batch.tallies() if batch.apart else ():
+            self._count(tally, sender, votes.get(place))
+        return self._settle(answer.rid, batch)
+
+    def _count(self, tally: RoundTally, sender: NodeId, vote: KeyVote | None) -> None:
+        local, one = self._local, tally.one
+        if vote is None or vote.verdict == Verdict.YES:
+            if vote is not None and one.phase == PREPARE:
+                if (record := value_of(local, vote.accepted, vote.record)) is None:
+                    return one.lose(local.now, sender, "malformed record")
+                tally.promises.append((vote, record))
+            one.poll.agree(sender)
+            one.tell(local.now, sender, "promised" if one.phase == PREPARE else "written")
+        elif vote.verdict == Verdict.OUTBID:
+            local.counters["strong_outbid"] += 1
+            one.tell(local.now, sender, "outbid", ok=False)
+            one.highest = max(one.highest, pack_ballot(vote.promised))
+            one.poll.outbid.add(sender)
+            if not one.again_at:
+                one.back_off(local)
+        elif vote.verdict == Verdict.REFUSED:
+            one.lose(local.now, sender, vote.reason)
+        return None  # after STALE the round begins anew, once this node has the later ring
+
+    def _settle(self, rid: int, batch: RoundBatch) -> None:
+        """Hand back the rounds that have their majority, or cannot get it any more."""
+        agreed: list[Round] = []
+        hopeless: list[Round] = []
+        poll = batch.poll
+        if batch.counting and ((decided := _decided(poll, batch)) or poll.hopeless):
+            (agreed if decided else hopeless).extend(batch.together())
+            batch.counting = False
+            if decided and batch.phase == ACCEPT:
+                self._stragglers.wait(rid, list(batch.rounds), poll, batch.deadline)
+        for place, tally in batch.tallies() if batch.apart else ():
+            one = tally.one
+            if _decided(one.poll, batch):
+                one.learn(tally.promises)
+                agreed.append(one)
+            elif not one.again_at and one.poll.hopeless:
+                hopeless.append(one)
+            else:
                 continue
-            if one.next != NO_BALLOT:
-                one.asked = batch.asked
-                single.prepared.keep(key, prepared_by(one))
-            made, reply = one.proposed[0], one.reply[0] if one.reply else b""
-            local.outbox.send(
-                one.client,
-                Written(
-                    one.ask.rid, epoch, acked, need, made.actor, made.time, {}, None, reply, True
-                ),
-            )
-            started.append(one.started)
-        for moment, count in Counter(started).items():
-            local.latency.record(int((local.now - moment) * 1000), count)
-        return others
+            batch.apart[place] = None
+        if not batch.counting and not any(batch.apart.values()):
+            del self._sent[rid]
+        if agreed:
+            (self._proposer.promised if batch.phase == PREPARE else self._proposer.chosen)(agreed)
+        for one in hopeless:
+            self._proposer.hopeless(one)
 
     # ---- trouble ---------------------------------------------------------------------------
 
-    def _retry(self, rounds: Iterable[Round]) -> None:
-        for one in rounds:
-            self._local.counters["batched_rounds_retried"] += 1
-            one.poll = one.poll.anew()  # it may be the batch's own
-            self._single.retry(one)
+    def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
+        """An owner casts no vote on a batch."""
+        self._stragglers.heard(refused.rid, sender, missed=True)
+        self._lose(refused.rid, sender, refused.reason)
 
-    def _lose(self, rid: int, node: NodeId) -> None:
-        """An owner takes no part in a batch."""
-        poll = self._sent[rid].poll
-        if node in poll.waiting:
-            poll.lost.add(node)
-            if poll.hopeless:
-                self._retry(self._close(rid).rounds)
+    def _lose(self, rid: int, node: NodeId, why: str) -> None:
+        batch = self._sent.get(rid)
+        if batch is not None and node in batch.poll.members:
+            if node not in batch.poll.agreed:
+                batch.poll.lost.add(node)
+            for _, tally in batch.tallies():
+                tally.one.lose(self._local.now, node, why)
+            self._settle(rid, batch)
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """A peer cannot be reached."""
-        self.seal()
         for rid in list(self._sent):
-            self._lose(rid, peer)
+            self._lose(rid, peer, "unreachable")
 
-    def on_ring(self) -> None:
-        """The ring has changed, and owners act on a batch under its own ring only."""
-        self.seal()
-        for rid in list(self._sent):
-            self._retry(self._close(rid).rounds)
+    def on_ring(self, changed: Collection[int]) -> None:
+        """Some partitions have other owners, or are to: their rounds begin anew among those.
+
+        What was sent to be accepted may have been: that is known of a round, whoever its owners are.
+        """
+        batches = self.filling.copy()
+        self.filling.clear()
+        self._open.clear()
+        for batch in batches:
+            for one in batch.rounds.values():
+                if batch.phase == ACCEPT and one.partition not in changed:
+                    self.accept(one, one.proposed)
+                else:
+                    self._proposer.retry(one)
+        for rid, batch in list(self._sent.items()):
+            waiting = {one.ask.key for one in batch.waiting()}
+            for place, one in enumerate(batch.rounds.values()):
+                if one.ask.key in waiting and one.partition in changed:
+                    batch.apart[place] = None
+                    self._proposer.retry(one)
+            self._settle(rid, batch)
 
     def on_tick(self, now: Millis) -> None:
-        """Give up batches in which a deadline has passed, or which wait for a slow owner in place of
-        one that has refused; and owners that are known to be out.
-        """
-        suspected = self._local.peers.suspected
+        """End what is overdue, hand back what was outbid, and wait for nobody who is known to be out."""
+        local = self._local
         for rid, batch in list(self._sent.items()):
-            slow = now - batch.asked > config.SILENT_AGAIN_MS
-            if now >= batch.deadline or (slow and batch.refused):
-                self._retry(self._close(rid).rounds)
-            elif suspected or slow:
+            if now >= batch.deadline:
+                del self._sent[rid]
+                for one in batch.waiting():
+                    late = now >= one.deadline
+                    self._proposer.fail(one, *one.overdue(local)) if late else self._proposer.retry(
+                        one
+                    )
+                continue
+            for place, tally in batch.tallies():
+                if 0 < tally.one.again_at <= now:
+                    batch.apart[place] = None
+                    self._proposer.retry(tally.one)
+                    self._settle(rid, batch)
+            if local.peers.suspected or now - batch.asked > config.SILENT_AGAIN_MS:
+                some = next(iter(batch.waiting()), None)
                 for node in batch.poll.waiting:
-                    silent = batch.phase == PREPARE and self._silent(node)
-                    if rid in self._sent and (silent or node in suspected):
-                        self._lose(rid, node)
+                    if some is not None and (why := gives_up(local, some, node, self._silent)):
+                        self._lose(rid, node, why)
 
     @property
     def rounds(self) -> list[Round]:
         """Every round in a batch."""
-        batches = (*self._sent.values(), *self.filling.values())
-        return [one for batch in batches for one in batch.rounds]
+        return [one for batch in (*self._sent.values(), *self.filling) for one in batch.waiting()]
+
+    @property
+    def busy(self) -> bool:
+        """Whether a batch is under way."""
+        return bool(self._sent or self.filling)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a batch has not left"
-        assert self.load == len(self.rounds), f"{len(self.rounds)} wait, {self.load} are counted"
+        self.protocol2.check_invariants()
         for batch in self._sent.values():
-            assert not batch.poll.enough and not batch.poll.hopeless, "a batch does not go on"
+            assert batch.counting or batch.tallies(), "a batch counts for nobody"
+        for one in self.rounds:
+            one.check(self._local.now)
 
 
-def _comes_again(one: Round) -> bool:
-    """Whether the next write of a key is likely to be this node's. A prepared ballot that is not used
-    only makes reads wait for all owners.
-    """
-    made = one.proposed[0]
-    if isinstance(one.ask, Get) or one.blocked is not None or vacant(one.proposed):
-        return False
-    if made.intent is not None or one.ask.author:  # who names its writes asks the first owner
-        return True
-    # A new key with a time to live may be a lock, which its holder will release.
-    return made.expires_at != 0 if vacant(one.record) else one.accepted.by == one.ballot.by
-
-
-def _each(items: Iterable[T], act: Callable[[T], None]) -> None:
-    """Act on all items even if one raises: a round that nobody holds would block its key for ever."""
-    bug = None
-    for item in items:
-        try:
-            act(item)
-        except AssertionError:
-            raise
-        except Exception as error:  # noqa: BLE001 -- it is raised below
-            bug = bug or error
-    if bug is not None:
-        raise bug
+def _decided(poll: Poll, batch: RoundBatch) -> bool:
+    """Whether a phase is over. A repair is there for the owner that lags, and so waits for all."""
+    return poll.enough and not (batch.thorough and (poll.outbid or poll.waiting))

@@ -25,6 +25,8 @@ from kvnode.protocol.types import Millis
 
 RIDING = STEPS | {b"kv:exec"}
 """Functions that tell no version of the key. A value in the middle of a round has none of its own."""
+NOBODY: deque[Round] = deque(maxlen=0)
+"""The line of every key for which no write has had to wait."""
 
 
 def rides(one: Round) -> bool:
@@ -38,7 +40,7 @@ class Lanes:
     """The keys that are being written here, and the writes that wait for them."""
 
     def __init__(self) -> None:
-        self._lines: dict[bytes, deque[Round]] = {}
+        self.writing: dict[bytes, deque[Round]] = {}
         """Key that is being written -> the writes that wait. Invariant: `waiting` is the sum of
         their lengths, and a write of each key is under way; else the others would wait for nothing.
         """
@@ -46,13 +48,9 @@ class Lanes:
         self.riding = 0
         """Invariant: the number of riders in all writes under way."""
 
-    def busy(self, key: bytes) -> bool:
-        """Whether a write of this key is under way."""
-        return key in self._lines
-
     def full(self, one: Round) -> bool:
         """Whether too many writes of its key wait for this one to join them."""
-        line = self._lines.get(one.ask.key)
+        line = self.writing.get(one.ask.key)
         if line is None:
             return False
         of_doors = rides(one) or one.writes[0].function in INTENT_WRITES
@@ -60,10 +58,12 @@ class Lanes:
 
     def enter(self, one: Round) -> bool:
         """Whether a write may begin now. If not, it waits in line."""
-        line = self._lines.get(one.ask.key)
+        line = self.writing.get(one.ask.key)
         if line is None:
-            self._lines[one.ask.key] = deque()
+            self.writing[one.ask.key] = NOBODY
             return True
+        if line is NOBODY:
+            line = self.writing[one.ask.key] = deque()
         line.append(one)
         self.waiting += 1
         return False
@@ -71,9 +71,9 @@ class Lanes:
     def leave(self, over: Round, now: Millis) -> Round | None:
         """A write is over. Returns the next one in line, with its riders."""
         self.riding -= len(over.riders)
-        line = self._lines[over.ask.key]
+        line = self.writing[over.ask.key]
         if not line:
-            del self._lines[over.ask.key]
+            del self.writing[over.ask.key]
             return None
         first, riders = line.popleft(), []
         if rides(first):
@@ -89,34 +89,27 @@ class Lanes:
         self.riding += len(riders)
         return first
 
-    def leaves_alone(self, over: Round) -> bool:
-        """`leave` for a write without riders that no other waits for. False for any other, which stays."""
-        if over.riders or self._lines[over.ask.key]:
-            return False
-        del self._lines[over.ask.key]
-        return True
-
     def check_invariants(self, under_way: list[Round]) -> None:
         """What must hold between turns, with these writes under way. Raises AssertionError."""
         writing = [one.ask.key for one in under_way]
         assert self.riding == sum(len(one.riders) for one in under_way), f"{self.riding} riders"
-        if not self._lines and not writing:
+        if not self.writing and not writing:
             assert not self.waiting, f"{self.waiting} writes are counted, and none waits"
             return
-        assert sorted(writing) == sorted(self._lines), (
-            f"{writing} are being written, and the lanes of {list(self._lines)} are taken"
+        assert sorted(writing) == sorted(self.writing), (
+            f"{writing} are being written, and the lanes of {list(self.writing)} are taken"
         )
-        counted = sum(map(len, self._lines.values()))
+        counted = sum(map(len, self.writing.values()))
         assert self.waiting == counted, f"{counted} writes wait, and {self.waiting} are counted"
 
     def overdue(self, now: Millis) -> list[Round]:
         """Take out and return the writes that have waited until their deadline."""
         late = (
-            [one for line in self._lines.values() for one in line if one.deadline <= now]
+            [one for line in self.writing.values() for one in line if one.deadline <= now]
             if self.waiting
             else []
         )
         for one in late:
-            self._lines[one.ask.key].remove(one)
+            self.writing[one.ask.key].remove(one)
         self.waiting -= len(late)
         return late

@@ -31,6 +31,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.registers.round import Round
+from kvnode.core.values.consensus import PackedBallot, pack_ballot
 from kvnode.protocol.types import Ballot, Millis, Record
 
 
@@ -38,7 +39,7 @@ class PreparedBallot(Struct, frozen=True, gc=False):
     """A ballot that a majority has promised, and what the register holds below it."""
 
     ballot: Ballot
-    accepted: Ballot
+    accepted: PackedBallot
     """The ballot under which that majority accepted the value."""
     record: Record
     """The value."""
@@ -51,7 +52,13 @@ class PreparedBallot(Struct, frozen=True, gc=False):
 
 def prepared_by(one: Round) -> PreparedBallot:
     """The next ballot of a round whose value is chosen."""
-    return PreparedBallot(one.next, one.ballot, one.proposed, one.asked + config.BALLOT_LIFE_MS)
+    dies = one.asked + config.BALLOT_LIFE_MS
+    return PreparedBallot(one.next, pack_ballot(one.ballot), one.proposed, dies)
+
+
+def unused_by(one: Round) -> PreparedBallot:
+    """The ballot of a round that was promised, and has proposed nothing."""
+    return PreparedBallot(one.ballot, one.accepted, one.record, one.asked + config.BALLOT_LIFE_MS)
 
 
 class PreparedBallots:
@@ -62,9 +69,6 @@ class PreparedBallots:
         """The oldest first. Invariant: at most `PREPARED_MAX`."""
         self._bytes = 0
         """Invariant: the bytes of all their values."""
-
-    def __contains__(self, key: bytes) -> bool:
-        return key in self._ballots
 
     def keep(self, key: bytes, prepared: PreparedBallot) -> None:
         """Remember a ballot for the next write of a key. The oldest ones are forgotten."""
@@ -82,7 +86,7 @@ class PreparedBallots:
 
     def take(self, key: bytes, until: Millis) -> PreparedBallot | None:
         """The ballot for a write of this key that may last until then. It is not given again."""
-        prepared = self._drop(key)
+        prepared = self._drop(key) if key in self._ballots else None
         return prepared if prepared is not None and until <= prepared.dies else None
 
     def forget(self, gone: Callable[[bytes], bool]) -> None:

@@ -41,7 +41,20 @@ from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
 from kvnode.core.state.sweep import NOT_DUE, Sweep
-from kvnode.core.values.consensus import EMPTY, Register, decode_register, decode_whole_register
+from kvnode.core.values.consensus import (
+    ACCEPTED,
+    DELETED,
+    EMPTY,
+    EXPIRING,
+    LOCKED,
+    PROMISED,
+    VALUED,
+    Register,
+    decode_register,
+    encode_register,
+    expiry_of,
+    unpack_ballot,
+)
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.consensus import ReapRegister, RegisterReapAnswer
 from kvnode.protocol.types import (
@@ -50,7 +63,6 @@ from kvnode.protocol.types import (
     Millis,
     NodeId,
     WallMillis,
-    decode_stored_record,
     time_to_wall,
 )
 
@@ -64,16 +76,17 @@ class Chore(Enum):
     REAP = auto()
 
 
-def due_at(register: Register, grace_ms: int) -> tuple[WallMillis, Chore]:
-    """When a register needs the reaper, and for what."""
-    if not register.value:
-        return _dead_at(register.promised), Chore.FORGET
-    version = decode_stored_record(register.value)[0]
-    if version.intent is not None:
-        return _dead_at(register.accepted), Chore.EXPIRE  # the read that ends a value ends a lock
-    if version.value is None:
-        return time_to_wall(register.accepted.time) + grace_ms, Chore.REAP
-    return (version.expires_at, Chore.EXPIRE) if version.expires_at else (NOT_DUE, Chore.NONE)
+def due_at(kept: bytes, grace_ms: int) -> tuple[WallMillis, Chore]:
+    """When an encoded register needs the reaper, and for what."""
+    if not kept or kept >= HOLE:
+        return NOT_DUE, Chore.NONE
+    if kept < VALUED:
+        return _dead_at(unpack_ballot(kept[PROMISED])), Chore.FORGET
+    if kept[0] & LOCKED:  # the read that ends a value ends a lock
+        return _dead_at(unpack_ballot(kept[ACCEPTED])), Chore.EXPIRE
+    if kept[0] & DELETED:
+        return time_to_wall(unpack_ballot(kept[ACCEPTED]).time) + grace_ms, Chore.REAP
+    return (expiry_of(kept), Chore.EXPIRE) if kept[0] & EXPIRING else (NOT_DUE, Chore.NONE)
 
 
 def _dead_at(ballot: Ballot) -> WallMillis:
@@ -181,7 +194,7 @@ class RegisterReaper:
         if chore is Chore.FORGET:
             self._forget_promise(key)
         elif chore is Chore.REAP:
-            self._bury(key, decode_whole_register(kept).accepted)
+            self._bury(key, decode_register(kept).accepted)
         elif due <= self._local.expires_by and self._is_first_in_reach(key):
             return self._begin_expiry(key)
         return True
@@ -233,10 +246,8 @@ class RegisterReaper:
 
     def _own(self, key: bytes) -> Register:
         """This node's register, with what this turn made of it; the empty one if it is damaged."""
-        try:
-            return decode_register(self._outbox.register(key))
-        except Unreadable:
-            return EMPTY
+        (kept,), partition = self._outbox.registers_of((key,)), self._local.routes.partition(key)
+        return self._local.promises.register(key, partition, kept) if kept else EMPTY
 
     def _forget_promise(self, key: bytes) -> None:
         """Drop a register that accepted nothing, once its ballot is dead. The floor keeps the
@@ -272,9 +283,7 @@ class RegisterReaper:
             self._ask(self._burials.popitem(last=False)[1])
 
     def _due_of(self, kept: bytes) -> tuple[WallMillis, Chore]:
-        if not kept or kept[:1] == HOLE:
-            return NOT_DUE, Chore.NONE
-        return due_at(decode_whole_register(kept), self._local.settings.grace_ms)
+        return due_at(kept, self._local.settings.grace_ms)
 
     def _end_expiries(self, now: Millis) -> None:
         """Free the places of the expiries that are over, or whose value has been replaced."""
@@ -291,12 +300,12 @@ class RegisterReaper:
         local, written, unnoted = self._local, self._outbox.new_registers, self._unnoted
         if more := len(written) - self._counted:
             unnoted.append((now + config.SWEEP_NOTE_MS, more))
-        ripe = lasting = 0
+        ripe, lasting, grace_ms = 0, 0, local.settings.grace_ms
         written_at = local.cluster_wall - 2 * config.SWEEP_NOTE_MS
         while unnoted and unnoted[0][0] <= now:
             ripe += unnoted.popleft()[1]
         for key in list(islice(written, ripe)):
-            due, chore = self._due_of(kept := written.pop(key))
+            due, chore = due_at(kept := written.pop(key), grace_ms)
             self._soon.times.pop(key, None)
             if chore is not Chore.NONE:
                 self._note(key, kept, due, chore)
@@ -410,7 +419,7 @@ class RegisterReaper:
         """
         if register.accepted != ballot:
             return False
-        due, chore = due_at(register, self._local.settings.grace_ms)
+        due, chore = due_at(encode_register(register), self._local.settings.grace_ms)
         if register.promised != ballot:
             due = max(due, _dead_at(register.promised))
         over = chore is Chore.REAP and due <= self._local.proven_wall
@@ -429,5 +438,5 @@ class RegisterReaper:
 
 def died_at(register: Register) -> WallMillis | None:
     """When the deletion of a register was last accepted; None if it is not deleted."""
-    due, chore = due_at(register, 0)
+    due, chore = due_at(encode_register(register), 0)
     return due if chore is Chore.REAP else None

@@ -5,7 +5,8 @@ Promises: a write that may have left a trace says so. Never: decides what is pro
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from msgspec import MsgspecError, Struct
 from msgspec.structs import replace
@@ -13,20 +14,19 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
-from kvnode.core.state.routes import Routes
+from kvnode.core.state.modes import vacant
 from kvnode.core.values.consensus import (
     ACCEPT,
+    NOT_ACCEPTED,
     READ,
+    PackedBallot,
     Phase,
     Poll,
-    Register,
-    decode_register,
-    poll_of,
+    pack_ballot,
+    unpack_ballot,
 )
-from kvnode.core.values.store import Unreadable
-from kvnode.protocol.consensus import Accept, Prepare, RegisterRead
+from kvnode.protocol.consensus import KeyVote, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
-from kvnode.protocol.ring import majority
 from kvnode.protocol.types import (
     MAJORITY,
     NO_BALLOT,
@@ -39,10 +39,13 @@ from kvnode.protocol.types import (
     Record,
     Time,
     decode_record,
+    time_to_wall,
 )
 
 ITSELF: Address = NodeId("")
 """The client of a round that this node needs itself."""
+Silent = Callable[[NodeId], bool]
+"""Whether a member has missed heartbeats."""
 
 
 class Round(Struct, gc=False):
@@ -53,12 +56,14 @@ class Round(Struct, gc=False):
     started: Millis
     deadline: Millis
     """Invariant: it is to come."""
+    partition: int
     poll: Poll
-    """Invariant: once it is `enough` or `hopeless`, the round goes on, or has `again_at`."""
-    answers: list[Answer] | None
+    """Of its last phase, and mostly shared with others. Invariant: once it is `enough` or `hopeless`,
+    the round goes on, or has `again_at`."""
+    answers: list[Answer] | None = None
     """The story so far; None when nobody asked for it."""
-    epoch: int = 0
-    """Of the ring by which `poll` was made."""
+    thorough: bool = False
+    """Whether it is a repair, which waits for every owner in reach (`repair.py`)."""
     phase: Phase = READ
     asked: Millis = 0
     """When this phase began."""
@@ -75,15 +80,15 @@ class Round(Struct, gc=False):
     ballot: Ballot = NO_BALLOT
     next: Ballot = NO_BALLOT
     """The ballot for this node's next write of the key, which the owners promise with this one."""
-    highest: Ballot = NO_BALLOT
+    highest: PackedBallot = NOT_ACCEPTED
     """The highest ballot that any owner has told of. The next one must be above it."""
-    accepted: Ballot = NO_BALLOT
+    accepted: PackedBallot = NOT_ACCEPTED
     """The latest ballot under which a promising owner had accepted a value."""
     record: Record = ()
     """That value. A new one is made from it."""
     newest: Time = 0
     """The time of the newest live version that an owner has told of (`state/modes.py`)."""
-    told: dict[NodeId, RegisterRead] = {}
+    told: dict[NodeId, RegisterRead] | None = None
     """What the owners answered to a read."""
     maybe_applied: bool = False
     """Whether the write may have been made: its value has been proposed."""
@@ -109,68 +114,49 @@ class Round(Struct, gc=False):
     """The intent for which it has waited last."""
     settles_at: Millis = 0
     """When it has waited long enough for that one."""
-    asks_owners: bool = False
-    """Whether an intent in this node's own register is no reason to wait: it was settled."""
+    needs_prepare: bool = False
+    """Whether its next step is a Prepare, whatever this node's own register and prepared ballots say."""
 
-    def certain(self, accepted: Ballot) -> bool:
-        """Whether a read may show what was accepted under this ballot.
-
-        A majority must have accepted it. If that majority has promised more since, a later write may
-        be half done, on the owners that have not told yet. A client that was not told what became of
-        it reads the key to find out. So then all owners must say the same. Not even that is enough
-        while owners copy from one that leaves: they take its value whatever they have promised.
+    def learn(self, promises: Sequence[tuple[KeyVote, Record]]) -> None:
+        """Take the latest value of the owners that have promised. Those without a vote here have the
+        one that this node named.
         """
-        alike = [node for node, told in self.told.items() if told.accepted == accepted]
-        quiet = [node for node in alike if self.told[node].promised == accepted]
-        sides = self.poll.sides
-        if sides and sides[1][0] < sides[0][0]:
-            return self.poll.suffice(quiet)
-        return self.poll.suffice(quiet) or len(alike) == len(self.poll.members)
+        if len(promises) == len(self.poll.agreed):
+            self.accepted, self.record = NOT_ACCEPTED, ()
+        for vote, record in promises:
+            self.newest = max(self.newest, vote.newest)
+            self.follows_another |= is_recent(vote.promised, self.ballot)
+            if pack_ballot(vote.accepted) > self.accepted:
+                self.accepted, self.record = pack_ballot(vote.accepted), record
 
-    def send_prepare(self, local: Local, rid: int) -> None:
-        """Ask the owners to promise this round's ballot."""
-        key, left = self.ask.key, max(0, self.deadline - local.now)
-        epoch = local.routes.epoch_of(key)
-        for node in self.poll.waiting:
-            order = Prepare(
-                rid=rid,
-                epoch=epoch,
-                key=key,
-                ballot=self.ballot,
-                deadline=local.until(node, left),
-                began=self.began,
-            )
-            local.outbox.send(node, order)
+    def prepares_next(self, *, busy: bool) -> bool:
+        """Whether a ballot is to be prepared for the next write of the key. One that is not used makes
+        reads wait for all owners. So a busy node does that only if the write is likely to be its own.
+        """
+        made, ask = self.proposed[0], self.ask
+        # Who is outbid has others beside him, who would only outbid a prepared ballot.
+        if not isinstance(ask, Put) or self.tries > 1 or self.blocked is not None:
+            return False
+        if made.intent is not None or made.value is None:
+            return made.intent is not None
+        if ask.author or not busy:  # who names its writes asks the first owner
+            return True
+        if vacant(self.record):  # a new key with a time to live may be a lock, soon to be released
+            return made.expires_at != 0
+        last = unpack_ballot(self.accepted) if self.record[0].actor == self.ballot.by else NO_BALLOT
+        return time_to_wall(self.ballot.time - last.time) < config.PREPARED_AGAIN_MS
 
-    def send_accept(self, local: Local, rid: int, record: bytes) -> None:
-        """Ask the owners to accept a value under this round's ballot."""
-        key, left = self.ask.key, max(0, self.deadline - local.now)
-        epoch = local.routes.epoch_of(key)
-        for node in self.poll.waiting:
-            order = Accept(
-                rid=rid,
-                epoch=epoch,
-                key=key,
-                ballot=self.ballot,
-                record=record,
-                deadline=local.until(node, left),
-                next=self.next,
-            )
-            local.outbox.send(node, order)
+    def lose(self, now: Millis, node: NodeId, why: str) -> None:
+        """An owner will not answer this phase."""
+        if node in self.poll.waiting:
+            self.poll.lost.add(node)
+            self.tell(now, node, why, ok=False)
 
     def back_off(self, local: Local) -> None:
         """Wait a random while, longer each time: two proposers could outbid each other for ever."""
         longest = config.REGISTER_BACKOFF_MS << min(self.tries, 8)
         longest = min(longest, config.REGISTER_BACKOFF_MS_MAX)
         self.again_at = local.now + 1 + local.rng.random() * longest
-
-    def gives_up(self, local: Local, node: NodeId, silent: Callable[[NodeId], bool]) -> str:
-        """Why an owner is not waited for any more; empty while it is."""
-        if node in local.peers.suspected:
-            return "suspected"
-        # What was sent to be accepted may have been: then every answer counts, however late.
-        unanswered = self.phase != ACCEPT and local.now - self.asked > config.SILENT_AGAIN_MS
-        return "silent" if unanswered and silent(node) else ""
 
     def overdue(self, local: Local) -> tuple[Error, str]:
         """The deadline has passed: avoid the owners that let it pass, and return the error. An owner
@@ -187,7 +173,8 @@ class Round(Struct, gc=False):
         """What must hold between turns. Raises AssertionError."""
         key, phase, poll = self.ask.key, self.phase, self.poll
         assert now < self.deadline + config.TICK_MS, f"nothing ends {phase} {key!r}"
-        assert self.again_at or not poll.enough, f"a majority agreed to {phase} {key!r}: go on"
+        waits = self.again_at or self.thorough
+        assert waits or not poll.enough, f"a majority agreed to {phase} {key!r}: go on"
         # A read hears this node's own answer first, which cannot be long.
         assert self.again_at or phase == READ or not poll.hopeless, (
             f"no majority can {phase} {key!r} any more, and its client is not told"
@@ -199,11 +186,6 @@ class Round(Struct, gc=False):
             self.answers.append(
                 Answer(node=node, kind="owner", ok=ok, ms=round(now - self.started, 3), told=told)
             )
-
-    @property
-    def may_join_batch(self) -> bool:
-        """Whether it is the first try at a single write, of which nobody wants the story."""
-        return not (self.tries or self.met or self.riders or self.ask.story)
 
     @property
     def writes(self) -> list[Put]:
@@ -244,9 +226,9 @@ class Round(Struct, gc=False):
             self.poll.need,
             *dot,
             {},
-            self.story(local),
+            None if self.answers is None else self.story(local),
             self.reply[0] if self.reply else b"",
-            register=True,
+            True,
         )
 
     def failed(self, local: Local, error: Error, text: str, hint: str) -> Failed:
@@ -285,36 +267,60 @@ class Round(Struct, gc=False):
         )
 
 
-def own_read(local: Local, key: bytes) -> Round:
+class Proposing(Protocol):
+    """The proposer, as those see it that ask the owners for it. Each call hands a round back."""
+
+    def prepare(self, one: Round) -> None:
+        """Take a ballot."""
+
+    def retry(self, one: Round) -> None:
+        """Begin anew, with a higher ballot."""
+
+    def promised(self, rounds: list[Round]) -> None:
+        """A majority has promised."""
+
+    def chosen(self, rounds: list[Round]) -> None:
+        """A majority has accepted."""
+
+    def got(self, one: Round, record: Record, seen: Ballot = NO_BALLOT) -> None:
+        """A read has found the value that was chosen under `seen`."""
+
+    def hopeless(self, one: Round) -> None:
+        """Too few owners are left."""
+
+    def fail(self, one: Round, error: Error, text: str, hint: str = "kvctl status") -> None:
+        """End with an error."""
+
+
+def own_read(local: Local, key: bytes, timeout: int = 0) -> Round:
     """A read that no client has asked for."""
-    timeout = local.settings.deadline_ms
+    timeout, partition = timeout or local.settings.deadline_ms, local.routes.partition(key)
     return Round(
         client=ITSELF,
         ask=Get(rid=0, key=key, r=MAJORITY, mode=STRONG, timeout_ms=timeout),
         started=local.now,
         deadline=local.now + timeout,
-        poll=poll_for(local.routes, local.routes.partition(key)),
-        epoch=local.routes.epoch,
-        answers=None,
+        partition=partition,
+        poll=local.routes.poll(partition),
+        began=local.cluster_wall << 16,
     )
 
 
-def own_register(local: Local, key: bytes) -> Register | None:
-    """What this node's own acceptor holds; None if that is damaged."""
-    try:
-        return decode_register(local.outbox.register(key))
-    except Unreadable:
-        return None
+def gives_up(local: Local, one: Round, node: NodeId, silent: Silent) -> str:
+    """Why a round does not wait for an owner any more; empty while it does."""
+    waited = local.now - one.asked
+    if node in local.peers.suspected:
+        return "suspected"
+    if one.thorough:
+        return "slow" if waited >= config.REGISTER_STEP_MS else ""
+    # What was sent to be accepted may have been: then every answer counts, however late.
+    unanswered = one.phase != ACCEPT and waited > config.SILENT_AGAIN_MS
+    return "silent" if unanswered and silent(node) else ""
 
 
-def poll_for(routes: Routes, partition: int) -> Poll:
-    """A poll of all owners of a partition. While it moves, a majority of each set must agree."""
-    if partition not in routes.pending:
-        owners = routes.owners[partition]
-        return poll_of(owners, majority(len(owners)))
-    sides = routes.sides(partition)
-    both = tuple((frozenset(side), majority(len(side))) for side in sides)
-    return poll_of(routes.holders(partition), majority(len(sides[0])), both)
+def is_recent(earlier: Ballot, ballot: Ballot) -> bool:
+    """Whether a round under the earlier ballot may have been alive when this one was drawn."""
+    return earlier.time > 0 and time_to_wall(ballot.time - earlier.time) < config.BALLOTS_DEAD_MS
 
 
 def value_of(local: Local, accepted: Ballot, blob: bytes) -> Record | None:

@@ -60,17 +60,6 @@ def strong_problem(ask: Get | Put, limit: int) -> str:
     return pair_problem(ask, limit)
 
 
-def is_plain(ask: Put, limit: int, wall: WallMillis) -> bool:
-    """Whether a write has no options, and neither `strong_problem` nor `name_problem` finds anything."""
-    if ask.w != DEFAULT or ask.context or ask.condition or ask.siblings or ask.meta or ask.story:
-        return False
-    if ask.function and (ask.value is not None or ask.ttl_ms or ask.expires_at):
-        return False
-    if ask.author and abs(wall - time_to_wall(ask.number)) > config.BALLOT_LIFE_MS:
-        return False
-    return len(ask.key) + len(ask.value or b"") <= limit
-
-
 def strong_condition_problem(ask: Put, current: Record) -> str:
     """Why a conditional put must not change a register with this value; empty if it may."""
     if ask.condition == Condition.ABSENT and any(v.value is not None for v in current):

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from kvnode.core.state.deadlines import Deadlines
 from kvnode.core.state.local import Local
+from kvnode.core.values.consensus import Poll
 from kvnode.protocol.types import Millis, NodeId
 
 Missed = Callable[[int, NodeId], None]
@@ -19,7 +20,7 @@ Missed = Callable[[int, NodeId], None]
 
 
 class Late(Struct, gc=False):
-    """The stragglers of one round, or of one batch of rounds."""
+    """The stragglers of one batch."""
 
     keys: Sequence[bytes]
     nodes: set[NodeId]
@@ -41,10 +42,12 @@ class Stragglers:
         for partition in dict.fromkeys(map(self._local.routes.partition, keys)):
             self._missed(partition, node)
 
-    def wait(self, rid: int, keys: Sequence[bytes], nodes: list[NodeId], deadline: Millis) -> None:
-        """These owners were sent the value, and have not answered."""
-        if nodes:
-            self._late[rid] = Late(keys, set(nodes))
+    def wait(self, rid: int, keys: Sequence[bytes], poll: Poll, deadline: Millis) -> None:
+        """A majority has accepted these keys. The other owners are lost, or may answer yet."""
+        for node in sorted(poll.lost - poll.agreed):
+            self.miss(keys, node)
+        if waiting := poll.waiting:
+            self._late[rid] = Late(keys, set(waiting))
             self._deadlines.add(rid, deadline)
 
     def heard(self, rid: int, node: NodeId, *, missed: bool = False) -> bool:

@@ -6,14 +6,15 @@ is waited for `YIELD_MS` at most. Never: decides anything that safety rests on.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import repeat
 
 from kvnode import config
 from kvnode.core.registers.intents import intent_of
 from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES, SWAP
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
 Settle = Callable[[bytes, Intent], None]
@@ -23,11 +24,16 @@ def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
     """The place of a request among those that want one key: the lowest goes first.
 
     A hold is as old as its transaction. What ends an intent lets all others go on, and waits for none.
+    A swap is as old as the first one of its scripts.
     """
-    intent = intent_of(ask) if isinstance(ask, Put) and ask.function in INTENT_WRITES else None
+    if not isinstance(ask, Put) or not ask.function:
+        return wall << 16
+    if ask.function == SWAP and ask.number:
+        return ask.number
+    intent = intent_of(ask) if ask.function in INTENT_WRITES else None
     if intent is None:
         return wall << 16
-    return intent.began if ask.function == HOLD else 1  # type: ignore[union-attr]
+    return intent.began if ask.function == HOLD else 1
 
 
 class Waiters:
@@ -110,33 +116,37 @@ class OpenPrepares:
 
     def __init__(self, local: Local) -> None:
         self._local = local
-        self._rounds: dict[bytes, dict[NodeId, tuple[Time, Millis]]] = {}
-        """Key -> node -> when its request began, and when it asked last. Invariant: none is empty."""
+        self._rounds: dict[NodeId, dict[bytes, tuple[Time, Millis]]] = {}
+        """Node -> key -> when its request began, and when it asked last."""
 
-    def note(self, key: bytes, node: NodeId, began: Time) -> None:
-        """Another node has asked for a promise. If it is outbid, it will ask again."""
-        self._rounds.setdefault(key, {})[node] = began, self._local.now
+    def note(self, node: NodeId, keys: Iterable[bytes], ranks: Iterable[Time]) -> None:
+        """Another node has asked for promises. Where it is outbid, it will ask again."""
+        asked = zip(ranks, repeat(self._local.now))
+        self._rounds.setdefault(node, {}).update(zip(keys, asked, strict=True))
 
-    def close(self, key: bytes, node: NodeId) -> None:
-        """That node's value is accepted here."""
-        if key in self._rounds:
-            self._rounds[key].pop(node, None)
-            if not self._rounds[key]:
-                del self._rounds[key]
+    def close(self, node: NodeId, keys: Iterable[bytes]) -> None:
+        """That node's rounds of these keys need not be waited for."""
+        if rounds := self._rounds.get(node):
+            list(map(rounds.pop, keys, repeat(None)))
 
     def older(self, key: bytes, began: Time) -> bool:
         """Whether a round of this key is under way whose request began earlier."""
-        if key not in self._rounds:
-            return False
-        since = self._local.now - config.YIELD_MS
-        return any(theirs < began and at > since for theirs, at in self._rounds[key].values())
+        for rounds in self._rounds.values():
+            if key in rounds:
+                theirs, asked = rounds[key]
+                if theirs < began and asked > self._local.now - config.YIELD_MS:
+                    return True
+        return False
 
     def on_tick(self, now: Millis) -> None:
         """Forget the rounds that were given up."""
-        for key, rounds in list(self._rounds.items()):
-            for node in [node for node, (_, at) in rounds.items() if now - at >= config.YIELD_MS]:
-                self.close(key, node)
+        for node, rounds in list(self._rounds.items()):
+            self.close(
+                node, [key for key, (_, at) in rounds.items() if now - at >= config.YIELD_MS]
+            )
+            if not rounds:
+                del self._rounds[node]
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert all(self._rounds.values()), "a key would be remembered for ever"
+        assert self._local.me not in self._rounds, "this node would wait for its own rounds"

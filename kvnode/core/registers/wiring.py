@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from kvnode.core.registers.acceptor import Acceptor
-from kvnode.core.registers.holes import Holes
 from kvnode.core.registers.intake import Intake
 from kvnode.core.registers.proposer import Proposer
+from kvnode.core.registers.protocol2 import Protocol2Acceptor
 from kvnode.core.registers.reaper import RegisterReaper
-from kvnode.core.registers.rejoin import Rejoin
+from kvnode.core.registers.recovery.holes import Holes
+from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.registers.repair import RegisterRepair
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
@@ -43,7 +44,7 @@ class Registering:
         to_eventual: Redirect,
     ) -> None:
         """What these do is told where they are used: by `Rejoin`, `Proposer` and `RegisterReaper`."""
-        self._questions = local.questions
+        self._local = local
         self.holes = Holes(local)
         self.rejoin = Rejoin(
             local,
@@ -53,7 +54,13 @@ class Registering:
             waive_more=waive_more,
         )
         self.proposer = Proposer(
-            local, ballots, silent=silent, missed=missed, settle=settle, to_eventual=to_eventual
+            local,
+            ballots,
+            silent=silent,
+            missed=missed,
+            settle=settle,
+            to_eventual=to_eventual,
+            repair_later=lambda key, above: self.repair.want(key, above),
         )
         proposer = self.proposer
         self.acceptor = Acceptor(local, proposer.open_prepares, proposer.waiters, proposer.wake)
@@ -64,19 +71,16 @@ class Registering:
             left_over=left_over,
             expire=self.proposer.expire,
         )
-        self.repair = RegisterRepair(local, ballots)
+        self.repair: RegisterRepair = RegisterRepair(local, proposer.begin)
 
     def rows(self) -> tuple[Handled, ...]:
         """Which mechanism acts on which message about registers."""
-        questions = self._questions
+        questions = self._local.questions
         return (
-            from_node(m.Prepare, self.acceptor.on_prepare),
-            from_node(m.Promised, questions.route(m.Promised)),
-            from_node(m.Accept, self.acceptor.on_accept),
-            from_node(m.Accepted, questions.route(m.Accepted)),
-            from_node(m.PrepareBatch, self.acceptor.on_prepare_batch),
-            from_node(m.AcceptBatch, self.acceptor.on_accept_batch),
-            from_node(m.Outbid, questions.route(m.Outbid)),
+            from_node(m.PrepareRegisters, self.acceptor.on_prepare),
+            from_node(m.AcceptRegisters, self.acceptor.on_accept),
+            from_node(m.Votes, questions.route(m.Votes)),
+            *Protocol2Acceptor(self._local, self.acceptor).rows(),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),
             from_node(m.ReapRegister, self.reaper.on_reap_register),
@@ -90,7 +94,7 @@ class Registering:
         self.rejoin.on_ring(unproven, thinned)
         self.holes.on_ring(changed)
         self.reaper.on_ring(changed)
-        self.repair.on_ring(changed)
+        self._local.promises.on_ring(changed, self._local.routes)
         self.proposer.on_ring(changed)
 
     def check_invariants(self) -> None:
@@ -105,4 +109,5 @@ class Registering:
         """Let the mechanisms that no client waits for take their next steps."""
         self.rejoin.on_tick(now)
         self.holes.on_tick(now)
+        self._local.promises.on_tick(self._local.wall, self._local.routes)
         self.proposer.open_prepares.on_tick(now)

@@ -2,7 +2,7 @@
 
 `core/reception.py` hands a put to `writer.py`. That judges it (`rules.py`), reads the key first if
 the put depends on what is there, and mints a new version. While its own disk commits, it sends the
-merged record to the other owners as `WriteReplica`; `replica.py` takes it in there. The client is
+merged record to the other owners in a `WriteBatch`; `replica.py` takes it in there. The client is
 answered once W owners hold it on disk. For an owner that is out of reach a fallback keeps a hint,
 and in mode `eventual` that counts towards W. A get ends in `glances.py` if R owners hold the same.
 Otherwise `reader.py` asks them for their copies, and answers with the merge.
@@ -11,8 +11,9 @@ Before that, `admission.py` refuses what is too much, and `forwarder.py` passes 
 does not own.
 
     writer.py       coordinates a put or delete
-    batches.py      replicates the puts of one turn together, while all is well
+    batches.py      replicates the puts of one turn together
     glances.py      answers many gets at once where the owners hold the same, in any mode
+    digests.py      what one owner holds of the keys of such a digest read
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach

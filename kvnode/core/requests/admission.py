@@ -73,7 +73,7 @@ class Admission:
             self._next = now + config.INBOX_MS
             self._adjust(in_flight.total(), late=late)
         held = sum(len(quorum.record) for quorum in self._writes.values()) if many else 0
-        self._full_of_writes = held + self._batches.bytes > config.PENDING_BYTES_MAX
+        self._full_of_writes = held + self._batches.size > config.PENDING_BYTES_MAX
         self.pressed = self._full_of_writes or self._room < config.PENDING_MAX
         self._free = self._room - in_flight.total()
         self._share = max(1, self._room // (len(in_flight) + 1))

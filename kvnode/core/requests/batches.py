@@ -1,20 +1,22 @@
-"""Batches of puts: the versions of one turn share one message to each owner, and one quorum.
+"""Batches of puts: the one way by which a new version reaches the other owners.
 
-Promises: a client is told what the put's own quorum would have told it. Never: mints, or deals with
-trouble. Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
+Promises: a client is told what the put's own quorum would have told it. Never: mints, or finds a fallback.
+Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 
     put a ┐                                         ┌─ all is well: W answers acknowledge every put
     put b ├─► WriteBatch(a, b, c) ─► other owners ─►│
     put c ┘   BatchAnswer(skipped)  ◄─              └─ anything else: split
 
-A batch stands for so many `PutQuorum`s, all in the same state, with consecutive request ids. To
-*split* it is to make those quorums: `writer.py` goes on as if there had been no batch. An answer that
-comes after that counts for each of them, and a key that its owner skipped is sent again by itself.
+A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
+consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
+partition moves, an owner is out or has refused a key, or a client wants the story. An answer that comes
+after that counts for each of them. In member protocol 2 a batch leaves as one `WriteReplica` for each key.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Sequence
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -25,20 +27,35 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.versions import Mint
 from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, WriteReplica, Written
+from kvnode.protocol.replication import STALE_EPOCH
 from kvnode.protocol.types import Address, Millis, NodeId
 
 Minted = tuple[Address, Put, Mint, bool]
-"""Client, request, what was minted, and `follow` of its `WriteReplica`."""
+"""Client, request, what was minted, and whether an owner that has the key in mode `strong` refuses it."""
+
+
+class QuorumKeeper(Protocol):
+    """The writer, as it takes the puts of a batch that is split."""
+
+    def on_split(self, rid: int, quorum: PutQuorum, put: Minted, batch: PutBatch) -> None:
+        """A put has its own quorum from its start."""
+
+    def on_vote(self, owner: NodeId, rid: int, refusal: str) -> None:
+        """An owner holds a version durably, or says why not."""
 
 
 class PutBatch(Struct, gc=False):
-    """Puts of one turn that need the same number of the same owners."""
+    """Puts that began together, and need the same number of the same owners."""
 
     peers: tuple[NodeId, ...]
     need: int
     started: Millis
-    puts: list[Minted]
-    answered: list[NodeId]
+    owned: bool
+    """False if this node coordinates in place of the owners."""
+    apart: bool
+    """Whether it is split as it leaves."""
+    puts: list[Minted] = []
+    answered: list[NodeId] = []
     """Owners that hold every record durably. Invariant: the clients have their answers exactly if
     these are `need` or more."""
     size: int = 0
@@ -49,68 +66,85 @@ class PutBatch(Struct, gc=False):
 class PutBatches:
     """The batches that this node coordinates."""
 
-    def __init__(
-        self, local: Local, ledger: Ledger[PutQuorum], vote: Callable[[NodeId, int], None]
-    ) -> None:
-        """`vote` counts an owner in one quorum of the ledger."""
+    def __init__(self, local: Local, ledger: Ledger[PutQuorum], writer: QuorumKeeper) -> None:
         self._local = local
         self._outbox = local.outbox
         self._ledger = ledger
-        self._vote = vote
-        self.filling: dict[tuple[tuple[NodeId, ...], int], PutBatch] = {}
-        """Owners and W -> the batch that puts of this turn join. Invariant: empty between turns."""
+        self._writer = writer
+        self.filling: dict[tuple[tuple[NodeId, ...], int, Millis, bool], PutBatch] = {}
+        """Owners, W, start and `apart` -> the batch that puts join. Invariant: empty between turns."""
         self._sent: dict[int, PutBatch] = {}
         """Request id of the first put -> its batch."""
         self.puts = 0
-        self.bytes = 0
-        """Invariant: this and `puts` are the sums over all batches."""
+        """Invariant: the sum over all batches."""
 
-    def takes(self, put: Minted, peers: tuple[NodeId, ...], w: int) -> bool:
-        """Replicate a version that was just written here. False if it needs its own quorum."""
-        local = self._local
-        size = len(put[2].held.blob) + config.BATCH_KEY_BYTES
-        if (
-            self.puts + len(self._ledger.quorums) < local.batch_from
-            or self.bytes + size > config.BATCHED_BYTES_MAX
-            or local.peers.avoided
-            or local.peers.silent
-            or local.routes.pending
-        ):
-            return False
-        batch = self.filling.get((peers, w))
-        if batch is None:
-            batch = PutBatch(peers=peers, need=w, started=local.now, puts=[], answered=[])
-            self.filling[peers, w] = batch
-        batch.puts.append(put)
-        batch.size += size
+    def add(
+        self, put: Minted, peers: tuple[NodeId, ...], w: int, started: Millis, *, owned: bool
+    ) -> None:
+        """Replicate a version that was just minted."""
+        routes, ask = self._local.routes, put[1]
+        apart = ask.story or bool(routes.pending and routes.partition(ask.key) in routes.pending)
         self.puts += 1
-        self.bytes += size
-        if len(batch.puts) == config.BATCH_KEYS_MAX:
-            self.seal()
-        return True
+        if not owned:  # the next put of its key is minted over the hint, which the split keeps
+            return self._send(PutBatch(peers, w, started, owned=False, apart=True, puts=[put]))
+        batch = self.filling.get((peers, w, started, apart))
+        if batch is None:
+            batch = self.filling[peers, w, started, apart] = PutBatch(
+                peers, w, started, True, apart
+            )
+        batch.puts.append(put)
+        batch.size += len(put[2].held.blob)
+        full = len(batch.puts) == config.BATCH_KEYS_MAX or batch.size > config.BATCHED_BYTES_MAX
+        return self.seal() if full else None
 
     def seal(self) -> None:
         """Send the batches of this turn."""
-        local, outbox = self._local, self._outbox
-        for batch in self.filling.values():
-            rid = self._ledger.rids.take(len(batch.puts))
-            self._sent[rid] = batch
-            timeouts = {put[1].timeout_ms for put in batch.puts}
-            batch.deadline = batch.started + min(map(local.settings.lasts, timeouts))
-            keys = [put[1].key for put in batch.puts]
-            records = [put[2].held.blob for put in batch.puts]
-            for peer in batch.peers:
+        while self.filling:
+            self._send(self.filling.pop(next(iter(self.filling))))
+
+    def _send(self, batch: PutBatch) -> None:
+        local, puts = self._local, batch.puts
+        rid = self._ledger.rids.take(len(puts))
+        self._sent[rid] = batch
+        timeouts = {put[1].timeout_ms for put in puts}
+        batch.deadline = batch.started + min(map(local.settings.lasts, timeouts))
+        out = local.peers.avoided or local.peers.silent
+        reached = [p for p in batch.peers if p not in local.peers.suspected] if out else batch.peers
+        follow = [place for place, put in enumerate(puts) if put[3]]
+        self.send(rid, reached, [p[1].key for p in puts], [p[2].held.blob for p in puts], follow)
+        if batch.owned:
+            self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(puts), []))
+        if batch.apart or local.protocol < 3 or (out and any(map(self._is_out, batch.peers))):
+            for each, quorum, put in self._split(rid):
+                self._writer.on_split(each, quorum, put, batch)
+
+    def _is_out(self, peer: NodeId) -> bool:
+        return peer in self._local.peers.avoided or peer in self._local.peers.silent
+
+    def send(
+        self,
+        rid: int,
+        peers: Sequence[NodeId],
+        keys: list[bytes],
+        records: list[bytes],
+        follow: list[int],
+    ) -> None:
+        """Send records to these owners. Their quorums have the request ids from `rid` on."""
+        local = self._local
+        epochs = local.routes.epochs_of(keys)
+        for peer in peers:
+            until = local.until(peer)
+            if local.protocol > 2:
                 order = WriteBatch(
-                    rid=rid,
-                    epoch=local.routes.epoch,
-                    deadline=local.until(peer),
-                    keys=keys,
-                    records=records,
+                    rid, max(epochs), until, keys, records, epochs=epochs, follow=follow
                 )
-                outbox.send(peer, order)
-            outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(keys), []))
-            local.counters["batched_puts"] += len(keys)
-        self.filling.clear()
+                self._outbox.send(peer, order)
+                continue
+            for place, each in enumerate(self._ledger.rids.taken(rid, len(keys))):
+                single = WriteReplica(
+                    each, epochs[place], keys[place], records[place], until, follow=place in follow
+                )
+                self._outbox.send(peer, single)
 
     # ---- votes -----------------------------------------------------------------------------
 
@@ -143,39 +177,29 @@ class PutBatches:
         local.counters["puts"] += len(batch.puts)
 
     def _count_each(self, owner: NodeId, answer: BatchAnswer) -> None:
-        """Count an answer in the quorum of each put. What was skipped is sent by itself."""
-        local, skipped = self._local, set(answer.skipped)
+        """Count an answer in the quorum of each put."""
+        refusals = dict(zip(answer.skipped, answer.reasons, strict=False))
         if answer.rid in self._sent:
             self._split(answer.rid)
+        elif answer.rid not in self._ledger.quorums:
+            self._local.ignore("batch_answer")
         for place, rid in enumerate(self._ledger.rids.taken(answer.rid, answer.count)):
-            quorum = self._ledger.quorums.get(rid)
-            if quorum is None:
-                continue
-            if place not in skipped:
-                self._vote(owner, rid)
-            elif owner in quorum.waiting:
-                order = WriteReplica(
-                    rid=rid,
-                    epoch=local.routes.epoch_of(quorum.key),
-                    key=quorum.key,
-                    record=quorum.record,
-                    deadline=local.until(owner),
-                    follow=quorum.follow,
-                )
-                self._outbox.send(owner, order)
+            refusal = refusals.get(place, "") or "refused" * (place in answer.skipped)
+            if (
+                rid in self._ledger.quorums and refusal != STALE_EPOCH
+            ):  # that goes out with the next ring
+                self._writer.on_vote(owner, rid, refusal)
 
     # ---- trouble ---------------------------------------------------------------------------
 
     def _forget(self, rid: int) -> PutBatch:
         batch = self._sent.pop(rid)
         self.puts -= len(batch.puts)
-        self.bytes -= batch.size
         assert self.puts >= 0, "a put has ended twice"
         return batch
 
-    def _split(self, first: int) -> None:
+    def _split(self, first: int) -> list[tuple[int, PutQuorum, Minted]]:
         batch, ledger = self._forget(first), self._ledger
-        self._local.counters["batches_split"] += 1
         rids = ledger.rids.taken(first, len(batch.puts))
         for rid, (client, ask, mint, follow) in zip(rids, batch.puts, strict=True):
             quorum = put_quorum(client, ask, batch.peers, batch.need, mint, batch.started)
@@ -184,6 +208,7 @@ class PutBatches:
             for owner in batch.answered:
                 quorum.count(owner)
             quorum.done = quorum.enough
+        return [(rid, ledger.quorums[rid], put) for rid, put in zip(rids, batch.puts, strict=True)]
 
     def split(self, peer: NodeId | None = None) -> None:
         """Give each put its own quorum: in the batches that wait for this peer, or in all."""
@@ -203,6 +228,11 @@ class PutBatches:
         return min((batch.deadline for batch in self._sent.values()), default=NO_TIMER)
 
     @property
+    def size(self) -> int:
+        """The size of the records in all batches."""
+        return sum(batch.size for batch in (*self._sent.values(), *self.filling.values()))
+
+    @property
     def clients(self) -> list[Address]:
         """Those that wait for an answer, once for each request."""
         batches = (*self._sent.values(), *self.filling.values())
@@ -212,6 +242,6 @@ class PutBatches:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a batch has not left"
         batches = self._sent.values()
-        counted = sum(len(b.puts) for b in batches), sum(b.size for b in batches)
-        assert (self.puts, self.bytes) == counted, f"{counted} wait, and {self.puts} are counted"
+        counted = sum(len(b.puts) for b in batches)
+        assert self.puts == counted, f"{counted} wait, and {self.puts} are counted"
         assert all(len(b.answered) <= len(b.peers) for b in batches), "a batch waits for nobody"

@@ -1,8 +1,9 @@
-"""Glances: the gets of one turn ask each other owner once whether it holds the same.
+"""Digest reads: the gets of one turn ask each other owner once whether it holds the same.
 
 Promises: a get that is answered here shows what its full read would have shown. Every other get is
-handed to that read, within `GLANCE_MS`, if it has time left. Never: writes or repairs anything; shows
-or confirms what is not durable. Input: Get, Glance, Glanced, lost peers, ticks.
+handed to that read, within `GLANCE_MS`, if it has time left. A list of keys is answered only with values
+that all held at one moment. Never: writes or repairs anything; shows or confirms what is not durable.
+Input: Get, lists of keys, Glance, Glanced, lost peers, ticks.
 
 Nearly always the owners of a key hold the same, and a get only has to find that out. That needs no
 quorum, deadline and message for each get:
@@ -11,158 +12,213 @@ quorum, deadline and message for each get:
     get b ├─► Glance(a, b, c, their digests) ─► owners ─► │
     get c ┘   Glanced(b differs)             ◄─           └─► b: read in full
 
-The full read is `reader.py`, or in mode `strong` `registers/proposer.py`. It also gets whatever is
+The full read is `reader.py`, or in mode `strong` `registers/reads.py`. It also gets whatever is
 unusual from the start: a story that was asked for, a short deadline, a moving partition, a write
 under way, an intent, a damaged copy, a node that is recovering, a key of the other mode.
 
-    mode                how many owners must hold the same, this node among them
-    eventual, quorum    R
-    strong              a majority, if nothing was promised since the value was accepted; else all
+R owners must hold the same, this node among them; in mode `strong` those that `reads_in_one_trip` wants.
 
-Warning. The last line repeats `Round.certain`. Whoever changes one must change the other.
+Why one reading of a list is enough. This node and one peer are a majority. The peer has confirmed all keys
+in one turn, and this node held them before that and after it. So at that moment each value was chosen, and
+no later one was.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from functools import cache
+from operator import attrgetter
 
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.config import HURRIED_MS
+from kvnode.core.requests.digests import (
+    OwnCopies,
+    accepted_in,
+    own_records,
+    own_registers,
+    with_versions,
+)
 from kvnode.core.requests.rules import needed_r, with_time_left
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import newest_version, strong_here
 from kvnode.core.state.routes import Routes
-from kvnode.core.values.consensus import EMPTY, decode_whole_register
-from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import ABSENT, as_read
+from kvnode.core.values.consensus import poll_of, reads_in_one_trip
 from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
-from kvnode.protocol.replication import BALLOTS_BYTES
-from kvnode.protocol.types import (
-    ALL,
-    DEFAULT,
-    MAJORITY,
-    QUORUM,
-    STRONG,
-    Address,
-    Millis,
-    NodeId,
-    decode_stored_record,
-    expired,
-)
+from kvnode.protocol.ring import majority
+from kvnode.protocol.types import DEFAULT, MAJORITY, QUORUM, STRONG, Address, Millis, NodeId
 
 ReadInFull = Callable[[Address, Get], None]
+Group = tuple[tuple[NodeId, ...], int, int]
+"""The other owners, the mode, and R."""
+_key_of = attrgetter("key")
 
 
-class Glancing(Struct, gc=False):
-    """Gets of one turn that need the same of the same owners."""
+class ListRead(Struct, gc=False):
+    """Registers that are to be read at one moment."""
 
-    question: Glance
+    keys: list[bytes]
+    done: Callable[[list[bytes] | None], object]
+    """Is told their records, or None if one reading was not enough."""
+
+
+class DigestRead(Struct, gc=False):
+    """Reads of one turn that need the same of the same owners."""
+
+    group: Group
     routes: Routes
     started: Millis
-    need: int
+    gets: list[tuple[Address, Get]] = []
+    lists: list[ListRead] = []
+    """Their keys follow those of `gets`, in this order."""
+    room: int = config.GLANCE_KEYS_MAX
+    """For gets."""
+    question: Glance | None = None
+    records: list[bytes] = []
+    """The answer for each key, if the owners hold the same."""
+    over: set[int] = set()
+    """The places of the keys that have been handed on."""
+    need: int = 0
     """How many more owners must answer. Invariant: at least one, and no more than are asked."""
-    asked: list[NodeId]
+    asked: list[NodeId] = []
     """Owners that were asked and have not answered."""
-    spare: list[NodeId]
+    spare: list[NodeId] = []
     """Owners that are asked if those are slow."""
-    gets: dict[int, tuple[Address, Get, Got]]
-    """Place in the question -> client, request, and the answer if the owners hold the same."""
+
+
+@cache
+def _confirming(owners: int, ahead: bool) -> int:
+    """How many owners must hold the same register, if none has promised more; or if any may have."""
+    nodes = tuple(NodeId(str(number)) for number in range(owners))
+    poll, firsts = poll_of(nodes, majority(owners)), [nodes[: n + 1] for n in range(owners)]
+    return min(len(some) for some in firsts if reads_in_one_trip(poll, some, () if ahead else some))
 
 
 class Glances:
-    """The glances that this node takes, and its answers to those of others."""
+    """The digest reads of this node, and its answers to those of others."""
 
     def __init__(self, local: Local, read_in_full: ReadInFull) -> None:
         self._local = local
         self._outbox = local.outbox
         self._read_in_full = read_in_full
         self._rids = local.questions.asker()
-        self._under_way: dict[int, Glancing] = {}
-        self.filling: dict[tuple[tuple[NodeId, ...], int, int], Glancing] = {}
-        """Owners, mode and R -> the glance that gets of this turn join. Invariant: empty between
-        turns, because a question that has left takes no more keys."""
+        self._under_way: dict[int, DigestRead] = {}
+        self._open: dict[Group, DigestRead] = {}
+        self.filling: list[DigestRead] = []
+        """The reads of this turn. Invariant: none between turns."""
+        self._everyone_until: Millis = 0
+        """Until when all owners confirm registers, because one has promised more than this node."""
         self.load = 0
-        """Invariant: the number of gets in all glances."""
+        """Invariant: the number of gets that wait here."""
 
     # ---- asking ----------------------------------------------------------------------------
 
-    def takes(self, client: Address, ask: Get, peers: tuple[NodeId, ...]) -> bool:
-        """Begin a get of a partition that does not move. False if it must be read in full.
+    def takes(self, client: Address, gets: list[Get]) -> list[Get]:
+        """Begin these gets. Returns those that must be read in full, or that others own."""
+        routes, others = self._local.routes, []
+        for ask, partition in zip(gets, routes.partitions(list(map(_key_of, gets))), strict=True):
+            peers = routes.peers[partition]
+            read = self._open.get((peers, ask.mode, ask.r))  # type: ignore[arg-type]
+            # A full read tells a forced get whether other owners have a register.
+            if (
+                ask.story
+                or ask.force
+                or 0 < ask.timeout_ms <= HURRIED_MS
+                or partition in routes.pending
+            ):
+                others.append(ask)
+            elif read is not None and len(read.gets) < read.room:
+                read.gets.append((client, ask))
+            elif peers and (ask.mode != STRONG or ask.r in (DEFAULT, MAJORITY)):
+                self._new((peers, ask.mode, ask.r)).gets.append((client, ask))
+            else:
+                others.append(ask)
+        self.load += len(gets) - len(others)
+        return others
 
-        peers: the other owners of its key.
+    def takes_list(self, keys: list[bytes], done: Callable[[list[bytes] | None], object]) -> bool:
+        """Begin a `ListRead`. False unless its keys have the same owners and do not move, and this node
+        and one other are a majority of those.
         """
-        local, key, mode, r = self._local, ask.key, ask.mode, ask.r
-        if ask.story or 0 < ask.timeout_ms <= config.HURRIED_MS:
+        routes = self._local.routes
+        partitions = set(routes.partitions(keys))
+        peers, *others = set(map(routes.peers.__getitem__, partitions))
+        if others or not peers or majority(len(peers) + 1) > 2:
             return False
-        may_be_eventual = False
-        if mode == STRONG:
-            kept = self._outbox.durable_register(key)
-            if kept is None or r not in (DEFAULT, MAJORITY):
-                return False
-            register = decode_whole_register(kept) if kept else EMPTY
-            blob, digest, may_be_eventual = register.value, kept[:BALLOTS_BYTES], ask.follow
-            if blob:
-                record = decode_stored_record(blob)
-                if len(record) != 1 or record[0].intent:
-                    return False
-                if record[0].expires_at and expired(record[0], local.cluster_wall):
-                    return False
-                may_be_eventual &= record[0].value is None
-            if may_be_eventual and newest_version(local, key):
-                return False
-            r = MAJORITY if register.promised == register.accepted else ALL
-            got = Got(ask.rid, local.routes.epoch, blob, register=blob != ABSENT)
-        else:
-            try:
-                held = self._outbox.read(key)
-            except Unreadable:
-                return False
-            if self._outbox.volatile:
-                return False
-            digest = ABSENT if held is None else held.digest
-            got = Got(ask.rid, local.routes.epoch, as_read(held, local.cluster_wall))
-        one = self.filling.get((peers, mode, r))
-        if one is None or len(one.gets) == config.GLANCE_KEYS_MAX:
-            one = self._begin(peers, mode, r)
-            if one is None:
-                return False
-        if may_be_eventual:
-            one.question.vacant.append(len(one.gets))
-        one.gets[len(one.gets)] = (client, ask, got)
-        one.question.keys.append(key)
-        one.question.digests.append(digest)
-        self.load += 1
+        if len(keys) > config.GLANCE_KEYS_MAX or not routes.pending.keys().isdisjoint(partitions):
+            return False
+        read = self._open.get((peers, STRONG, DEFAULT))
+        if read is None or read.room - len(read.gets) < len(keys):
+            read = self._new((peers, STRONG, DEFAULT))
+        read.lists.append(ListRead(keys, done))
+        read.room -= len(keys)
         return True
 
-    def _begin(self, peers: tuple[NodeId, ...], mode: int, r: int) -> Glancing | None:
-        """Ask as many owners as are needed. The keys are added until the turn ends."""
-        local = self._local
-        need = needed_r(r, mode, len(peers) + 1)[0] - 1
+    def _new(self, group: Group) -> DigestRead:
+        read = self._open[group] = DigestRead(group, self._local.routes, self._local.now)
+        self.filling.append(read)
+        return read
+
+    def seal(self) -> None:
+        """The turn ends: look at this node's own copies, and ask the other owners."""
+        local, reads = self._local, self.filling.copy()
+        self.filling.clear()
+        self._open.clear()
+        for read in reads:
+            mode = read.group[1]
+            everyone = mode == STRONG and local.now < self._everyone_until
+            everyone = everyone and self._choose(read, everyone=True)
+            if everyone or self._choose(read, everyone=False):
+                keys = [ask.key for _, ask in read.gets] + [k for r in read.lists for k in r.keys]
+                own = (own_registers if mode == STRONG else own_records)(local, keys, asking=True)
+                if own.ahead and not everyone:
+                    everyone = self._choose(read, everyone=True)
+                    own.unfit |= set() if everyone else own.ahead
+                self._ask(read, keys, own, everyone=everyone)
+            else:
+                self._hand_on(read, None, asked=False)
+
+    def _choose(self, read: DigestRead, *, everyone: bool) -> bool:
+        """Choose the owners to ask. False, with nothing changed, if no digest read can be made."""
+        local, (peers, mode, r) = self._local, read.group
+        owners = len(peers) + 1
+        need = (
+            _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
+        ) - 1
         there = [peer for peer in peers if not self._out(peer)]
-        hurried = local.settings.deadline_ms <= config.HURRIED_MS
-        if not 0 < need <= len(there) or hurried or not self._counts(mode):
-            return None
-        question = Glance(
-            rid=self._rids.next(), epoch=local.routes.epoch, mode=mode, keys=[], digests=[]
+        hurried = local.settings.deadline_ms <= HURRIED_MS
+        if not 0 < need <= len(there) or hurried or not self._holds(read):
+            return False
+        read.need, read.asked, read.spare = need, there[:need], there[need:]
+        return mode != STRONG or local.protocol > 2
+
+    def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies, *, everyone: bool) -> None:
+        local, gets = self._local, read.gets
+        vacant = [place for place in own.vacant if place >= len(gets) or gets[place][1].follow]
+        rid, read.records = self._rids.next(), own.records
+        read.question = Glance(
+            rid=rid,
+            epoch=local.routes.epoch,
+            mode=read.group[1],
+            keys=keys,
+            digests=own.digests,
+            vacant=vacant,
+            everyone=everyone,
         )
-        one = Glancing(
-            question=question,
-            routes=local.routes,
-            started=local.now,
-            need=need,
-            asked=there[:need],
-            spare=there[need:],
-            gets={},
-        )
-        self._under_way[question.rid] = self.filling[peers, mode, r] = one
-        for peer in one.asked:
-            self._outbox.send(peer, question)
-        return one
+        if own.unfit or vacant:
+            self._hand_on(read, own.unfit.union(with_versions(local, keys, vacant)), asked=False)
+        if len(read.over) < len(keys):
+            self._under_way[rid] = read
+            for peer in read.asked:
+                self._outbox.send(peer, read.question)
 
     def _out(self, peer: NodeId) -> bool:
         return peer in self._local.peers.avoided or peer in self._local.peers.silent
+
+    def _holds(self, read: DigestRead) -> bool:
+        """Whether this node may still count itself, and the owners that it has chosen."""
+        return read.routes is self._local.routes and self._counts(read.group[1])
 
     def _counts(self, mode: int) -> bool:
         """Whether this node's word counts in this mode, in all partitions."""
@@ -170,126 +226,141 @@ class Glances:
         unsure = standing.voteless if mode == STRONG else mode == QUORUM and standing.recovering
         return not unsure and not standing.refusal
 
-    def seal(self) -> None:
-        """The turn ends, and its questions leave."""
-        self.filling.clear()
-
     # ---- the other owner's side ------------------------------------------------------------
 
     def on_glance(self, sender: NodeId, ask: Glance) -> None:
         """Say of which keys this node does not hold just the same, durably."""
-        if ask.epoch != self._local.routes.epoch or not self._counts(ask.mode):
-            differing = list(range(len(ask.keys)))
-        else:
-            mine = list(map(self._ballots if ask.mode == STRONG else self._digest, ask.keys))
-            pairs = () if mine == ask.digests else enumerate(zip(mine, ask.digests, strict=True))
-            differing = [place for place, (ours, theirs) in pairs if ours != theirs]
-            asked = (place for place in ask.vacant if place < len(ask.keys))
-            differing += [place for place in asked if newest_version(self._local, ask.keys[place])]
-        self._outbox.send(sender, Glanced(ask.rid, differing))
-
-    def _ballots(self, key: bytes) -> bytes | None:
-        kept = self._outbox.durable_register(key)
-        return None if kept is None else kept[:BALLOTS_BYTES]
-
-    def _digest(self, key: bytes) -> bytes | None:
-        try:
-            held = self._outbox.read(key)
-        except Unreadable:
-            return None
-        if self._outbox.volatile or (self._outbox.any_registers and strong_here(self._local, key)):
-            return None
-        return ABSENT if held is None else held.digest
+        local, keys = self._local, ask.keys
+        if ask.epoch != local.routes.epoch or not keys or not self._counts(ask.mode):
+            return self._outbox.send(sender, Glanced(ask.rid, list(range(len(keys)))))
+        own = (own_registers if ask.mode == STRONG else own_records)(local, keys, asking=False)
+        differing = own.unfit.union(with_versions(local, keys, ask.vacant))
+        if own.digests != ask.digests:
+            differing.update(p for p, digest in enumerate(own.digests) if digest != ask.digests[p])
+        ahead = set() if ask.everyone else own.ahead - differing
+        return self._outbox.send(sender, Glanced(ask.rid, sorted(differing | ahead), bool(ahead)))
 
     # ---- answers ---------------------------------------------------------------------------
 
     def on_glanced(self, sender: NodeId, told: Glanced) -> None:
         """An owner holds the same, except for the keys that it names."""
-        local, one = self._local, self._under_way.get(told.rid)
-        if one is None or sender not in one.asked or self._fills(one):
+        local, read = self._local, self._under_way.get(told.rid)
+        if read is None or read.question is None or sender not in read.asked:
             return local.ignore("glanced")
-        if one.routes is not local.routes or not self._counts(one.question.mode):
-            return self._give_up(one)
-        one.asked.remove(sender)
-        local.peers.served[sender] = one.started
-        one.need -= 1
-        for place in told.differing:
-            if place in one.gets:
-                self._hand_over(one, place)
-        if not one.need or not one.gets:
-            self._answer(one)
+        if not self._holds(read):
+            return self._give_up(told.rid)
+        read.asked.remove(sender)
+        local.peers.served[sender] = read.started
+        read.need -= 1
+        if told.ahead:
+            self._everyone_until = local.now + config.EVERYONE_MS
+        if told.differing:
+            self._hand_on(read, told.differing)
+        if not read.need or len(read.over) == len(read.records):
+            self._answer(self._under_way.pop(told.rid), read.question)
         return None
 
-    def _fills(self, one: Glancing) -> bool:
-        """Whether its question has not left yet."""
-        return one.started == self._local.now and any(one is f for f in self.filling.values())
-
-    def _answer(self, one: Glancing) -> None:
-        local, send, count = self._local, self._outbox.send, len(one.gets)
-        del self._under_way[one.question.rid]
-        self.load -= count
+    def _answer(self, read: DigestRead, question: Glance) -> None:
+        local, send, mode = self._local, self._outbox.send, question.mode
+        if read.lists:
+            self._answer_lists(read, question)
+        epoch, gets, records = local.routes.epoch, read.gets, read.records
+        if read.over:
+            places = [place for place in range(len(gets)) if place not in read.over]
+            gets, records = [gets[place] for place in places], [records[place] for place in places]
+        for (client, ask), record in zip(gets, records, strict=False):
+            send(client, Got(ask.rid, epoch, record, None, mode == STRONG and record != b""))
+        self.load -= len(gets)
         assert self.load >= 0, "a get has ended twice"
-        for client, _, got in one.gets.values():
-            send(client, got)
-        local.latency.record(int((local.now - one.started) * 1000), count)
-        local.counters["strong_one_trip" if one.question.mode == STRONG else "gets"] += count
+        count = len(read.records) - len(read.over)
+        local.latency.record(int((local.now - read.started) * 1000), count)
+        local.counters["strong_one_trip" if mode == STRONG else "gets"] += count
         local.counters["glanced"] += count
 
-    def _hand_over(self, one: Glancing, place: int) -> None:
+    def _answer_lists(self, read: DigestRead, question: Glance) -> None:
+        """Answer the lists whose registers this node has held all the while."""
+        start = len(read.gets)
+        now = [kept or b"" for kept in self._outbox.registers_of(question.keys[start:])]
+        stalled = (
+            self._local.now - read.started > config.BALLOT_LIFE_MS
+        )  # one may have come and gone
+        if stalled or (digests := list(map(accepted_in, now))) != question.digests[start:]:
+            places = range(start, len(read.records))
+            self._hand_on(
+                read, [p for p in places if stalled or digests[p - start] != question.digests[p]]
+            )
+        for each in read.lists:
+            if start not in read.over:
+                each.done(read.records[start : start + len(each.keys)])
+            start += len(each.keys)
+
+    def _hand_on(
+        self, read: DigestRead, places: Collection[int] | None, *, asked: bool = True
+    ) -> None:
+        """Have the keys at these places, or all, read in full; a list together with any of its keys."""
+        start = len(read.gets)
+        wanted = set(
+            range(start + config.GLANCE_KEYS_MAX - read.room) if places is None else places
+        )
+        wanted -= read.over
+        for place in sorted(place for place in wanted if place < start):
+            read.over.add(place)
+            self._local.counters["glanced_in_vain"] += asked
+            self._hand_over(read, *read.gets[place])
+        for each in read.lists:
+            span, start = range(start, start + len(each.keys)), start + len(each.keys)
+            if not wanted.isdisjoint(span):
+                read.over.update(span)
+                each.done(None)
+
+    def _hand_over(self, read: DigestRead, client: Address, ask: Get) -> None:
         """Have a get read in full, in what is left of its time."""
         local = self._local
-        client, ask, _ = one.gets.pop(place)
         self.load -= 1
-        local.counters["glanced_in_vain"] += 1
-        left = one.started + local.settings.lasts(ask.timeout_ms) - local.now
+        left = read.started + local.settings.lasts(ask.timeout_ms) - local.now
         if left >= 1:
-            return self._read_in_full(client, with_time_left(ask, left))
+            waited = local.now > read.started
+            return self._read_in_full(client, with_time_left(ask, left) if waited else ask)
         local.counters["failed_indeterminate"] += 1
         text = "the deadline passed while this node stood still"
         return self._outbox.send(
             client, Failed(ask.rid, local.routes.epoch, Error.INDETERMINATE, text)
         )
 
-    def _give_up(self, one: Glancing) -> None:
-        assert self.load >= len(one.gets), f"{len(one.gets)} gets wait, of {self.load} in all"
-        del self._under_way[one.question.rid]
-        self.seal()  # or further gets of this turn might join it
-        for place in list(one.gets):
-            self._hand_over(one, place)
+    def _give_up(self, rid: int) -> None:
+        self._hand_on(self._under_way.pop(rid), None)
 
     # ---- what goes wrong -------------------------------------------------------------------
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """A peer cannot be reached: the full read knows who can answer in its place."""
-        for one in list(self._under_way.values()):
-            if peer in one.asked:
-                self._give_up(one)
+        for rid in [rid for rid, read in self._under_way.items() if peer in read.asked]:
+            self._give_up(rid)
 
     def on_tick(self, now: Millis) -> None:
         """Ask the spare owners where the first ones are slow, and give up what takes too long."""
-        for one in list(self._under_way.values()):
-            waited = now - one.started
-            if waited >= config.GLANCE_MS or any(map(self._out, one.asked)):
-                self._give_up(one)
-            elif waited >= config.HEDGE_MS and one.spare:
-                self._local.counters["hedged"] += len(one.gets)
-                for peer in one.spare:
-                    self._outbox.send(peer, one.question)
-                one.asked, one.spare = one.asked + one.spare, []
+        for rid, read in list(self._under_way.items()):
+            waited = now - read.started
+            if waited >= config.GLANCE_MS or any(map(self._out, read.asked)):
+                self._give_up(rid)
+            elif waited >= config.HEDGE_MS and read.spare and read.question is not None:
+                self._local.counters["hedged"] += len(read.records) - len(read.over)
+                for peer in read.spare:
+                    self._outbox.send(peer, read.question)
+                read.asked, read.spare = read.asked + read.spare, []
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self.filling, "gets would join a question that has left"
-        counted = 0
-        for one in self._under_way.values():
-            assert 0 < one.need <= len(one.asked), f"{one.need} of {one.asked} are to answer"
-            counted += len(one.gets)
-        assert self.load == counted, f"{counted} gets wait, and {self.load} are counted"
+        assert not self.filling, "a question has not left"
+        for read in self._under_way.values():
+            assert 0 < read.need <= len(read.asked), f"{read.need} of {read.asked} are to answer"
+        assert self.load == len(self.clients), f"{len(self.clients)} wait, {self.load} are counted"
 
     @property
     def clients(self) -> list[Address]:
-        """Those that wait for an answer, once for each request."""
-        return [client for one in self._under_way.values() for client, _, _ in one.gets.values()]
+        """Those that wait for an answer, once for each get."""
+        reads = (*self._under_way.values(), *self.filling)
+        return [get[0] for r in reads for place, get in enumerate(r.gets) if place not in r.over]
 
     @property
     def busy(self) -> bool:
@@ -298,5 +369,5 @@ class Glances:
 
     @property
     def wake_at(self) -> Millis:
-        """At once while a glance is under way: who is known to be out is not waited for."""
+        """At once while a read is under way: who is known to be out is not waited for."""
         return AT_ONCE if self._under_way else NO_TIMER

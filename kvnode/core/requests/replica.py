@@ -15,7 +15,7 @@ from kvnode.core.requests.pages import part_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL, record_fits
-from kvnode.core.values.store import OVERFULL, Unreadable
+from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, merge_held
 from kvnode.protocol.messages import (
     BatchAnswer,
@@ -27,8 +27,7 @@ from kvnode.protocol.messages import (
     WriteBatch,
     WriteReplica,
 )
-from kvnode.protocol.replication import RECOVERING, STRONG_KEY, UNREADABLE
-from kvnode.protocol.ring import hash_slot, hash_slots
+from kvnode.protocol.replication import RECOVERING, STALE_EPOCH, STRONG_KEY, UNREADABLE
 from kvnode.protocol.types import NodeId
 
 
@@ -57,7 +56,8 @@ class Replica:
             held = outbox.read(ask.key)
         except Unreadable:
             # One that heals its own copy of the key is not asked back: two would do so for ever.
-            return self._damaged(sender, ask.rid, ask.key, heal=ask.digest != NEVER)
+            why = self._damaged(ask.key, heal=ask.digest != NEVER)
+            return outbox.send(sender, ReplicaRefused(ask.rid, why))
         if ask.strict and self._recovering(ask.key):
             return outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
         volatile = outbox.volatile
@@ -70,61 +70,69 @@ class Replica:
         return outbox.reply(sender, ReplicaRead(ask.rid, blob, strong), volatile=volatile)
 
     def on_write_replica(self, sender: NodeId, order: WriteReplica) -> None:
-        """Merge a record; acknowledge when it is durable."""
+        """Merge the record of a repair or a hint; acknowledge when it is durable."""
+        local = self._local
+        partition = local.routes.partition(order.key)
+        why = self._late(order) or self._merge(order.key, partition, order.record, order.follow)
+        if why:
+            self._outbox.send(sender, ReplicaRefused(order.rid, why))
+        elif order.rid:
+            self._outbox.confirm(sender, order.rid)
+
+    def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
+        """Merge each record; answer when they are durable."""
+        local, keys, late = self._local, order.keys, self._late(order)
+        partitions, since = local.routes.partitions(keys), local.routes.since
+        epochs, follow = order.epochs, set(order.follow)
+        if not epochs:  # release 0.2.0 names its ring, and sends a skipped key again by itself
+            epochs = [since[p] if order.epoch == local.routes.epoch else -1 for p in partitions]
+            follow = set(range(len(keys)))
+        if len(keys) > 1:
+            local.store.prefetch(keys)
+        refusals, merge = {}, self._merge
+        for place, partition in enumerate(partitions):
+            if since[partition] != epochs[place]:
+                refusals[place] = STALE_EPOCH
+            elif why := late or merge(
+                keys[place], partition, order.records[place], place in follow
+            ):
+                refusals[place] = why
+        answer = BatchAnswer(order.rid, len(keys), list(refusals), list(refusals.values()))
+        self._outbox.reply(sender, answer, volatile=len(refusals) < len(keys))
+
+    def _late(self, order: WriteReplica | WriteBatch) -> str:
+        if order.deadline >= self._local.steady:
+            return ""
+        self._local.counters["late_writes"] += 1
+        return "its deadline has passed"
+
+    def _merge(self, key: bytes, partition: int, record: bytes, follow: bool) -> str:
+        """Merge a record into this node's copy. Returns why not; empty if it is held now."""
         local, outbox = self._local, self._outbox
-        routes = local.routes
-        if order.deadline < local.steady:
-            local.counters["late_writes"] += 1
-            return outbox.send(sender, ReplicaRefused(order.rid, "its deadline has passed"))
-        if not routes.holds(hash_slot(order.key) >> routes.shift):
-            return outbox.send(
-                sender, ReplicaRefused(order.rid, f"not an owner at epoch {routes.epoch}")
-            )
-        strong = outbox.any_registers and strong_here(local, order.key)
-        if strong and order.follow:
-            return outbox.send(sender, ReplicaRefused(order.rid, STRONG_KEY))
+        if partition not in local.routes.held:
+            return f"not an owner at epoch {local.routes.epoch}"
+        strong = outbox.any_registers and strong_here(local, key)
+        if strong and follow:
+            return STRONG_KEY
         try:
-            held = outbox.read(order.key)
+            held = outbox.read(key)
+            merged = merge_held(held, record)
         except Unreadable:
             # Merging into nothing would make a copy that may lack what the damaged one held, and
             # count toward R without it. Until all other owners have told, this copy counts for
             # nothing.
-            return self._damaged(sender, order.rid, order.key)
-        try:
-            merged = merge_held(held, order.record)
+            return self._damaged(key)
         except msgspec.MsgspecError:
             local.counters["malformed_records"] += 1
-            return outbox.send(sender, ReplicaRefused(order.rid, "malformed record"))
-        if local.store.fullness and not record_fits(local, order.key, order.record):
-            return outbox.send(sender, ReplicaRefused(order.rid, DISK_FULL))
+            return "malformed record"
+        if local.store.fullness and not record_fits(local, key, record):
+            return DISK_FULL
         if merged is not held:
-            outbox.write(order.key, merged)
+            outbox.write(key, merged)
             if strong and merged.live_bytes:
                 # Acknowledged somewhere that knew no better: kept, for other modes to read.
                 local.counters["versions_beside_registers"] += 1
-        if order.rid:
-            outbox.confirm(sender, order.rid)
-        return None
-
-    def on_write_batch(self, sender: NodeId, order: WriteBatch) -> None:
-        """Merge each record. Skip every key of which `on_write_replica` would have more to say."""
-        local, outbox, routes = self._local, self._outbox, self._local.routes
-        full = local.store.fullness >= OVERFULL
-        if order.deadline < local.steady or order.epoch != routes.epoch or full:
-            skipped = list(range(len(order.keys)))
-            return outbox.send(sender, BatchAnswer(order.rid, len(skipped), skipped))
-        local.store.prefetch(order.keys)
-        peers, shift, skipped = routes.peers, routes.shift, []
-        for place, slot in enumerate(hash_slots(order.keys)):
-            key, record = order.keys[place], order.records[place]
-            if peers[slot >> shift] is None or (outbox.any_registers and strong_here(local, key)):
-                skipped.append(place)
-                continue
-            try:
-                outbox.merge(key, record)
-            except (Unreadable, msgspec.MsgspecError):
-                skipped.append(place)
-        return outbox.ack(sender, BatchAnswer(order.rid, len(order.keys), skipped))
+        return ""
 
     def _may_be_too_old(self) -> bool:
         """Whether this disk may be a copy with values that were deleted and reaped since."""
@@ -143,13 +151,13 @@ class Replica:
             return partition in standing.maybe_flipped
         return not standing.counts(partition)
 
-    def _damaged(self, sender: NodeId, rid: int, key: bytes, *, heal: bool = True) -> None:
+    def _damaged(self, key: bytes, *, heal: bool = True) -> str:
         local = self._local
         local.counters["unreadable"] += 1
         peers = local.routes.peers[local.routes.partition(key)]
         if heal and peers is not None:
             self._heal(key, peers)
-        self._outbox.send(sender, ReplicaRefused(rid, UNREADABLE))
+        return UNREADABLE
 
     def on_scan_replica(self, sender: NodeId, ask: ScanReplica) -> None:
         """One page of what is held, in byte order."""

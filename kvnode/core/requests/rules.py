@@ -122,21 +122,6 @@ def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     )
 
 
-def is_plain(ask: Put, limit: int, steady: WallMillis) -> bool:
-    """Whether a put is a blind write of a value in mode `eventual`, without options, and neither too
-    large, `late` nor `overdue`.
-    """
-    if ask.value is None or ask.mode != EVENTUAL or len(ask.key) + len(ask.value) > limit:
-        return False
-    if ask.w != DEFAULT or ask.context or ask.condition or ask.siblings or ask.story:
-        return False
-    if ask.retry or ask.function or ask.meta or ask.ttl_ms or ask.expires_at:
-        return False
-    if not ask.deadline:
-        return not ask.author
-    return steady + ask.timeout_ms - ask.deadline <= patience_ms(ask.timeout_ms)
-
-
 def anew(ask: Get | Put, left_ms: float, steady: WallMillis, wall: WallMillis) -> Get | Put:
     """`with_time_left` for what may be a put. With less time it looks younger, so it is marked if it
     is late: it must not cover what was written while it waited.

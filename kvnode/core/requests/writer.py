@@ -4,9 +4,9 @@ Promises: a put is acknowledged only when W nodes hold the version on disk. They
 `eventual` fallbacks with a hint count as well. The whole merged record is replicated, never a lone
 version. If the deadline passes with fewer than W, the outcome is *indeterminate*.
 Never: mints over a copy that it cannot read; counts a node twice.
-Input: Put, finished reads, ReplicaWritten, HintKept, ReplicaRefused, lost peers, ticks.
+Input: Put, finished reads, votes (`batches.py`), ReplicaWritten, HintKept, ReplicaRefused, lost peers, ticks.
 
-    client ─ Put ─► owner ─ mint, merge ─┬─ WriteReplica (the whole merged record) ─► other owners
+    client ─ Put ─► owner ─ mint, merge ─┬─ WriteBatch (the whole merged record) ───► other owners
                                          └─ own commit ─► own vote
     W votes ─► Written.   See Dynamo §4.5 and ARCHITECTURE.md "A key".
 
@@ -28,13 +28,12 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.requests.batches import Minted, PutBatches
+from kvnode.core.requests.batches import Minted, PutBatch, PutBatches
 from kvnode.core.requests.contexts import past_named
 from kvnode.core.requests.ledger import ME, Ledger
-from kvnode.core.requests.quorum import GetQuorum, PutQuorum, put_quorum
+from kvnode.core.requests.quorum import GetQuorum, PutQuorum
 from kvnode.core.requests.rules import (
     condition_problem,
-    is_plain,
     late,
     mint_problem,
     needed_w,
@@ -58,7 +57,6 @@ from kvnode.protocol.messages import (
     HintKept,
     Put,
     ReplicaRefused,
-    WriteReplica,
     Written,
 )
 from kvnode.protocol.redis.databases import context_key
@@ -108,7 +106,7 @@ class Writer:
             ),
         )
         self._quorums = self.ledger.quorums
-        self.batches: PutBatches = PutBatches(local, self.ledger, self._on_vote)
+        self.batches: PutBatches = PutBatches(local, self.ledger, self)
         self._stand_ins = StandIns(local, keeper, on_kept=self._on_own_hint_kept)
 
     # ---- requests --------------------------------------------------------------------------
@@ -116,11 +114,9 @@ class Writer:
     def on_put(self, client: Address, ask: Put, peers: tuple[NodeId, ...]) -> None:
         """Write a key for a client. `peers` are its other owners, the next one among them."""
         local, ledger = self._local, self.ledger
-        plain = is_plain(ask, local.settings.max_pair_bytes, local.steady)
-        if plain and self._overwrites(client, ask, peers):
-            return None
         reads = reads_first(ask)
-        if ledger.turned_away(client, ask, full=reads and self._reads.full):
+        full = self.batches.puts + len(self._quorums) >= config.PENDING_MAX
+        if ledger.turned_away(client, ask, full=full or (reads and self._reads.full)):
             return None
         need, past, problem = self._judge(ask, len(peers) + 1)
         if problem:
@@ -137,27 +133,6 @@ class Writer:
                 r = min(need, r, 1 + local.peers.reachable(peers))
             return self._reads.read(client, ask, peers, r, ask)
         return self._write(client, ask, peers, need, past, local.now)
-
-    def _overwrites(self, client: Address, ask: Put, peers: tuple[NodeId, ...]) -> bool:
-        """The short way for a plain put while all is well. False if it needs the long one."""
-        local = self._local
-        if local.standing.refusal or local.peers.avoided or local.routes.pending:
-            return False
-        if ask.number > local.clock.latest_name or len(self._quorums) >= config.PENDING_MAX:
-            return False
-        try:
-            held = self._outbox.read(ask.key)
-        except Unreadable:
-            return False
-        mint = self._minter.overwrite(held, ask.value or b"", ask.author, ask.number)
-        if mint is None:
-            return False
-        self._outbox.write(ask.key, mint.held)
-        follow = ask.follow and not ask.force and (held is None or not held.live_bytes)
-        put, need = (client, ask, mint, follow), majority(len(peers) + 1)
-        if not self.batches.takes(put, peers, need):
-            self._replicate(put, peers, need, local.now, owned=True)
-        return True
 
     def on_put_for_owners(self, client: Address, ask: Put, owners: tuple[NodeId, ...]) -> None:
         """Write a key none of whose owners can be reached, as a fallback of theirs; `eventual`
@@ -236,7 +211,7 @@ class Writer:
         owned: bool = True,
     ) -> None:
         """Make the version, keep it here, and send it to the other owners."""
-        local, outbox = self._local, self._outbox
+        outbox = self._outbox
         try:
             held = outbox.read(ask.key) if owned else self._keeper.record(ask.key)
         except Unreadable:
@@ -251,28 +226,22 @@ class Writer:
         # Only a version that has replaced no value can be taken back.
         first = held is None or not (held.live_bytes or ask.context or mint.repeated)
         follow = owned and first and ask.follow and not ask.force
-        plain = owned and not ask.story and started == local.now
-        if plain and self.batches.takes((client, ask, mint, follow), peers, need):
-            return None
-        return self._replicate((client, ask, mint, follow), peers, need, started, owned=owned)
+        return self.batches.add((client, ask, mint, follow), peers, need, started, owned=owned)
 
-    def _replicate(
-        self, put: Minted, peers: tuple[NodeId, ...], need: int, started: Millis, *, owned: bool
-    ) -> None:
-        """Give a version its own quorum."""
-        local, outbox, (client, ask, mint, follow) = self._local, self._outbox, put
-        quorum = put_quorum(client, ask, peers, need, mint, started)
-        quorum.follow = follow
+    def on_split(self, rid: int, quorum: PutQuorum, put: Minted, batch: PutBatch) -> None:
+        """A version has left, and has its own quorum: have a hint kept for each owner that is out."""
+        local = self._local
         if local.routes.pending:
             self._set_sides(quorum)
-        rid = self.ledger.open(quorum, self.ledger.deadline(ask.timeout_ms, started))
-        if owned:
-            outbox.when_durable(self._on_own_written, rid)
-            return self._send(rid, quorum, None)
-        quorum.lose(ME)
-        self._keeper.forget_actor(ask.key)
-        self._send(rid, quorum, mint.held)
-        return self.ledger.settle(rid, quorum, local.me, "there is no room for more hints")
+        if not batch.owned:
+            quorum.lose(ME)
+            self._keeper.forget_actor(quorum.key)
+        out = local.peers.out(quorum.mode)
+        for peer in [peer for peer in quorum.peers if peer in out]:
+            quorum.lose(peer)
+            self._stand_ins.keep(rid, quorum, peer, None if batch.owned else put[2].held)
+        if not batch.owned:
+            self.ledger.settle(rid, quorum, local.me, "there is no room for more hints")
 
     def _mint(
         self, client: Address, ask: Put, held: Held | None, past: Past | None, *, volatile: bool
@@ -294,6 +263,13 @@ class Writer:
                 )
                 self.ledger.refuse(client, ask, Error.OVERLOADED, text, volatile=volatile)
                 return None
+        plain = past is None and not (ask.meta or ask.ttl_ms or ask.expires_at)
+        if (
+            plain
+            and ask.value is not None
+            and (mint := self._minter.overwrite(held, ask.value, ask.author, ask.number))
+        ):
+            return mint
         expires, settled = ask.expiry(local.cluster_wall), partial(self._settled, ask.key)
         mint = self._minter.mint(
             held, past, ask.value, expires, settled, ask.author, ask.number, meta=stored_meta(ask)
@@ -305,41 +281,6 @@ class Writer:
             self.ledger.refuse(client, ask, Error.CONFLICT, problem, hint, volatile=volatile)
             return None
         return mint
-
-    def _send(self, rid: int, quorum: PutQuorum, unowned: Held | None) -> None:
-        """Send the record to every other owner, and a hint for each that is avoided.
-
-        unowned: the record, if this node owns none of the key and keeps it for others only.
-        """
-        local, outbox = self._local, self._outbox
-        epoch = local.routes.epoch_of(quorum.key)
-        out = local.peers.out(quorum.mode)
-        if not out and not local.skewed:  # the rule: one message serves every owner
-            order = WriteReplica(
-                rid=rid,
-                epoch=epoch,
-                key=quorum.key,
-                record=quorum.record,
-                deadline=local.steady + local.settings.write_deadline_ms,
-                follow=quorum.follow,
-            )
-            for peer in quorum.peers:
-                outbox.send(peer, order)
-            return
-        for peer in quorum.peers:
-            if peer not in local.peers.suspected:
-                order = WriteReplica(
-                    rid=rid,
-                    epoch=epoch,
-                    key=quorum.key,
-                    record=quorum.record,
-                    deadline=local.until(peer),
-                    follow=quorum.follow,
-                )
-                outbox.send(peer, order)
-            if peer in out:
-                quorum.lose(peer)
-                self._stand_ins.keep(rid, quorum, peer, unowned)
 
     def _set_sides(self, quorum: PutQuorum) -> None:
         """Where the owners are about to be others, W is needed in both sets of them."""
@@ -367,16 +308,8 @@ class Writer:
             if partition not in changed:
                 continue
             self._retarget(quorum, partition)
-            epoch = local.routes.since[partition]
+            self.batches.send(rid, quorum.waiting, [quorum.key], [quorum.record], [])
             for peer in quorum.waiting:
-                order = WriteReplica(
-                    rid=rid,
-                    epoch=epoch,
-                    key=quorum.key,
-                    record=quorum.record,
-                    deadline=local.until(peer),
-                )
-                self._outbox.send(peer, order)
                 if peer in local.peers.avoided:
                     quorum.lose(peer)
                     self._stand_ins.keep(rid, quorum, peer)
@@ -416,7 +349,10 @@ class Writer:
 
     # ---- votes -----------------------------------------------------------------------------
 
-    def _on_vote(self, owner: NodeId, rid: int) -> None:
+    def on_vote(self, owner: NodeId, rid: int, refusal: str) -> None:
+        """An owner holds a version durably, or says why not."""
+        if refusal:
+            return self._on_refused(owner, ReplicaRefused(rid, refusal))
         return self._on_own_written(rid) if owner == ME else self._on_written(owner, rid)
 
     def _on_written(self, sender: NodeId, rid: int) -> None:
@@ -497,9 +433,7 @@ class Writer:
         if mint_problem(mint)[0]:
             return False
         self._outbox.write(key, mint.held)
-        epoch = local.routes.epoch_of(key)
-        for peer in quorum.peers:
-            self._outbox.send(peer, WriteReplica(0, epoch, key, mint.held.blob, local.until(peer)))
+        self.batches.send(self.ledger.rids.next(), quorum.peers, [key], [mint.held.blob], [])
         return True
 
     def on_peer_lost(self, peer: NodeId) -> None:

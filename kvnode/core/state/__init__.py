@@ -8,6 +8,7 @@ standing.py    what this node may be relied on for: which partitions it counts a
 routes.py      the ring in use, turned into the questions that requests ask of it
 peers.py       which peers are worth waiting for
 ballots.py     fresh ballots for proposers
+promises.py    the promises that are in memory only, and the durable ceiling above them
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
 floors.py      below which ballot a partition takes nothing for a register that is not there

@@ -17,10 +17,11 @@ from __future__ import annotations
 from collections import Counter
 from random import Random
 
-from kvnode.config import BATCH_FROM, Settings
+from kvnode.config import Settings
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.peers import Peers
+from kvnode.core.state.promises import Promises
 from kvnode.core.state.questions import RANDOM_BITS, Questions
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.standing import Standing
@@ -36,9 +37,9 @@ class Local:
     """One node's own state, shared by its mechanisms."""
 
     __slots__ = (
-        "_steady_ahead", "_wall_ahead", "ahead", "batch_from", "boot", "clock", "clocks_apart",
+        "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart",
         "counters", "deaf", "disk_id", "durability", "events", "generation", "latency",
-        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "protocol", "questions",
+        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "promises", "protocol", "questions",
         "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
         "waiting_since",
     )  # fmt: skip
@@ -72,6 +73,7 @@ class Local:
         self.settings = settings
         self.outbox = Outbox(store, me)
         self.routes = Routes(ring, me)
+        self.promises = Promises(self.outbox, self.routes)
         self.peers = Peers(settings.avoid_ms)
         self.protocol = MEMBER_PROTOCOL
         """The newest protocol that all peers know. Nothing newer may be sent, or stored where it
@@ -106,8 +108,6 @@ class Local:
         seems silent is not."""
         self.waiting_since: Millis = 0.0
         """Since when messages have waited here without a pause; 0 if none waits."""
-        self.batch_from = BATCH_FROM
-        """Writes under way from which further ones are batched. The simulator varies it."""
         self.questions = Questions(rng.getrandbits(RANDOM_BITS), self.ignore)
 
     def start(self, now: Millis, wall: WallMillis, noted: WallMillis) -> None:
@@ -172,6 +172,7 @@ class Local:
         """What must hold between turns, of everything shared. Raises AssertionError."""
         self.outbox.check_invariants()
         self.peers.check_invariants()
+        self.promises.check_invariants()
         self.standing.check_invariants()
 
     def event(self, kind: str, text: str) -> None:

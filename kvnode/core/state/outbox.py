@@ -239,6 +239,13 @@ class Outbox:
             self.on_hole(key)
         return found
 
+    def changes_registers(self, keys: Sequence[bytes]) -> set[bytes]:
+        """Those of these keys whose registers have a change that is not durable yet."""
+        changed = set() if self._aside is None else self._aside.registers.keys() & keys
+        for _, _, registers in self._committing:
+            changed |= registers.keys() & keys
+        return changed
+
     def durable_register(self, key: bytes) -> bytes | None:
         """The key's register; None while a change of it is not durable, or if it is damaged."""
         if self._aside is not None and key in self._aside.registers:
@@ -266,7 +273,7 @@ class Outbox:
         return key in self.new_registers or any(key in turn[2] for turn in self._committing)
 
     def on_hole(self, key: bytes) -> None:
-        """The register of this key cannot be read here: `registers/holes.py` takes note of it in
+        """The register of this key cannot be read here: `registers/recovery/holes.py` takes note of it in
         the next tick.
         """
         if len(self._holes) < config.HOLES_MAX:

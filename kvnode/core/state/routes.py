@@ -9,7 +9,12 @@ both, and needs W of each: `asked` names all of them, `sides` the two sets.
 
 from __future__ import annotations
 
-from kvnode.protocol.ring import Partition, Ring, Step, hash_slot, shift_of
+from collections.abc import Sequence
+from itertools import repeat
+from operator import rshift
+
+from kvnode.core.values.consensus import Poll, poll_of
+from kvnode.protocol.ring import Partition, Ring, Step, hash_slot, hash_slots, majority, shift_of
 from kvnode.protocol.types import NodeId
 
 MIXED = -1
@@ -20,8 +25,9 @@ class Routes:
     """Lookups by partition, from the point of view of one node, a member or not."""
 
     __slots__ = (
-        "_fallbacks", "_me", "asked", "epoch", "is_member", "known", "leaving", "members", "others",
-        "owners", "peers", "pending", "ring", "shift", "since", "taking", "uniform",
+        "_fallbacks", "_me", "_polls", "asked", "epoch", "held", "is_member", "known", "leaving",
+        "members", "others", "owners", "peers", "pending", "ring", "shift", "since", "taking",
+        "uniform",
     )  # fmt: skip
 
     def __init__(self, ring: Ring, me: NodeId) -> None:
@@ -70,7 +76,11 @@ class Routes:
             peers = self.peers[partition]
             if step.gained is not None and peers is not None:
                 self.asked[partition] = (*peers, step.gained)
+        self.held = self.taking.union(p for p, peers in enumerate(self.peers) if peers is not None)
+        """The partitions that this node `holds`."""
         self._fallbacks: dict[Partition, tuple[NodeId, ...]] = {}
+        self._polls: dict[object, Poll] = {}
+        """By partition, and by the sets of its owners."""
 
     def other_owners(self, partition: int) -> tuple[NodeId, ...]:
         """The present owners apart from this node, whether it is one of them or not."""
@@ -96,7 +106,18 @@ class Routes:
 
     def holds(self, partition: int) -> bool:
         """Whether this node keeps what is written there: it is an owner, or will be one."""
-        return self.peers[partition] is not None or partition in self.taking
+        return partition in self.held
+
+    def poll(self, partition: int) -> Poll:
+        """Whom a ballot asks: all holders, and while the partition moves a majority of each set must
+        agree. Partitions with the same sets share it, so votes are counted in a copy (`anew`).
+        """
+        poll = self._polls.get(partition)
+        if poll is None:
+            sides = tuple((frozenset(side), majority(len(side))) for side in self.sides(partition))
+            poll = poll_of(self.holders(partition), sides[0][1], sides if sides[1:] else ())
+            poll = self._polls[partition] = self._polls.setdefault(sides, poll)
+        return poll
 
     def takers(self, partition: int) -> tuple[NodeId, ...]:
         """The nodes that must have all of a partition before its next step is done: the owner that
@@ -123,6 +144,16 @@ class Routes:
     def partition(self, key: bytes) -> Partition:
         """The partition of a key."""
         return Partition(hash_slot(key) >> self.shift)
+
+    def partitions(self, keys: Sequence[bytes]) -> list[int]:
+        """The partition of each key."""
+        return list(map(rshift, hash_slots(keys), repeat(self.shift)))
+
+    def epochs_of(self, keys: Sequence[bytes]) -> list[int]:
+        """`epoch_of` for each key."""
+        if self.uniform != MIXED:
+            return [self.uniform] * len(keys)
+        return list(map(self.since.__getitem__, self.partitions(keys)))
 
     def epoch_of(self, key: bytes) -> int:
         """The epoch in which the owners of a key changed last. Messages about the key name it."""

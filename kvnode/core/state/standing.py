@@ -5,7 +5,7 @@ each field has one mechanism that writes it.
 
     question            answered from         written by
     counts(partition)   recovering            liveness/recovery.py    may it count for a `quorum` read?
-    votes(partition)    voteless              registers/rejoin.py     may it cast a ballot?
+    votes(partition)    voteless              registers/recovery/rejoin.py     may it cast a ballot?
     refusal             the reasons given     liveness                may it coordinate requests?
     known               itself                liveness/tenures.py     may it bring others up to date?
     maybe_flipped       itself                topology/lostring.py    may its ring name former owners?

@@ -54,7 +54,8 @@ OfKey = (
     | m.Put
 )
 OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskBatch
-Gated = OfKey | OfPartition | m.ScanReplica
+OfKeys = m.PrepareRegisters | m.AcceptRegisters | m.WriteBatch
+Gated = OfKey | OfKeys | OfPartition | m.ScanReplica
 GATED = frozenset(Gated.__args__)
 """Types of messages that act across a change of owners."""
 OF_STRANGERS = frozenset({m.Knock, m.AskRing, m.RingTold, m.Reported, m.ClaimAddress})
@@ -133,6 +134,8 @@ class Gate:
         routes = self._local.routes
         if isinstance(message, m.ScanReplica):
             return routes.epoch
+        if isinstance(message, OfKeys):  # it only waits for its ring here: each key has an epoch
+            return min(message.epoch, routes.epoch)
         if routes.uniform != MIXED:
             return routes.uniform
         if type(message) in _OF_PARTITION:

@@ -13,9 +13,7 @@ from heapq import merge
 from itertools import groupby
 
 from kvnode import config
-from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.hashtree import Span, span_of
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.core.values.versions import Held
@@ -56,7 +54,7 @@ class Source:
         self._outbox.send(sender, ReplicaRefused(rid, why))
 
     def _batch(self, ask: AskBatch, span: Span, peers: tuple[NodeId, ...]) -> Batch:
-        store, end = self._local.store, span.start + span.size
+        store, promises, end = self._local.store, self._local.promises, span.start + span.size
         rows: list[Row] = []
         registers: list[KeptRegister] = []
         damaged: list[bytes] = []
@@ -86,7 +84,7 @@ class Source:
                     damaged.append(key)
                     self._outbox.on_hole(key)
                     continue
-                one = decode_register(kept)
+                one = promises.register(key, ask.partition, kept)
                 registers.append(KeptRegister(key, one.promised, one.accepted, one.value))
                 size += len(key) + len(one.value)
             if last:
@@ -94,7 +92,7 @@ class Source:
                 break
         self.bytes_sent += size
         told, left = store.tree.slots_in(ask.leaf, following), store.tree.slots_in(following, end)
-        floor = floor_of(self._outbox, ask.partition)
+        floor = promises.floor(ask.partition, self._local.routes)
         return Batch(
             rid=ask.rid,
             rows=tuple(rows),

@@ -14,7 +14,7 @@ the ring of one that is ahead before it votes.
                                      them has accepted it
 
 If one of them had accepted a ring, the epoch after that may have begun, and a vote on it may be lost
-as well: then the same is done again for that epoch. Registers do the same (`registers/rejoin.py`,
+as well: then the same is done again for that epoch. Registers do the same (`registers/recovery/rejoin.py`,
 docs/internals/strong.md "Lost votes").
 """
 

@@ -4,6 +4,7 @@ The node that is asked coordinates, by ordinary gets and puts that it sends to i
 on disk: if it dies, whoever meets one of its intents finishes or aborts the transaction.
 
 locking.py       the protocol of writes: hold, commit, release. Read this first
+queueing.py      transactions of one node that share a key wait for each other, and run as one
 moment.py        the one time at which the steps of a transaction are carried out
 snapshots.py     transactions that only read, and the locked rows of a scan
 scripts.py       transactions with Lua scripts: a queue for each set of keys

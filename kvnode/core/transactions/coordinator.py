@@ -4,9 +4,9 @@ Promises: a failure without `maybe_applied` means that nothing was written, and 
 Never: is needed for a transaction to end. Input: Transact, intents that somebody has waited for, pages
 of scans, this node's answers to its own requests, ticks.
 
-    only reads      two equal readings (`snapshots.py`); if the keys keep changing, as the last row
+    only reads      one digest read, or two equal readings (`snapshots.py`); locks if the keys keep changing
     one key         one function, in one round
-    several keys    locks (`locking.py`)
+    several keys    locks (`locking.py`), after those that are ahead at this node (`queueing.py`)
     a script        `scripts.py`
 """
 
@@ -21,9 +21,10 @@ from kvnode import config
 from kvnode.core.functions import READS, Reply, pack_step, several
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
-from kvnode.core.transactions.locking import Finish, IntentWrites, lock, reply_of
+from kvnode.core.transactions.locking import IntentWrites, reply_of
+from kvnode.core.transactions.queueing import TransactionQueue
 from kvnode.core.transactions.scripts import Scripts
-from kvnode.core.transactions.snapshots import CHANGING, Snapshots
+from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.protocol.messages import Error, Failed, Get, Put, Scanned, Written
 from kvnode.protocol.requests import EVENTUAL_KEY
@@ -39,8 +40,12 @@ class Transactions:
         local: Local,
         request: Callable[[Get | Put], None],
         settled: Callable[[bytes], None],
+        read_list: Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool],
     ) -> None:
-        """`request` is explained by `Tasks`. `settled` is told when `settle` has done what it can."""
+        """`request` is explained by `Tasks`. `settled` is told when `settle` has done what it can.
+        `read_list` begins to read keys at one moment, if it can (`requests/glances.py`).
+        """
+        self._read_list = read_list
         self._local = local
         self._settled = settled
         self.tasks = Tasks(local, request)
@@ -49,6 +54,7 @@ class Transactions:
         """Keys whose intents are being settled. Invariant: a task runs for each."""
         self._finishing: set[int] = set()
         """Ids of the committed transactions whose keys this node releases."""
+        self._queue = TransactionQueue(local, self.tasks, self._finishing)
         self.scripts = Scripts(local, self.tasks, self._finishing, self._answer)
 
     def on_transact(self, client: Address, ask: Transact) -> None:
@@ -58,25 +64,49 @@ class Transactions:
             refusal = Error.INVALID, problem
         elif not local.routes.is_member:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
-        elif len(self.tasks) >= config.TRANSACTIONS_MAX:
+        elif len(self.tasks) + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
-        elif all(step.function != SCRIPT for step in ask.steps):
-            return self.tasks.start(self._transact(client, ask, keys))
+        elif SCRIPT not in (functions := {step.function for step in ask.steps}):
+            timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
+            go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
+            reads = keys and READS.issuperset(functions) and timeout > config.HURRIED_MS
+            return None if reads and self._read_list(keys, go_on) else go_on(None)
         elif self.scripts.waiting >= config.SCRIPTS_WAITING_MAX:
             refusal = Error.OVERLOADED, f"{config.SCRIPTS_WAITING_MAX} scripts wait here"
         else:
             return self.scripts.begin(client, ask, keys)
         return self._answer(client, ask.rid, Failed(0, 0, *refusal))
 
-    def _transact(self, client: Address, ask: Transact, keys: list[bytes]) -> Steps[None]:
+    def _after_reading(
+        self,
+        client: Address,
+        ask: Transact,
+        keys: list[bytes],
+        deadline: Millis,
+        records: list[bytes] | None,
+    ) -> None:
+        """Answer from the records that the keys held at one moment. Without them, begin a task."""
+        if records is not None:
+            reading = dict(zip(keys, records, strict=True))
+            result = replies_at_once(ask, reading, self._local.cluster_wall)
+            if result is not CHANGING:
+                return self._answer(client, ask.rid, result)
+        return self.tasks.start(self._transact(client, ask, keys, deadline))
+
+    def _transact(
+        self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis
+    ) -> Steps[None]:
         local = self._local
-        timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
-        deadline = local.now + timeout
+        timeout = max(1, int(deadline - local.now))
         functions = {step.function for step in ask.steps}
         if not keys:
             return self._answer(client, ask.rid, ())
         answer = partial(self._answer, client, ask.rid)
         if READS.issuperset(functions):
+            few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
+            if few and self._queue.busy(keys):  # no two readings would be equal
+                locked = partial(self._after_locking, ask, deadline, answer)
+                return self._queue.add(ask, deadline, locked)
             return (yield from self._read(ask, deadline, answer))
         if len(keys) == 1 and functions.isdisjoint(several.FUNCTIONS):
             commands = [pack_step(step.function, step.args) for step in ask.steps]
@@ -84,7 +114,7 @@ class Transactions:
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
             (done,) = yield [replace(put, function=b"kv:exec", args=args, follow=ask.pipelined)]
             return answer(reply_of(done))
-        return (yield from lock(local, self._rids, ask, deadline, Finish(answer, self._finishing)))
+        return self._queue.add(ask, deadline, answer)
 
     def _read(
         self, ask: Transact, deadline: Millis, answer: Callable[[Reply | Failed], None]
@@ -93,30 +123,30 @@ class Transactions:
         snapshots = Snapshots(self._local, self._rids, deadline)
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask.steps)))
-        answered = False
+        if (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is not CHANGING:
+            return answer(result)
+        if snapshots.unlockable is not None:
+            return answer(snapshots.unlockable)
+        return self._queue.add(ask, deadline, partial(self._after_locking, ask, deadline, answer))
 
-        def answer_unless_eventual(result: Reply | Failed) -> None:
-            """A key without a mode may become eventual between a reading and its hold."""
-            nonlocal answered
-            if not (isinstance(result, Failed) and result.message == EVENTUAL_KEY):
-                answered = True
-                answer(result)
-
-        finish = Finish(answer_unless_eventual, self._finishing)
-        while not answered:
-            if (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is not CHANGING:
-                return answer(result)
-            if snapshots.unlockable is not None:
-                return answer(snapshots.unlockable)
-            yield from lock(self._local, self._rids, ask, deadline, finish)
-        return None
+    def _after_locking(
+        self,
+        ask: Transact,
+        deadline: Millis,
+        answer: Callable[[Reply | Failed], None],
+        result: Reply | Failed,
+    ) -> None:
+        """A key that is only read may be eventual, or become so between a reading and its hold."""
+        if isinstance(result, Failed) and result.message == EVENTUAL_KEY:
+            return self.tasks.start(self._read(ask, deadline, answer))
+        return answer(result)
 
     def _answer(self, client: Address, rid: int, result: Reply | Failed) -> None:
         epoch = self._local.routes.epoch
         if isinstance(result, Failed):
             return self._local.outbox.send(client, replace(result, rid=rid, epoch=epoch))
-        done = Written(rid=rid, epoch=epoch, acked=0, w=0, actor=0, time=0, past={})
-        return self._local.outbox.send(client, replace(done, reply=pack_reply(result)))
+        done = Written(rid, epoch, acked=0, w=0, actor=0, time=0, past={}, reply=pack_reply(result))
+        return self._local.outbox.send(client, done)
 
     # ---- the transactions of others --------------------------------------------------------
 
@@ -165,9 +195,11 @@ class Transactions:
     def on_tick(self, now: Millis) -> None:
         """Give up requests whose answers are lost."""
         self.tasks.on_tick(now)
+        self._queue.on_tick(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self.tasks.check_invariants()
         self.scripts.check_invariants()
+        self._queue.check_invariants()
         assert len(self._settling) <= len(self.tasks), f"nothing settles {self._settling}"

@@ -9,8 +9,8 @@ Lua, or waits for it: jobs are handed to the shell, and results come in a later 
     otherwise   lock the keys (`locking.py`), evaluate, commit. A Lua process that has been silent
                 must answer first: it may take longer to start than others wait for a lock
 
-The copy is a guess: it may be stale, or never be chosen. A guess is tried once. Nodes that tried again
-and again could starve each other on a hot key; locks are granted in the order of age.
+The copy is a guess: it may be stale, or never be chosen. A swap that finds another value keeps its ballot and
+its rank, so other nodes let the next one through: a hot key costs a batch one Prepare and one Accept.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
-from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, WallMillis, decode_record
+from kvnode.protocol.transactions import SWAP, Transact
+from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, Time, WallMillis, decode_record
 
 Batch: TypeAlias = list[tuple[Address, Transact]]
 Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes] | Failed
@@ -59,6 +59,8 @@ class Scripts:
         """Keys of a batch under way -> who waits for it. Invariant: `waiting` counts them all."""
         self.waiting = 0
         self._lua_ready_until: Millis = 0
+        self._contended: set[bytes] = set()
+        """Keys with a queue here whose last batch has written, and of which one has met another writer."""
 
     @property
     def due(self) -> bool:
@@ -88,20 +90,19 @@ class Scripts:
             self._tasks.start(self._drain([(client, ask)], keys, shared))
 
     def _drain(self, batch: Batch, keys: list[bytes], shared: frozenset[bytes]) -> Steps[None]:
-        queue, local, locks_until = self._queues[shared], self._local, 0.0
+        queue = self._queues[shared]
         while batch:
-            guesses = len(keys) == 1 and local.now >= locks_until
-            if (yield from self._run(batch, keys, guesses=guesses)) and guesses:
-                locks_until = local.now + config.SCRIPT_LOCKING_MS
+            yield from self._run(batch, keys, guesses=len(keys) == 1)
             batch, room = [], config.SCRIPT_BATCH_MAX
             while queue and room > 0:
                 batch.append(queue.popleft())
                 room -= len(batch[-1][1].steps)
             self.waiting -= len(batch)
         del self._queues[shared]
+        self._contended -= shared
 
-    def _run(self, batch: Batch, keys: list[bytes], *, guesses: bool) -> Steps[bool]:
-        """Carry out a batch, and answer its clients. Ends with whether it took a lock."""
+    def _run(self, batch: Batch, keys: list[bytes], *, guesses: bool) -> Steps[None]:
+        """Carry out a batch, and answer its clients."""
         local, first = self._local, batch[0][1]
         timeout = min(first.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
         local.counters["scripts"] += len(batch)
@@ -110,30 +111,37 @@ class Scripts:
             evaluated = yield from self._evaluate(batch, {})
             result = evaluated if isinstance(evaluated, Failed) else evaluated[0]
         elif guesses:
-            result = yield from self._without_lock(batch, keys[0], timeout)
+            rank = local.cluster_wall << 16 | local.rng.getrandbits(16)
+            if keys[0] in self._contended:  # a guess would be wrong: have the ballot first
+                yield [self._swap(keys[0], (b"no digest", b""), timeout, rank)]
+            for _ in range(config.SCRIPT_SWAPS_MAX):
+                result = yield from self._without_lock(batch, keys[0], timeout, rank)
+                if result is not RACED:
+                    break
+                self._contended.add(keys[0])
         if result is not RACED:
-            self._tell(batch, result)
-            return False
+            return self._tell(batch, result)
         if local.now >= self._lua_ready_until:
             patience = local.now + config.SCRIPT_WAIT_S * 1000
             if isinstance((yield from self._evaluate([], {})), Failed) or local.now > patience:
-                self._tell(batch, NO_LUA)
-                return False
+                return self._tell(batch, NO_LUA)
         local.counters["scripts_locked"] += len(batch)
         finish = Finish(partial(self._tell, batch), self._finishing)
         evaluate = partial(self._evaluate, batch)
-        yield from lock(local, self._tasks.rids, first, local.now + timeout, finish, evaluate)
-        return True
+        deadline = local.now + timeout
+        return (yield from lock(local, self._tasks.rids, first, deadline, finish, evaluate))
 
-    def _without_lock(self, batch: Batch, key: bytes, timeout: int) -> Steps[Reply | Failed]:
+    def _without_lock(
+        self, batch: Batch, key: bytes, timeout: int, rank: Time
+    ) -> Steps[Reply | Failed]:
         """Ends with the packed replies, with a failure, or with `RACED` if nothing was written."""
         local = self._local
-        owned = local.routes.holds(local.routes.partition(key))
-        seen = self._own_copy(key) if owned else (yield from self._get(key, timeout))
+        own = self._own_copy(key) if local.routes.holds(local.routes.partition(key)) else None
+        seen = own or (yield from self._get(key, timeout))
         if isinstance(seen, Failed):
             return seen
         evaluated = yield from self._evaluate(batch, {key: seen})
-        if owned and not isinstance(evaluated, Failed) and not evaluated[1]:
+        if own and not isinstance(evaluated, Failed) and not evaluated[1]:
             guessed, seen = seen, (yield from self._get(key, timeout))
             if isinstance(seen, Failed):
                 return seen
@@ -143,33 +151,28 @@ class Scripts:
             return evaluated
         replies, changes = evaluated
         if not changes:
+            self._contended.discard(key)
             return replies
-        put = Put(
-            rid=self._tasks.rids.next(),
-            key=key,
-            value=None,
-            w=DEFAULT,
-            mode=STRONG,
-            timeout_ms=timeout,
-            function=b"kv:swap",
-            args=swapping(seen, changes[key]),
-        )
-        (answer,) = yield [put]
+        (answer,) = yield [self._swap(key, swapping(seen, changes[key]), timeout, rank)]
         if type(answer) is Written and answer.reply == _SWAPPED:
             return replies
         return reply_of(answer) or RACED
 
-    def _own_copy(self, key: bytes) -> Content | Failed:
-        """What this node has accepted last; `RACED` if that is locked or damaged."""
+    def _swap(self, key: bytes, args: tuple[bytes, bytes], timeout: int, rank: Time) -> Put:
+        rid = self._tasks.rids.next()
+        return Put(rid, key, None, DEFAULT, STRONG, timeout, number=rank, function=SWAP, args=args)
+
+    def _own_copy(self, key: bytes) -> Content | None:
+        """What this node has accepted last; None if that is locked or damaged."""
         try:
             record = decode_register(self._local.outbox.register(key)).value
         except Unreadable:
-            return RACED
+            return None
         if not record:
             return GONE
         version = decode_record(record)[0]
         if version.intent is not None:
-            return RACED
+            return None
         return GONE if 0 < version.expires_at <= self._local.cluster_wall else content_of(version)
 
     def _get(self, key: bytes, timeout: int) -> Steps[Content | Failed]:

@@ -29,6 +29,7 @@ from kvnode.protocol.types import (
     Record,
     WallMillis,
     decode_record,
+    decode_stored_record,
     encode_record,
 )
 
@@ -113,12 +114,7 @@ class Snapshots:
         self, steps: Sequence[KeyStep], reading: Reading, wall: WallMillis = 0
     ) -> tuple[Reply, ...]:
         """What the owners gave is there, whatever this clock says: they decide when a value expires."""
-        wall, replies = wall or self._local.cluster_wall, []
-        for step in steps:
-            content = _content(reading[step.key])
-            now = min(wall, content.expires_at - 1) if content.expires_at else wall
-            replies.append(apply(step.function, step.args, content, now).reply)
-        return tuple(replies)
+        return _replies(steps, reading, wall or self._local.cluster_wall)
 
     def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[Scanned | Failed]:
         """A page of a scan whose locked rows show what their transactions have left.
@@ -138,6 +134,30 @@ class Snapshots:
         lives = {key for key, record in fresh.items() if record and record[0].value is not None}
         registers = (set(page.registers) - fresh.keys()) | lives
         return replace(page, rows=rows, registers=tuple(sorted(registers)))
+
+
+def replies_at_once(ask: Transact, reading: Reading, wall: WallMillis) -> Reply | Failed:
+    """`at_one_moment` for registers that are known to have held these records at one moment."""
+    if any(version_of(_content(reading[key])) != seen for key, seen in ask.watched.items()):
+        return None
+    if {(step.function, step.args) for step in ask.steps} == {(b"GET", ())}:
+        return _replies(ask.steps, reading, wall)  # they do not look at the time
+    moment = moment_of(map(_content, reading.values()), wall)
+    return CHANGING if moment is None else _replies(ask.steps, reading, moment)
+
+
+def _replies(steps: Sequence[KeyStep], reading: Reading, wall: WallMillis) -> tuple[Reply, ...]:
+    replies: list[Reply] = []
+    for step in steps:
+        record = reading[step.key]
+        versions = decode_stored_record(record) if record and step.function == b"GET" else ()
+        if len(versions) == 1 and not (versions[0].meta or step.args):
+            replies.append(versions[0].value)  # as the function would
+            continue
+        content = _content(record)
+        now = min(wall, content.expires_at - 1) if content.expires_at else wall
+        replies.append(apply(step.function, step.args, content, now).reply)
+    return tuple(replies)
 
 
 def _content(record: bytes) -> Content:

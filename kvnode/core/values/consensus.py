@@ -13,14 +13,17 @@ proposing a function of what the promises showed. Epochs of the ring can be deci
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import struct
+from collections.abc import Collection, Sequence
+from operator import itemgetter, le
 from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct
 
+from kvnode import config
 from kvnode.core.values.store import HOLE, Unreadable, is_hole
-from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, decode_record
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Version, WallMillis, decode_record
 
 Phase = Literal["read", "prepare", "accept"]
 """What a proposer asks of the acceptors. A read comes first where a register may need no ballot."""
@@ -43,29 +46,113 @@ class Register(Struct, frozen=True, array_like=True, gc=False):
 
 EMPTY = Register(NO_BALLOT, NO_BALLOT, b"")
 
-_FULL = b"\xcf\xcf"
-"""Bytes 2 and 11 of a register whose promise is two numbers of 64 bits: it ends at byte 20."""
-_encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(Register)
+# ---- a register as a store keeps it, and as an Accept carries it ---------------------------------
+#
+#     kind | accepted | promised | entry in the hash tree | live bytes | expiry | value
+#      1        16         16               16                  4          8
+#
+# The head has all that an acceptor, a store or a digest read needs, so none of them decodes the value.
+# Ballots are big-endian, and compare as bytes. The entry is zero where its writer did not compute it.
 
-encode_register: Callable[[Register], bytes] = _encoder.encode
-"""A register as a store keeps it."""
-decode_whole_register: Callable[[bytes], Register] = _decoder.decode
-"""`decode_register` for bytes that are neither empty nor a hole."""
+_HEAD = struct.Struct(">B16s16s16sIQ")
+_BALLOT = struct.Struct(">QQ")
+_EXPIRY = struct.Struct(">53xQ")
+HEAD_BYTES = _HEAD.size
+ACCEPTED, PROMISED = slice(1, 17), slice(17, 33)
+
+BARE, PLAIN = 0x01, 0x10
+"""The kinds of a register that has only promised, and of one with a value and none of the flags."""
+EXPIRING, AHEAD, DELETED, LOCKED = 1, 2, 4, 8
+"""Flags of the kind. AHEAD: it has promised a higher ballot than it has accepted."""
+VALUED = bytes([PLAIN])
+"""No register that has accepted anything sorts below this, and all others do."""
+
+PackedBallot = bytes
+NO_ENTRY = NOT_ACCEPTED = bytes(16)
+NO_REGISTER = _HEAD.pack(BARE, NOT_ACCEPTED, NOT_ACCEPTED, NO_ENTRY, 0, 0)
+"""`EMPTY`, encoded."""
+
+
+def pack_ballot(ballot: Ballot) -> PackedBallot:
+    """A ballot as bytes that compare as it does."""
+    return _BALLOT.pack(*ballot)
+
+
+def unpack_ballot(packed: PackedBallot) -> Ballot:
+    """The ballot in these bytes."""
+    return Ballot(*_BALLOT.unpack(packed))
+
+
+def pack_register(
+    accepted: PackedBallot, promised: PackedBallot, version: Version, value: bytes, entry: bytes
+) -> bytes:
+    """The register that has accepted `value`, which is the encoded record of this version."""
+    kind, live, expiry = PLAIN if promised == accepted else PLAIN | AHEAD, 0, 0
+    if version.value is None:
+        kind |= DELETED
+    else:
+        live = len(version.value) or 1
+        if version.expires_at:
+            kind, expiry = kind | EXPIRING, max(1, min(version.expires_at, config.FOREVER_MS))
+    if version.intent is not None:
+        kind |= LOCKED
+    return _HEAD.pack(kind, accepted, promised, entry, live, expiry) + value
+
+
+def encode_register(register: Register) -> bytes:
+    """A register as a store keeps it."""
+    accepted, promised = pack_ballot(register.accepted), pack_ballot(register.promised)
+    if not register.value:
+        return _HEAD.pack(BARE, accepted, promised, NO_ENTRY, 0, 0)
+    version = decode_record(register.value)[0]
+    return pack_register(accepted, promised, version, register.value, NO_ENTRY)
 
 
 def decode_register(kept: bytes) -> Register:
     """The register that a store kept; the empty one for no bytes. Raises `Unreadable` for a hole."""
-    if kept[:1] == HOLE:
+    if not kept:
+        return EMPTY
+    if kept >= HOLE:
         raise Unreadable
-    return _decoder.decode(kept) if kept else EMPTY
+    return Register(unpack_ballot(kept[PROMISED]), unpack_ballot(kept[ACCEPTED]), kept[HEAD_BYTES:])
 
 
-def only_promises(old: bytes, new: bytes) -> bool:
-    """Whether two encoded registers surely differ in nothing but their promise. It decodes neither,
-    and so knows only ballots of full width, which all but one in two billion have.
+def with_promise(kept: bytes, ballot: PackedBallot) -> bytes:
+    """An encoded register that has promised this ballot at least."""
+    kept = kept or NO_REGISTER
+    if ballot <= kept[PROMISED]:
+        return kept
+    kind = kept[0] | AHEAD if kept >= VALUED else BARE
+    return bytes([kind]) + kept[ACCEPTED] + ballot + kept[PROMISED.stop :]
+
+
+def highest_promise(registers: Sequence[bytes]) -> Ballot | None:
+    """The highest ballot in the registers of an Accept; None if one has no value, or a wrong head."""
+    if min(map(len, registers)) <= HEAD_BYTES or min(registers) < VALUED:
+        return None
+    accepted = list(map(itemgetter(ACCEPTED), registers))
+    promised = list(map(itemgetter(PROMISED), registers))
+    ordered = min(accepted) > NOT_ACCEPTED and all(map(le, accepted, promised))
+    return unpack_ballot(max(promised)) if ordered and max(registers)[0] < 2 * PLAIN else None
+
+
+def expiry_of(kept: bytes) -> WallMillis:
+    """When the value of an encoded register expires; 0 for never."""
+    expiry: int = _EXPIRY.unpack_from(kept)[0]
+    return expiry
+
+
+def reads_in_one_trip(poll: Poll, alike: Collection[NodeId], quiet: Collection[NodeId]) -> bool:
+    """Whether a read may show a value that the owners `alike` have accepted under one ballot.
+    quiet: those of them that have promised nothing since.
+
+    A majority must have accepted it. If that majority has promised more since, a later write may
+    be half done, on the owners that have not told yet. A client that was not told what became of
+    it reads the key to find out. So then all owners must say the same. Not even that is enough
+    while owners copy from one that leaves: they take its value whatever they have promised.
     """
-    return old[20:] == new[20:] and old[2:12:9] == new[2:12:9] == _FULL
+    shrinks = poll.sides and poll.sides[1][0] < poll.sides[0][0]
+    return poll.suffice(quiet) or (not shrinks and len(alike) == len(poll.members))
 
 
 def hole_of(kept: bytes) -> bytes:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
-from kvnode.core.values.marks import counted, weigh
+from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
@@ -167,9 +167,11 @@ class Contents:
     def write_registers(self, registers: dict[bytes, bytes]) -> None:
         """Put these registers in place of what was there; an empty one drops a register."""
         for key, register in registers.items():
-            old, new = weigh(self.kept_registers.pop(key, b"")), weigh(register)
-            self.tree.change(key, old.mark, new.mark)
-            self._count(counted(key, old), counted(key, new))
+            old = self.kept_registers.pop(key, b"")
+            was, now = terms_of((key, key), (old, register))
+            if was != now:
+                self.tree.flip([(leaf_of(key), was[0] ^ now[0], was[1] ^ now[1])])
+            self._count(counted_in(key, old), counted_in(key, register))
             keys = self._register_leaves.setdefault(leaf_of(key), set())
             if register:
                 self.kept_registers[key] = register

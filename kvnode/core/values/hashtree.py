@@ -27,7 +27,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
-from kvnode.protocol.ring import SLOTS, Partition, hash_slot
+from kvnode.protocol.ring import SLOTS, Partition, hash_slot, hash_slots
 
 SLOT_LEAVES = 64
 LEAVES = SLOTS * SLOT_LEAVES
@@ -40,8 +40,10 @@ SAMPLE_STEP = 127
 NOTHING = bytes(HASH_BYTES)
 """The hash of an empty leaf, and of any span of only empty ones."""
 
-Change = tuple[bytes, bytes, bytes]
-"""A key, its old digest and its new one."""
+Change = tuple[int, bytes, bytes, bytes]
+"""A leaf, a key in it, its old digest and its new one."""
+Flip = tuple[int, int, int]
+"""A leaf, and two words to lay over it."""
 
 _words = struct.Struct("=QQ").unpack
 _pack = struct.Struct("=QQ").pack
@@ -84,13 +86,22 @@ def leaf_of(key: bytes) -> int:
     return hash_slot(key) << 6 | zlib.crc32(key) & (SLOT_LEAVES - 1)
 
 
-def contribution(key: bytes, digest: bytes) -> tuple[int, int]:
-    """What a key with this digest adds to its leaf: two words of 64 bits, zero if it has no record."""
-    if not digest:
-        return 0, 0
+def leaves_of(keys: Sequence[bytes]) -> list[int]:
+    """The leaf of each key."""
+    sums = map(zlib.crc32, keys)
+    return [slot << 6 | crc & 63 for slot, crc in zip(hash_slots(keys), sums, strict=True)]
+
+
+def entry_of(key: bytes, digest: bytes) -> bytes:
+    """What a key with this digest adds to its leaf."""
     hashed = _leaf_hash.copy()
     hashed.update(digest + key)
-    return _words(hashed.digest())
+    return hashed.digest()
+
+
+def contribution(key: bytes, digest: bytes) -> tuple[int, int]:
+    """The same as two words of 64 bits; zero if the key has no record."""
+    return _words(entry_of(key, digest)) if digest else (0, 0)
 
 
 def leaf_hash(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
@@ -122,13 +133,13 @@ class HashTree:
 
     def change(self, key: bytes, old: bytes, new: bytes) -> None:
         """A key went from one digest to another; empty for no record."""
-        self.change_all([(key, old, new)])
+        self.change_all([(leaf_of(key), key, old, new)])
 
     def change_all(self, changes: Sequence[Change]) -> None:
         """The same for many keys."""
-        # As `contribution` and `leaf_of`, without the calls: each write comes here.
-        flips, begin, crc32 = [], _leaf_hash.copy, zlib.crc32
-        for key, old, new in changes:
+        # As `contribution`, without the calls: each write comes here.
+        flips, begin = [], _leaf_hash.copy
+        for leaf, key, old, new in changes:
             if old == new:
                 continue
             hashed = begin()
@@ -140,17 +151,18 @@ class HashTree:
                 was_first, was_second = _words(hashed.digest())
                 first ^= was_first
                 second ^= was_second
-            flips.append((hash_slot(key), crc32(key) & (SLOT_LEAVES - 1), first, second))
-        self._flip(flips)
+            flips.append((leaf, first, second))
+        self.flip(flips)
 
-    def _flip(self, flips: list[tuple[int, int, int, int]]) -> None:
-        """For each slot, leaf of it and two words: lay the words over the leaf, and over the slot."""
+    def flip(self, flips: Iterable[Flip]) -> None:
+        """Lay words over their leaves, and over the slots of those."""
         pages, slots, written, now = self._pages, self._slots, self._written, self.second
-        for slot, leaf, first, second in flips:
+        for leaf, first, second in flips:
+            slot = leaf >> 6
             page = pages.get(slot)
             if page is None:
                 page = pages[slot] = array("Q", _EMPTY)
-            at = leaf + leaf
+            at = (leaf & 63) * 2
             page[at] ^= first
             page[at + 1] ^= second
             at = slot + slot
@@ -164,7 +176,7 @@ class HashTree:
         new_first, new_second = _words(leaf_hash(entries))
         if (first, second) == (new_first, new_second):
             return False
-        self._flip([(*divmod(leaf, SLOT_LEAVES), first ^ new_first, second ^ new_second)])
+        self.flip([(leaf, first ^ new_first, second ^ new_second)])
         return True
 
     # ---- reading ---------------------------------------------------------------------------

@@ -8,22 +8,27 @@ Never: gives a register the mark that a record of versions could have.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import blake2b
+from operator import itemgetter
 
 from msgspec import Struct
 
-from kvnode.core.values.consensus import decode_register, decode_whole_register
+from kvnode.core.values.consensus import ACCEPTED, VALUED, PackedBallot, decode_register, expiry_of
+from kvnode.core.values.hashtree import contribution
 from kvnode.core.values.store import HOLE as HOLE_BYTE
 from kvnode.core.values.store import Store, is_hole
 from kvnode.core.values.versions import ABSENT, Held
-from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, decode_stored_record
+from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis
 
 MARK_BYTES = 16
 MARKS_KEPT = 256
 """The keys of a batch share a ballot, and so a mark."""
-_pack = struct.Struct(">QQ").pack
+LIVE, NOT_LIVE = slice(49, 53), bytes(4)
+Terms = tuple[int, int, bytes]
+"""The two words of a register's entry in the tree, and the size of its value, big-endian."""
+_terms: Callable[[bytes], Terms] = struct.Struct("=33xQQ4s").unpack_from
 _mark_hash = blake2b(digest_size=MARK_BYTES, person=b"kvctl-register")
 """Copied for each mark, because making a new hash object takes as long as hashing."""
 
@@ -51,25 +56,44 @@ def weigh(register: bytes) -> Weight:
         return NONE
     if register[:1] == HOLE_BYTE:
         return HOLE
-    kept = decode_whole_register(register)
-    if not kept.value:
+    if register < VALUED:
         return NONE
-    live = expires_at = 0
-    for version in decode_stored_record(kept.value):
-        if version.value is not None:
-            live += len(version.value) or 1
-            expires_at = version.expires_at
-    return Weight(mark_of(kept.accepted), live, expires_at)
+    live = int.from_bytes(_terms(register)[2])
+    return Weight(mark_of(register[ACCEPTED]), live, expiry_of(register))
 
 
 @lru_cache(MARKS_KEPT)
-def mark_of(accepted: Ballot) -> bytes:
+def mark_of(accepted: PackedBallot) -> bytes:
     """The mark of a register that accepted its value under this ballot."""
-    if accepted == NO_BALLOT:
-        return ABSENT
     hashed = _mark_hash.copy()
-    hashed.update(_pack(*accepted))
+    hashed.update(accepted)
     return hashed.digest()
+
+
+def terms_of(keys: Sequence[bytes], registers: Sequence[bytes]) -> list[Terms]:
+    """What each register adds to the tree and to the counters. The proposer has hashed that once for
+    all owners, and for the write that will replace it.
+    """
+    if min(registers) >= VALUED and max(registers) < HOLE_BYTE:
+        terms = list(map(_terms, registers))
+        if all(map(itemgetter(0), terms)):
+            return terms
+    return list(map(_terms_of_one, keys, registers))
+
+
+def _terms_of_one(key: bytes, register: bytes) -> Terms:
+    if register < VALUED:
+        return 0, 0, NOT_LIVE
+    if register < HOLE_BYTE and (terms := _terms(register))[0]:
+        return terms
+    weight = weigh(register)
+    return *contribution(key, weight.mark), weight.live_bytes.to_bytes(4)
+
+
+def counted_in(key: bytes, register: bytes) -> int:
+    """`counted` for an encoded register."""
+    live = int.from_bytes(register[LIVE]) if register < HOLE_BYTE else 0
+    return live and len(key) + live
 
 
 def counted(key: bytes, kept: Weight | Held) -> int:

@@ -3,14 +3,17 @@
 Promises: never holds more than its bound and one entry; a lookup costs one dict lookup for each
 generation. Never: is asked for a key that is in a memtable, or has a key in two generations.
 
-It keeps a few generations instead of a linked list. A hit in an older one moves to the young one, which
+It keeps a few generations instead of a linked list. What is read from the table enters the young one, which
 is closed when it has a share of the bound. The oldest generation is dropped when all are over the bound.
+Shortly before that, a record that is read there moves to the young one. A register is just read again.
 
 What was written last is hot, too. So a memtable that was flushed becomes a generation as it is, less
 the keys that were written again during its flush.
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from msgspec import Struct
 
@@ -19,131 +22,123 @@ from kvnode.core.values.store import GONE
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.memtable import Emptied, Memtable
 
-Cached = bytes | tuple[bytes]
-
 
 class Generation(Struct, gc=False):
     """Entries that are dropped together."""
 
-    records: dict[Cached, Held] | dict[bytes, Held]
+    records: dict[bytes, Held]
     registers: dict[bytes, bytes]
-    """Those of a flushed memtable. Registers that were read are among `records`."""
+    """Empty for a key that is known to have none."""
     bytes: int
 
 
 class HotCache:
-    """Records by key. A register is kept as the blob of a record, under `(key,)`: so both share one
-    bound.
-    """
+    """Records and registers by key, under one bound."""
 
-    __slots__ = ("_bytes_max", "_older", "_room", "_young", "_young_bytes", "hits", "misses")
+    __slots__ = ("_bytes_max", "_generations", "_room", "hits", "misses")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._room = bytes_max
         """The bound less the bytes of all generations."""
-        self._young: dict[Cached, Held] = {}
-        self._young_bytes = 0
-        self._older: list[Generation] = []
-        """The newest first."""
+        self._generations = [Generation({}, {}, 0)]
+        """The young one, and then the others from the newest on."""
         self.hits = 0
         self.misses = 0
 
     def __len__(self) -> int:
-        return len(self._young) + sum(len(g.records) + len(g.registers) for g in self._older)
+        return sum(len(g.records) + len(g.registers) for g in self._generations)
 
-    def get(self, key: Cached) -> Held | None:
+    def get(self, key: bytes) -> Held | None:
         """The record of a key; None if it is not here."""
-        held = self._young.get(key)
-        if held is None:
-            held = self._take_old(key)
-            if held is None:
-                self.misses += 1
-                return None
-            self.put(key, held)
-        self.hits += 1
-        return held
+        for generation in self._generations:
+            held = generation.records.get(key)
+            if held is not None and held is not GONE:
+                self.hits += 1
+                tight = self._room < self._bytes_max >> 3
+                if tight and generation is self._generations[-1]:
+                    self.take(key)
+                    self.put(key, held)
+                return held
+        self.misses += 1
+        return None
 
-    def register(self, key: bytes) -> bytes | None:
-        """The register of a key; None if it is not here. One of a flushed memtable stays there:
-        most are read only to be written.
-        """
-        if (held := self._young.get((key,))) is None:
-            for generation in self._older:
-                if (register := generation.registers.get(key)) is not None:
-                    self.hits += 1
-                    return register
-            held = self.get((key,))
-        else:
-            self.hits += 1
-        return None if held is None else held.blob
-
-    def take_register(self, key: bytes) -> bytes | None:
-        """Remove the register of a key that is being written, and return it."""
-        for generation in self._older:
-            if (register := generation.registers.pop(key, None)) is not None:
-                size = len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
-                generation.bytes -= size
-                self._room += size
-                return register
-        held = self.take((key,))
-        return None if held is None else held.blob
-
-    def put(self, key: Cached, held: Held) -> None:
+    def put(self, key: bytes, held: Held) -> None:
         """Keep a record that is not here yet."""
-        assert key not in self._young
-        self._young[key] = held
-        size = entry_bytes(key, held)
-        self._young_bytes += size
-        self._room -= size
-        if self._young_bytes > self._bytes_max // 2:
-            self._older.insert(0, Generation(self._young, {}, self._young_bytes))
-            self._young, self._young_bytes = {}, 0
-        if self._room < 0:
-            self._evict()
+        self.take(key)  # a flushed memtable may have it as dropped
+        self._generations[0].records[key] = held
+        self._grow(entry_bytes(key, held))
 
-    def take(self, key: Cached) -> Held | None:
+    def take(self, key: bytes) -> Held | None:
         """Remove the record of a key that is being written, and return it."""
-        held = self._young.pop(key, None)
-        if held is None:
-            return self._take_old(key)
-        size = entry_bytes(key, held)
-        self._young_bytes -= size
-        self._room += size
-        return held
-
-    def _take_old(self, key: Cached) -> Held | None:
-        for generation in self._older:
-            held = generation.records.pop(key, None)  # type: ignore[arg-type]
+        for generation in self._generations:
+            held = generation.records.pop(key, None)
             if held is not None:
-                size = entry_bytes(key, held)
+                size = len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES
                 generation.bytes -= size
                 self._room += size
                 return None if held is GONE else held
         return None
 
+    def registers(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The register of each key; None where it is not here."""
+        found: list[bytes | None] = [None] * len(keys)
+        for generation in self._generations:
+            if generation.registers:
+                found = list(map(generation.registers.get, keys, found))
+        self.hits += len(found) - found.count(None)
+        return found
+
+    def put_register(self, key: bytes, register: bytes) -> None:
+        """Keep a register that was looked for here in vain."""
+        self.misses += 1
+        self._generations[0].registers[key] = register
+        self._grow(len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES)
+
+    def take_register(self, key: bytes) -> bytes | None:
+        """Remove the register of a key that is being written, and return it."""
+        for generation in self._generations:
+            register = generation.registers.pop(key, None)
+            if register is not None:
+                size = len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
+                generation.bytes -= size
+                self._room += size
+                return register
+        return None
+
+    def _grow(self, size: int) -> None:
+        young = self._generations[0]
+        young.bytes += size
+        self._room -= size
+        if young.bytes > self._bytes_max // 2:
+            self._generations.insert(0, Generation({}, {}, 0))
+        if self._room < 0:
+            self._evict()
+
     def inherit(self, flushed: Memtable) -> list[Emptied]:
         """Keep the records and registers of a memtable that is in the table now, if they fit. Returns
         what nobody needs any more.
         """
-        if flushed.bytes + self._young_bytes > self._bytes_max:
+        if flushed.bytes + self._generations[0].bytes > self._bytes_max:
             return flushed.contents
-        self._older.insert(0, Generation(flushed.records, flushed.registers, flushed.bytes))
+        self._generations.insert(1, Generation(flushed.records, flushed.registers, flushed.bytes))
         self._room -= flushed.bytes
         for key in flushed.rewritten:
-            self.take_register(key[0]) if isinstance(key, tuple) else self._take_old(key)
+            self.take(key)
+        for key in flushed.rewritten_registers:
+            self.take_register(key)
         return self._evict()
 
     def _evict(self) -> list[Emptied]:
         dropped: list[Emptied] = []
-        while self._older and (self._room < 0 or len(self._older) > config.CACHE_GENERATIONS):
-            oldest = self._older.pop()
+        generations = self._generations
+        while generations[1:] and (self._room < 0 or generations[config.CACHE_GENERATIONS + 1 :]):
+            oldest = generations.pop()
             self._room += oldest.bytes
             dropped += oldest.records, oldest.registers
         return dropped
 
 
-def entry_bytes(key: Cached, held: Held) -> int:
+def entry_bytes(key: bytes, held: Held) -> int:
     """The memory that an entry takes: its bytes, and Python's objects around them."""
-    name = key if isinstance(key, bytes) else key[0]
-    return len(name) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES
+    return len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES

@@ -22,18 +22,24 @@ The digest, the live bytes and the expiry are computed from the record when it i
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterator, Sequence
+from itertools import repeat
+from operator import add
 from struct import Struct
 
 import msgspec
 
+from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import NOTHING, PAGE_BYTES
-from kvnode.core.values.store import GONE, Aside, Hint, HintKey
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.types import NodeId, decode_record
 
-UNSEALED, FORMAT = 1, 3
+UNSEALED, FORMAT = 1, 4
 """Version of the whole data directory. A newer one is refused. Format 1 has no checksums in meta.
-Registers of formats 1 and 2 have no write ids and no intents, and are read as they are.
+Registers of formats 1 and 2 have no write ids and no intents, and are read as they are. Those of
+formats 1 to 3 are msgpack, and get their fixed head as they are read (`core/values/consensus.py`).
+Format 4 may lack promises that lie below its ceiling (`core/state/promises.py`).
 """
 
 PLAIN, ZLIB = 0, 1
@@ -43,6 +49,9 @@ _CRC = Struct(">I")
 _REGISTER_CRC = zlib.crc32(b"register\0")
 _encoder = msgspec.msgpack.Encoder()
 _batch = msgspec.msgpack.Decoder(list[bytes])
+_register = msgspec.msgpack.Decoder(Register)
+_MSGPACK = b"\x93"
+"""How a register of formats 1 to 3 begins. Every kind of today's is lower."""
 
 
 class Damaged(ValueError):
@@ -134,7 +143,13 @@ def decode_fact(name: str, row: bytes) -> bytes:
 
 def encode_register_row(key: bytes, register: bytes) -> bytes:
     """The row of a register. Its checksum covers another name than that of the key's record."""
-    return _CRC.pack(zlib.crc32(register, zlib.crc32(key, _REGISTER_CRC))) + register
+    return next(encode_register_rows((key,), (register,)))
+
+
+def encode_register_rows(keys: Sequence[bytes], registers: Sequence[bytes]) -> Iterator[bytes]:
+    """The same for many."""
+    sums = map(zlib.crc32, registers, map(zlib.crc32, keys, repeat(_REGISTER_CRC)))
+    return map(add, map(_CRC.pack, sums), registers)
 
 
 def decode_register_row(key: bytes, row: bytes) -> bytes:
@@ -144,7 +159,19 @@ def decode_register_row(key: bytes, row: bytes) -> bytes:
         _CRC.pack(zlib.crc32(register, zlib.crc32(key, _REGISTER_CRC)))
     ):
         raise Damaged("the row fails its checksum")
-    return register
+    return _with_head(register)
+
+
+def _with_head(kept: bytes) -> bytes:
+    """A register of any format as today's format has it. Raises `Damaged`."""
+    if kept < _MSGPACK:
+        return kept
+    if kept.startswith(HOLE):
+        return HOLE + _with_head(kept[1:])
+    try:
+        return encode_register(_register.decode(kept))
+    except (msgspec.MsgspecError, IndexError) as error:
+        raise Damaged("the row is no register") from error
 
 
 def encode_page(slot: int, page: bytes) -> bytes:
@@ -153,7 +180,8 @@ def encode_page(slot: int, page: bytes) -> bytes:
     Below a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
     """
     sparse = _encoder.encode(page.split(NOTHING))
-    return _sealed(b"%d" % slot, b"", sparse if len(sparse) < len(page) else page)
+    payload = sparse if len(sparse) < len(page) else page
+    return _CRC.pack(zlib.crc32(payload, zlib.crc32(b"%d" % slot))) + payload
 
 
 def decode_page(slot: int, row: bytes) -> bytes:
@@ -216,10 +244,9 @@ _aside = msgspec.msgpack.Decoder(_Aside)
 
 def encode_batch(number: int, writes: dict[bytes, Held], aside: Aside | None = None) -> bytes:
     """The log row of a batch. The actors are left out: only a later boot reads a batch."""
-    flat: list[bytes] = []
-    for key, held in writes.items():
-        flat.append(key)
-        flat.append(held.blob)
+    flat = [b""] * (2 * len(writes))
+    if writes:
+        flat[::2], flat[1::2] = writes, [held.blob for held in writes.values()]
     if aside is not None:
         flat.append(_encode_aside(aside))
     body = _encoder.encode(flat)
@@ -268,4 +295,5 @@ def _decode_aside(body: bytes) -> Aside:
     for owner, key, blob, since in found.hints:
         hint = Hint(held_of(decode_record(blob), blob=blob), since) if blob else None
         hints[NodeId(owner), key] = hint
-    return Aside(hints, found.facts, found.registers)
+    registers = {key: _with_head(kept) for key, kept in found.registers.items()}
+    return Aside(hints, found.facts, registers)

@@ -1,7 +1,7 @@
 """The memtable: recent writes, and what they replace in the table.
 
 Promises: a read costs one dict lookup. Never: changes during its flush, except for `pages` and
-`rewritten`.
+the lists of rewritten keys.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Protocol
 
 from kvnode import config
-from kvnode.core.values.marks import Weight
 from kvnode.core.values.order import KeyOrder
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
@@ -30,7 +29,7 @@ class Memtable:
 
     __slots__ = (
         "bytes", "crowded", "facts", "hints", "leaves", "mended", "order", "pages", "records",
-        "register_order", "registers", "replaced", "replaced_registers", "rewritten", "weights",
+        "register_order", "registers", "replaced", "replaced_registers", "rewritten", "rewritten_registers",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -51,16 +50,16 @@ class Memtable:
         self.pages: dict[int, bytes] = {}
         """Slot -> its leaves as they were at the freeze. Filled only for slots that were written to
         since."""
-        self.rewritten: list[bytes | tuple[bytes]] = []
-        """Keys that were written again since the freeze, as the cache names them."""
+        self.rewritten: list[bytes] = []
+        """Keys that were written again since the freeze."""
         self.hints: dict[HintKey, Hint | None] = {}
         self.facts: dict[str, bytes] = {}
         self.registers: dict[bytes, bytes] = {}
         """Newest register of each key, encoded; empty where the table's row is to be deleted."""
         self.replaced_registers: dict[bytes, int] = {}
         """The same as `replaced`, for registers."""
-        self.weights: dict[bytes, Weight] = {}
-        """The weight of each of `registers`, so that the next write need not decode it."""
+        self.rewritten_registers: list[bytes] = []
+        """The same as `rewritten`, for registers."""
         self.order = KeyOrder(config.SCAN_SORT_MAX)
         self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         self.bytes = 0
@@ -74,7 +73,7 @@ class Memtable:
         """Give up all other large parts, once the flush is done."""
         self.order = self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         replaced = self.replaced, self.replaced_registers
-        return [*replaced, self.leaves, self.crowded, self.pages, self.hints, self.weights]
+        return [*replaced, self.leaves, self.crowded, self.pages, self.hints]
 
     def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf."""

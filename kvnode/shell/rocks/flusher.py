@@ -17,7 +17,7 @@ from collections.abc import Iterator
 
 from kvnode import config
 from kvnode.core.values.hashtree import leaf_of
-from kvnode.core.values.marks import counted
+from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE
 from kvnode.shell.disk.format import (
     encode_fact,
@@ -119,7 +119,7 @@ class RocksFlusher(FlushThread):
             yield _placed(RECORD + key, leaf_of(key), row)
         for key, register in memtable.registers.items():
             old = memtable.replaced_registers.get(key, 0)
-            self._count(old, counted(key, memtable.weights[key]))
+            self._count(old, counted_in(key, register))
             row = encode_register_row(key, register) if register else None
             yield _placed(REGISTER + key, leaf_of(key), row)
         for slot in slots_of(memtable, self._rest):

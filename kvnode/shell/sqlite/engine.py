@@ -25,7 +25,7 @@ import msgspec
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import HashTree, leaf_of
-from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored, Unreadable
+from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
@@ -200,13 +200,7 @@ class SqliteEngine:
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
         self._flusher.served = True
-        found = list(map(self._layers.memtable.registers.get, keys))
-        for place in [place for place, kept in enumerate(found) if kept is None]:
-            try:
-                found[place] = self._layers.register(keys[place])
-            except Unreadable:
-                found[place] = None
-        return found
+        return self._layers.registers_of(keys)
 
     def registers(
         self, after: bytes, prefix: bytes, limit: int
@@ -256,15 +250,9 @@ class SqliteEngine:
         if aside is not None:
             layers.set_aside(aside)
         self._flusher.served = True
-        log_bytes = config.LOG_BYTES_MIN + config.LOG_SHARE * layers.value_bytes
-        log_bytes += config.LOG_TOMBSTONE_BYTES * max(0, layers.register_rows - layers.keys)
-        log_bytes = min(log_bytes, config.REPLAY_BYTES_MAX)
-        log_bytes = min(
-            log_bytes, max(config.FLUSH_BYTES_MIN, self._space.free // config.FLUSH_FREE_SHARE)
-        )
         self._flusher.fill = fill = self._haste * max(
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
-            (self._log.appended_bytes - self._frozen_bytes) / log_bytes,
+            (self._log.appended_bytes - self._frozen_bytes) / self._log_bytes_max,
         )
         if fill > 1 and layers.frozen is EMPTY:
             self._freeze()
@@ -297,6 +285,8 @@ class SqliteEngine:
         space, layers, now = self._space, self._layers, time.monotonic()
         space.look(self._bytes_to_come(), layers.value_bytes)
         self.fullness = space.fullness
+        room = max(config.FLUSH_BYTES_MIN, space.free // config.FLUSH_FREE_SHARE)
+        self._log_bytes_max = min(config.REPLAY_BYTES_MAX, room)
         self._next_look = now + config.DISK_LOOK_S
         self._next_look_bytes = self._log.appended_bytes + space.free // 32
         gone = self._frozen_value_bytes - layers.value_bytes

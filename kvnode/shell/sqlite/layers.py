@@ -45,14 +45,22 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 from kvnode import config
-from kvnode.core.values.consensus import only_promises
-from kvnode.core.values.hashtree import LEAVES, NOTHING, SLOT_LEAVES, HashTree, Span, leaf_of
-from kvnode.core.values.marks import NONE, counted, weigh
+from kvnode.core.values.hashtree import (
+    LEAVES,
+    NOTHING,
+    SLOT_LEAVES,
+    HashTree,
+    Span,
+    leaf_of,
+    leaves_of,
+)
+from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
-from kvnode.core.values.versions import ABSENT, Held
+from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import Table
@@ -154,12 +162,12 @@ class Layers:
             elif self.tree.is_empty(leaf_of(key)):  # else `get` looks for a row without its name
                 absent.add(key)
 
-    def note_absent(self, keys: Collection[bytes]) -> None:
+    def note_absent(self, keys: Sequence[bytes]) -> None:
         """These keys have neither a record nor a register, so their writes need not look."""
         self._absent = set(keys)
-        for key in keys:
-            if self.register_filter[leaf_of(key)] and self.cache.register(key) is None:
-                self.cache.put((key,), GONE)
+        for key, known in zip(keys, self.cache.registers(keys), strict=True):
+            if known is None and self.register_filter[leaf_of(key)]:
+                self.cache.put_register(key, b"")
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
@@ -273,10 +281,24 @@ class Layers:
             return found
         if not (self._registers_kept and self.register_filter[leaf_of(key)]):
             return b""
-        found = self.cache.register(key)
+        (found,) = self.cache.registers((key,))
         if found is None:
             found = self._flushed_register(key)
-            self.cache.put((key,), Held(found, ABSENT))
+            self.cache.put_register(key, found)
+        return found
+
+    def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The register of each key; None for a damaged one."""
+        found = self.cache.registers(keys)
+        for layer in (self.frozen.registers, self.memtable.registers):
+            if layer:
+                found = list(map(layer.get, keys, found))
+        if None in found:
+            for place in [place for place, kept in enumerate(found) if kept is None]:
+                try:
+                    found[place] = self.register(keys[place])
+                except Unreadable:
+                    continue
         return found
 
     def _flushed_register(self, key: bytes) -> bytes:
@@ -359,62 +381,70 @@ class Layers:
         """
         if aside.registers:
             self._change_registers(aside.registers)
-        self.memtable.set_aside(aside)
         if self._doubtful:
             self._settle_doubts()
-        self._facts |= aside.facts
-        if self.lost_facts:
+        if aside.hints or aside.facts:
+            self.memtable.set_aside(aside)
+            self._facts |= aside.facts
             self.lost_facts -= aside.facts.keys()
 
     def _change_registers(self, registers: dict[bytes, bytes]) -> None:
         """Put registers in place of the old ones, in memtable, tree and counters."""
-        held, weights, changes, grown = self.memtable.registers, self.memtable.weights, [], 0
-        for key, register in registers.items():
-            old = held.get(key)
-            if old is None:
-                old = self._replace_register(key, register)
-                grown += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
-            held[key] = register
-            grown += len(register) - len(old)
-            if only_promises(old, register):
-                continue
-            if not (old and register):
-                self.register_rows += bool(register) - bool(old)
-            was = weights[key]
-            weight = weights[key] = weigh(register)
-            changes.append((key, was.mark, weight.mark))
-            if weight.live_bytes != was.live_bytes:
-                more = (not was.live_bytes) - (not weight.live_bytes)
+        memtable, keys, news = self.memtable, list(registers), list(registers.values())
+        leaves = leaves_of(keys)
+        olds = self._replace_registers(keys, leaves, news)
+        memtable.registers.update(registers)
+        memtable.bytes += sum(map(len, news)) - sum(map(len, olds))
+        self.register_rows += olds.count(b"") - news.count(b"")
+        flips = []
+        for leaf, key, (was_first, was_second, was), (first, second, size) in zip(
+            leaves, keys, terms_of(keys, olds), terms_of(keys, news), strict=True
+        ):
+            if first != was_first:
+                flips.append((leaf, first ^ was_first, second ^ was_second))
+            if size != was:
+                before, live = int.from_bytes(was), int.from_bytes(size)
+                more = (not before) - (not live)
                 self.keys += more
-                self.value_bytes += more * len(key) + weight.live_bytes - was.live_bytes
-        self.tree.change_all(changes)
-        self.memtable.register_order.seal()
-        self.memtable.bytes += grown
+                self.value_bytes += more * len(key) + live - before
+        self.tree.flip(flips)
 
-    def _replace_register(self, key: bytes, register: bytes) -> bytes:
-        """Make room for the memtable's first register of this key. Returns the one that it
-        replaces, which is weighed.
-        """
-        leaf, memtable, frozen = leaf_of(key), self.memtable, self.frozen
-        if (old := frozen.registers.get(key)) is not None:
-            frozen.rewritten.append((key,))
-        elif not self.register_filter[leaf]:
-            old = b""
-        elif (old := self.cache.take_register(key)) is None:
-            try:
-                old = self._flushed_register(key)
-            except Unreadable:
-                self._doubtful.add(leaf)  # as in `_replace`
-                old = register
-        was = memtable.weights[key] = weigh(old) if old else NONE
-        if old:
-            memtable.replaced_registers[key] = counted(key, was)
-        memtable.place(key, leaf)
-        memtable.register_order.fresh.append(key)
-        self._registers_kept = self.register_filter[leaf] = True
-        if frozen is not EMPTY and leaf // SLOT_LEAVES not in frozen.pages:  # as in `apply`
-            frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
-        return old
+    def _replace_registers(
+        self, keys: list[bytes], leaves: list[int], news: list[bytes]
+    ) -> list[bytes]:
+        """The registers that these replace. Keys that are new to the memtable get their place in it."""
+        memtable, frozen, take = self.memtable, self.frozen, self.cache.take_register
+        olds: list[Any] = list(map(memtable.registers.get, keys))
+        if None not in olds:
+            return olds
+        replaced, fresh = memtable.replaced_registers, memtable.register_order.fresh
+        for place in [place for place, old in enumerate(olds) if old is None]:
+            key, leaf, old = keys[place], leaves[place], None
+            if frozen is not EMPTY:
+                if leaf // SLOT_LEAVES not in frozen.pages:  # as in `apply`
+                    frozen.pages[leaf // SLOT_LEAVES] = self.tree.page(leaf // SLOT_LEAVES)
+                if (old := frozen.registers.get(key)) is not None:
+                    frozen.rewritten_registers.append(key)
+            if old is None and (old := take(key)) is None:
+                old = self._replaced_row(key, leaf, news[place])
+            if old:
+                replaced[key] = counted_in(key, old)
+            else:
+                self._registers_kept = self.register_filter[leaf] = True
+            olds[place] = old
+            memtable.place(key, leaf)
+            memtable.bytes += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
+            fresh.append(key)
+        memtable.register_order.seal()
+        return olds
+
+    def _replaced_row(self, key: bytes, leaf: int, register: bytes) -> bytes:
+        """The register in the table that this one replaces."""
+        try:
+            return self._flushed_register(key) if self.register_filter[leaf] else b""
+        except Unreadable:
+            self._doubtful.add(leaf)  # as in `_replace`
+            return register
 
     def apply(self, writes: dict[bytes, Held]) -> None:
         """Put records into the memtable, and change tree and counters accordingly."""
@@ -425,12 +455,11 @@ class Layers:
         self.records_kept |= bool(writes)
         overhead = config.ENTRY_OVERHEAD_BYTES
         keys = value_bytes = grown = 0
-        for key, held in writes.items():
+        for leaf, (key, held) in zip(leaves_of(list(writes)), writes.items(), strict=True):
             live, entry = held.live_bytes, len(held.blob)
             old = held_of_key.get(key)
             if old is None:
                 old = self._replace(key, held)
-                leaf = leaf_of(key)
                 if leaves.setdefault(leaf, key) is not key:  # `place`, without the call
                     self.memtable.crowded.setdefault(leaf, []).append(key)
                 if flushing and leaf // SLOT_LEAVES not in pages:
@@ -443,13 +472,11 @@ class Layers:
             else:
                 grown += entry - len(old.blob)
             held_of_key[key] = held
-            changes.append((key, old.digest, held.digest))
-            if old.live_bytes:
-                keys -= 1
-                value_bytes -= len(key) + old.live_bytes
-            if live:
-                keys += 1
-                value_bytes += len(key) + live
+            changes.append((leaf, key, old.digest, held.digest))
+            if live != old.live_bytes:
+                more = (not old.live_bytes) - (not live)
+                keys += more
+                value_bytes += more * len(key) + live - old.live_bytes
         self.tree.change_all(changes)
         self.memtable.order.seal()
         self.memtable.bytes += grown

@@ -16,36 +16,35 @@ touches. No other leaf can be wrong, and the next flush saves these.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from heapq import merge
-from itertools import chain, islice
-from typing import TypeVar
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, compress, islice, repeat
+from operator import getitem
+from typing import Any, TypeVar
 
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, HashTree, leaf_of
-from kvnode.core.values.marks import counted
+from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
+from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE, HintKey
 from kvnode.shell.disk.format import (
     encode_fact,
     encode_hint,
     encode_meta,
     encode_page,
-    encode_register_row,
+    encode_register_rows,
     encode_row,
 )
 from kvnode.shell.disk.memtable import Memtable
-
-PILE_BITS = 13
-"""Leaves are sorted in piles of 2**13. A full memtable has about a thousand in each."""
 
 NEITHER = (
     ") AND NOT EXISTS (SELECT 1 FROM kv WHERE kv.key = places.key)"
     " AND NOT EXISTS (SELECT 1 FROM registers WHERE registers.key = places.key)"
 )
 
-Sortable = TypeVar("Sortable", bytes, HintKey)
+Sortable = TypeVar("Sortable", bytes, HintKey, tuple[int, bytes])
+Columns = tuple[list[Any], list[Any], list[Any]]
 T = TypeVar("T")
 Rest = Callable[[], None]
 """Called every so many keys of a pass that may make no statement."""
@@ -83,39 +82,24 @@ class Steps:
         yield from _pages(memtable, tree, slots_of(memtable, self._rest))
 
     def _hints(self, memtable: Memtable) -> Iterator[Statement]:
-        kept = Gathered("INSERT OR REPLACE INTO hints VALUES ", "(?,?,?)", ",")
-        delivered = Gathered("DELETE FROM hints WHERE ", "(owner=? AND key=?)", " OR ")
-        for of in in_order(memtable.hints, self._rest):
-            hint = memtable.hints[of]
-            if hint is None:
-                delivered.add(*of)
-            else:
-                kept.add(*of, encode_hint(of, hint, self._compress_min))
-            if kept.full:
-                yield kept.step()
-            if delivered.full:
-                yield delivered.step()
-        yield from chain(kept.rest(), delivered.rest())
+        for some in in_order(memtable.hints, self._rest):
+            kept = {of: hint for of in some if (hint := memtable.hints[of]) is not None}
+            rows = [encode_hint(of, hint, self._compress_min) for of, hint in kept.items()]
+            owners, keys = [of[0] for of in kept], [of[1] for of in kept]
+            yield from _inserts("INSERT OR REPLACE INTO hints", (owners, keys, rows))
+            delivered = [of for of in some if of not in kept]
+            yield from _deletes("DELETE FROM hints WHERE ", "(owner=? AND key=?)", delivered)
 
     def _rows(self, memtable: Memtable, gone: list[bytes]) -> Iterator[Statement]:
         """Write and delete rows, and collect the deleted keys in `gone`."""
-        written = Gathered("INSERT OR REPLACE INTO kv VALUES ", "(?,?)", ",")
-        dropped = Gathered("DELETE FROM kv WHERE ", "key=?", " OR ")
-        for key in in_order(memtable.records, self._rest):
-            held = memtable.records[key]
-            if held is GONE:
-                gathered = dropped
-                gathered.add(key)
-                gone.append(key)
-            else:
-                gathered = written
-                gathered.add(key, encode_row(key, held, self._boot, self._compress_min))
-            counts, replaced = counted(key, held), memtable.replaced.get(key, 0)
-            gathered.keys += bool(counts) - bool(replaced)
-            gathered.value_bytes += counts - replaced
-            if gathered.full:
-                yield gathered.step()
-        yield from chain(written.rest(), dropped.rest())
+        for keys in in_order(memtable.records, self._rest):
+            helds = list(map(memtable.records.__getitem__, keys))
+            rows = [
+                b"" if held is GONE else encode_row(key, held, self._boot, self._compress_min)
+                for key, held in zip(keys, helds, strict=True)
+            ]
+            counts = list(map(counted, keys, helds))
+            yield from _changes("kv", (keys, rows, counts), memtable.replaced, gone)
 
 
 def _facts(memtable: Memtable) -> Iterator[Statement]:
@@ -130,25 +114,56 @@ def _facts(memtable: Memtable) -> Iterator[Statement]:
 
 def _registers(memtable: Memtable, gone: list[bytes], rest: Rest) -> Iterator[Statement]:
     """Write and delete registers, and collect the deleted keys in `gone`."""
-    written = Gathered("INSERT OR REPLACE INTO registers VALUES ", "(?,?)", ",")
-    dropped = Gathered("DELETE FROM registers WHERE ", "key=?", " OR ")
-    for key in in_order(memtable.registers, rest):
-        register = memtable.registers[key]
-        gathered = written if register else dropped
-        if register:
-            gathered.add(key, encode_register_row(key, register))
-        else:
-            gathered.add(key)
-            gone.append(key)
-        counts, replaced = (
-            counted(key, memtable.weights[key]),
-            memtable.replaced_registers.get(key, 0),
-        )
-        gathered.keys += bool(counts) - bool(replaced)
-        gathered.value_bytes += counts - replaced
-        if gathered.full:
-            yield gathered.step()
-    yield from chain(written.rest(), dropped.rest())
+    for keys in in_order(memtable.registers, rest):
+        registers = list(map(memtable.registers.__getitem__, keys))
+        rows = list(encode_register_rows(keys, registers))
+        if b"" in registers:
+            rows = [kept and row for kept, row in zip(registers, rows, strict=True)]
+        counts = list(map(counted_in, keys, registers))
+        yield from _changes("registers", (keys, rows, counts), memtable.replaced_registers, gone)
+
+
+def _changes(
+    table: str, columns: Columns, replaced: dict[bytes, int], gone: list[bytes]
+) -> Iterator[Statement]:
+    """Statements for some keys, their rows (empty to delete one), and what each adds to the counters."""
+    keys, rows, counts = columns
+    olds = list(map(replaced.get, keys, repeat(0)))
+    if b"" in rows:
+        dropped = [(key,) for key, row in zip(keys, rows, strict=True) if not row]
+        gone += [key for (key,) in dropped]
+        freed = [old for old, row in zip(olds, rows, strict=True) if old and not row]
+        for step in _deletes(f"DELETE FROM {table} WHERE ", "key=?", dropped):  # noqa: S608 -- one of two names
+            yield Statement(step.sql, step.args, -len(freed), -sum(freed))
+        keys, rows, counts, olds = (list(compress(column, rows)) for column in (*columns, olds))
+    start = 0
+    for step in _inserts(f"INSERT OR REPLACE INTO {table}", (keys, rows)):
+        end = start + len(step.args) // 2
+        new, old, start = counts[start:end], olds[start:end], end
+        yield Statement(step.sql, step.args, old.count(0) - new.count(0), sum(new) - sum(old))
+
+
+def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]:
+    """Statements that add rows, each with at most `FLUSH_BYTES` in its last column, or with one row."""
+    count, width = len(columns[0]), len(columns)
+    if count > 1 and sum(map(len, columns[-1])) > config.FLUSH_BYTES:
+        for half in (slice(count // 2), slice(count // 2, count)):
+            yield from _inserts(head, [column[half] for column in columns])
+    elif count:
+        args: list[object] = [None] * (count * width)
+        for place, column in enumerate(columns):
+            args[place::width] = column
+        row = f"({','.join('?' * width)})"
+        yield Statement(f"{head} VALUES {','.join([row] * count)}", tuple(args))
+
+
+def _deletes(
+    head: str, condition: str, rows: Sequence[Sequence[object]], tail: str = ""
+) -> Iterator[Statement]:
+    """The statement that deletes these rows, if there are any."""
+    if rows:
+        sql = head + " OR ".join([condition] * len(rows)) + tail
+        yield Statement(sql, tuple(chain.from_iterable(rows)))
 
 
 def _new_places(memtable: Memtable, rest: Rest) -> Iterator[Statement]:
@@ -158,30 +173,20 @@ def _new_places(memtable: Memtable, rest: Rest) -> Iterator[Statement]:
         new += [k for k in keys if k not in memtable.replaced and memtable.records[k] is not GONE]
     for keys in slices(memtable.registers, rest):
         new += [k for k in keys if k not in memtable.replaced_registers and memtable.registers[k]]
-    return _places(Gathered("INSERT OR IGNORE INTO places VALUES ", "(?,?)", ","), new, rest)
+    for places in _places(new, rest):
+        yield from _inserts("INSERT OR IGNORE INTO places", list(zip(*places, strict=True)))
 
 
 def _dropped_places(gone: list[bytes], rest: Rest) -> Iterator[Statement]:
     """Delete the places of keys that have neither a record nor a register any more."""
-    gathered = Gathered("DELETE FROM places WHERE (", "(leaf=? AND key=?)", " OR ", NEITHER)
-    return _places(gathered, gone, rest)
+    for places in _places(gone, rest):
+        yield from _deletes("DELETE FROM places WHERE (", "(leaf=? AND key=?)", places, NEITHER)
 
 
-def _places(gathered: Gathered, keys: list[bytes], rest: Rest) -> Iterator[Statement]:
-    """Statements about the places of these keys, in leaf order. Leaves are spread evenly, so they are
-    put in piles first: leaves of two piles need not be compared.
-    """
-    piles: list[list[tuple[int, bytes]]] = [[] for _ in range(LEAVES >> PILE_BITS)]
-    for some in slices(keys, rest):
-        for key in some:
-            leaf = leaf_of(key)
-            piles[leaf >> PILE_BITS].append((leaf, key))
-    while piles:
-        for leaf, key in sorted(piles.pop(0)):
-            gathered.add(leaf, key)
-            if gathered.full:
-                yield gathered.step()
-    yield from gathered.rest()
+def _places(keys: list[bytes], rest: Rest) -> Iterator[list[tuple[int, bytes]]]:
+    """Leaf and key of each of these keys, in leaf order, as many at a time as a statement takes."""
+    pairs = (zip(leaves_of(some), some, strict=True) for some in slices(keys, rest))
+    return in_order(chain.from_iterable(pairs), rest)
 
 
 def slots_of(memtable: Memtable, rest: Rest) -> list[int]:
@@ -192,60 +197,17 @@ def slots_of(memtable: Memtable, rest: Rest) -> list[int]:
     return sorted(slots)
 
 
-def _pages(memtable: Memtable, tree: HashTree, slots: Iterable[int]) -> Iterator[Statement]:
+def _pages(memtable: Memtable, tree: HashTree, slots: list[int]) -> Iterator[Statement]:
     """Save the leaves of these slots as they were when the memtable was frozen.
 
     The loop goes on changing the tree, but copies a page into `pages` before its first change. So
     this reads the tree first: if there is no copy after that, the page had not changed.
     """
-    gathered = Gathered("INSERT OR REPLACE INTO leaves VALUES ", "(?,?)", ",")
-    for slot in slots:
-        now = tree.page(slot)
-        gathered.add(slot, encode_page(slot, memtable.pages.get(slot, now)))
-        if gathered.full:
-            yield gathered.step()
-    yield from gathered.rest()
-
-
-class Gathered:
-    """Gathers rows for one statement, up to the size that a statement should have."""
-
-    def __init__(self, head: str, row: str, joint: str, tail: str = "") -> None:
-        self._head, self._row, self._joint, self._tail = head, row, joint, tail
-        self._args: list[object] = []
-        self._rows = 0
-        self._bytes = 0
-        self.full = False
-        """Whether the statement is large enough to be sent."""
-        self.keys = 0
-        self.value_bytes = 0
-
-    def add(self, *args: int | str | bytes) -> None:
-        """Add one row."""
-        self._args += args
-        self._rows += 1
-        last = args[-1]
-        if isinstance(last, bytes):
-            self._bytes += len(last)
-        self.full = self._rows >= config.FLUSH_ROWS or self._bytes >= config.FLUSH_BYTES
-
-    def rest(self) -> Iterator[Statement]:
-        """The last statement, if any rows are left."""
-        if self._rows:
-            yield self.step()
-
-    def step(self) -> Statement:
-        """The statement for the rows gathered so far. The next rows begin a new one."""
-        sql = self._head + self._joint.join([self._row] * self._rows) + self._tail
-        step = Statement(
-            sql=sql,
-            args=tuple(self._args),
-            keys=self.keys,
-            value_bytes=self.value_bytes,
-        )
-        self._args, self.full = [], False
-        self._rows = self._bytes = self.keys = self.value_bytes = 0
-        return step
+    for start in range(0, len(slots), config.FLUSH_ROWS):
+        some = slots[start : start + config.FLUSH_ROWS]
+        now = list(map(tree.page, some))
+        rows = list(map(encode_page, some, map(memtable.pages.get, some, now)))
+        yield from _inserts("INSERT OR REPLACE INTO leaves", (some, rows))
 
 
 def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
@@ -256,6 +218,20 @@ def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
         rest()
 
 
-def in_order(keys: Iterable[Sortable], rest: Rest) -> Iterator[Sortable]:
-    """Sort keys without holding the interpreter for one long sort."""
-    return merge(*map(sorted, slices(keys, rest)))
+def in_order(keys: Iterable[Sortable], rest: Rest) -> Iterator[list[Sortable]]:
+    """Sort keys without holding the interpreter for one long sort, and give them `FLUSH_ROWS` at a
+    time. Short runs are sorted first. A sample of them cuts all into short ranges, each sorted by itself.
+    """
+    runs = list(map(sorted, slices(keys, rest)))
+    sample: list[Sortable] = sorted(
+        [key for run in runs for key in run[:: config.FLUSH_ROWS // 8 or 1]]
+    )
+    starts = [0] * len(runs)
+    ready: list[Sortable] = []
+    for bound in [*sample[32::32], None]:
+        ends = [len(run) if bound is None else bisect_left(run, bound) for run in runs]
+        ready += sorted(chain.from_iterable(map(getitem, runs, map(slice, starts, ends))))
+        starts = ends
+        while len(ready) >= config.FLUSH_ROWS or (ready and bound is None):
+            yield ready[: config.FLUSH_ROWS]
+            del ready[: config.FLUSH_ROWS]

@@ -226,14 +226,14 @@ class Clients:
 
 
 def world_of(case: Case, tell: Tell | None = None) -> World:
-    """The world of a case. With an even seed its nodes batch every write that they can."""
+    """The world of a case. With one seed in four, its nodes begin with the oldest protocol."""
     return World(
         case.seed,
         nodes=case.nodes,
         n=case.n,
         settings=Settings(repair_interval_ms=case.repair_interval_ms),
         tell=tell,
-        batches=case.seed % 2 == 0,
+        upgrading=case.seed % 8 in (1, 7),
     )
 
 

@@ -19,7 +19,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
-from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, Decoder, encode_batches
+from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
@@ -55,7 +55,7 @@ class Surroundings(NamedTuple):
     """Address -> the label of the machine that was started there last; empty if it has moved on."""
     on_ring: Callable[[Ring], None] = lambda _: None
     """Told when a node holds another ring."""
-    batches: bool = False
+    upgrading: bool = False
     after_turn: Sequence[Callable[[SimNode], None]] = ()
     """Each is shown a machine that has had a turn."""
 
@@ -128,8 +128,8 @@ class SimNode:
             self.disk.disk_id,
             generation=self._first_ring.generation(self.name),
         )
-        if around.batches:
-            self.local.batch_from = 0
+        if around.upgrading:
+            self.local.protocol = rng.choice((OLDEST_PROTOCOL, MEMBER_PROTOCOL))
         self.node = Node(
             self.local,
             self._vitals,

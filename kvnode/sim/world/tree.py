@@ -8,9 +8,9 @@ few partitions, so a root is made of a thousand slots, where that of a real node
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
-from kvnode.core.values.hashtree import SLOT_LEAVES, Change, HashTree, Span, leaf_of
+from kvnode.core.values.hashtree import SLOT_LEAVES, Flip, HashTree, Span
 
 REMEMBERED_LEAVES_MIN = 256 * SLOT_LEAVES
 """Smaller spans are cheap, and so many that a write could not look through them."""
@@ -44,17 +44,12 @@ class RememberingTree(HashTree):
             known = self._seconds[span] = super().changed(span)
         return known
 
-    def change_all(self, changes: Sequence[Change]) -> None:
-        """Keys went from one digest to another."""
-        super().change_all(changes)
-        for key, _, _ in changes:
-            self._forget(leaf_of(key))
-
-    def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
-        """Compute a leaf anew. True if it was wrong."""
-        wrong = super().replace(leaf, entries)
-        self._forget(leaf)
-        return wrong
+    def flip(self, flips: Iterable[Flip]) -> None:
+        """Leaves change."""
+        flips = list(flips)
+        super().flip(flips)
+        for leaf, _, _ in flips:
+            self._forget(leaf)
 
     def load(self, slot: int, saved: bytes) -> None:
         """Bring back the leaves of a slot."""

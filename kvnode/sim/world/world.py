@@ -68,12 +68,12 @@ class World(Ground):
         settings: Settings = SETTINGS,
         founded: bool = True,
         tell: Tell | None = None,
-        batches: bool = False,
+        upgrading: bool = False,
     ) -> None:
         """`founded` says that the disks are known to be new; otherwise the nodes have to find out.
 
-        `tell` is called with a line for everything that happens. With `batches` the nodes batch
-        every write that they can: simulated clients are too few to keep a node busy.
+        `tell` is called with a line for everything that happens. With `upgrading` each node speaks
+        the oldest or the newest member protocol, drawn anew at each of its starts.
         """
         super().__init__()
         self.seed = seed
@@ -95,7 +95,7 @@ class World(Ground):
             founded=founded,
             hosts={},
             on_ring=self._on_ring,
-            batches=batches,
+            upgrading=upgrading,
             after_turn=self.after_turn,
         )
         self.on_ring: Callable[[Ring], None] = lambda _: None

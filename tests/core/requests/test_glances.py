@@ -8,14 +8,16 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.values.consensus import Register, encode_register, pack_ballot
 from kvnode.core.values.store import Aside
 from kvnode.protocol import messages as m
-from kvnode.protocol.replication import BALLOTS_BYTES
 from kvnode.protocol.ring import Move, Partition
-from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballot
+from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballot, Intent
 from tests.harness.core.coordinating import NEW, OLD
 from tests.harness.core.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
+from tests.harness.core.trio import accept, newest, prepare
 
 BALLOT = Ballot(OLD.time, OLD.actor)
 LATER = Ballot(OLD.time + 1, OLD.actor)
@@ -29,7 +31,7 @@ def patient(key: bytes = b"k", mode: int = EVENTUAL, rid: int = 1, r: int = 0) -
 
 def holding(mode: int, promised: Ballot = BALLOT, record: bytes = blob(OLD)) -> Hand:
     """A node that holds `k`."""
-    hand = Hand()
+    hand = newest()
     if mode == STRONG:
         kept = encode_register(Register(promised, BALLOT, record))
         hand.store.apply({}, Aside({}, {}, {b"k": kept}))
@@ -64,7 +66,7 @@ def test_an_owner_confirms_only_the_same_copy_under_the_same_ring(mode: int) -> 
     aside.local.standing.refuse("test", "it may be a copy")
     for hand, question, differing in (
         (holding(mode), asked, []),
-        (Hand(), asked, [0]),
+        (newest(), asked, [0]),
         (holding(mode), replace(asked, epoch=2), [0]),
         (aside, asked, [0]),
     ):
@@ -74,7 +76,7 @@ def test_an_owner_confirms_only_the_same_copy_under_the_same_ring(mode: int) -> 
 @MODES
 def test_what_is_not_durable_is_neither_shown_nor_confirmed(mode: int) -> None:
     """In the turn of the write, and in those until its commit."""
-    asked, hand = glance(holding(mode), mode), Hand()
+    asked, hand = glance(holding(mode), mode), newest()
     write: m.Message = m.WriteReplica(5, 1, b"k", blob(OLD), WALL + 1_000)
     if mode == STRONG:
         write = m.Accept(5, 1, b"k", BALLOT, blob(OLD), WALL + 1_000)
@@ -88,7 +90,7 @@ def test_what_is_not_durable_is_neither_shown_nor_confirmed(mode: int) -> None:
 @pytest.mark.parametrize("mode", [QUORUM, STRONG])
 def test_a_new_disk_does_not_confirm_that_a_key_has_no_value(mode: int) -> None:
     """It may have lost the value (docs/internals/membership.md "Lost disks")."""
-    asked, new = glance(Hand(), mode), Hand(founded=False)
+    asked, new = glance(newest(), mode), Hand(founded=False, protocol=3)
     assert one(N2, new.hear(N2, asked), m.Glanced).differing == [0]
     assert not isinstance(to(N2, new.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
 
@@ -154,13 +156,73 @@ def test_a_moving_partition_is_read_in_full() -> None:
 def test_a_question_has_a_bound() -> None:
     """One more get begins a second one."""
     gets = [patient(rid=rid) for rid in range(config.GLANCE_KEYS_MAX + 1)]
-    sizes = [len(asked.keys) for asked in to(N2, Hand().hear(CLIENT, *gets))]
+    sizes = [len(asked.keys) for asked in to(N2, newest().hear(CLIENT, *gets))]
     assert sizes == [config.GLANCE_KEYS_MAX, 1]
 
 
 @given(st.integers(0, TIME_MAX), st.integers(0, (1 << 64) - 1))
-def test_the_beginning_of_a_register_has_the_last_bit_of_its_ballots(time: int, by: int) -> None:
-    """So registers that begin alike have accepted the same."""
-    promised = Ballot(TIME_MAX, (1 << 64) - 1)
-    a, b = (encode_register(Register(promised, Ballot(time, by ^ bit), b"v")) for bit in (0, 1))
-    assert a[:BALLOTS_BYTES] != b[:BALLOTS_BYTES]
+def test_packed_ballots_compare_as_ballots_do(time: int, by: int) -> None:
+    ballot = Ballot(time, by)
+    for other in (BALLOT, Ballot(time, by ^ 1), Ballot(time ^ 256, 5)):
+        assert (pack_ballot(ballot) < pack_ballot(other)) == (ballot < other)
+
+
+@pytest.mark.parametrize("where", ["row", "memory"])
+def test_an_owner_that_has_promised_more_confirms_no_majority(where: str) -> None:
+    asked, hand = (
+        glance(holding(STRONG), STRONG),
+        holding(STRONG, LATER if where == "row" else BALLOT),
+    )
+    if where == "memory":
+        hand.say(N3, prepare(keys=[b"k"]))
+    told = one(N2, hand.hear(N2, asked), m.Glanced)
+    assert (told.differing, told.ahead) == ([0], where == "row")
+
+
+def test_after_such_an_answer_all_owners_are_asked_for_a_while() -> None:
+    hand = holding(STRONG)
+    hand.hear(N2, m.Glanced(glance(hand, STRONG).rid, [0], ahead=True))
+    asked = one(N3, hand.hear(CLIENT, patient(mode=STRONG)), m.Glance)
+    assert one(N2, holding(STRONG, LATER).hear(N2, asked), m.Glanced).differing == []
+
+
+def test_in_protocol_2_a_register_is_read_in_full() -> None:
+    """Release 0.2.0 would confirm an absent key to a question that it does not understand."""
+    assert one(N2, Hand().hear(CLIENT, patient(mode=STRONG)), m.ReadRegister)
+
+
+def mget(hand: Hand) -> m.Glance:
+    steps = KeyStep(b"k", b"GET"), KeyStep(b"none", b"GET")
+    return one(N2, hand.hear(CLIENT, m.Transact(9, steps, 2_000)), m.Glance)
+
+
+@pytest.mark.parametrize("expires_at", [0, WALL + 60_000])
+def test_a_list_that_one_owner_confirms_is_read_once(expires_at: int) -> None:
+    hand = holding(STRONG, record=blob(replace(OLD, expires_at=expires_at)))
+    asked = mget(hand)
+    assert asked.keys == [b"k", b"none"]
+    sent = hand.hear(N2, m.Glanced(asked.rid, []))
+    assert (len(sent), unpack_reply(one(CLIENT, sent, m.Written).reply)) == (1, (b"old", None))
+
+
+@pytest.mark.parametrize("changed", ["there", "here"])
+def test_a_list_of_which_one_key_changes_is_read_again(changed: str) -> None:
+    hand = holding(STRONG)
+    asked = mget(hand)
+    if changed == "here":
+        hand.hear(N3, accept(keys=[b"none"]))
+    sent = hand.hear(N2, m.Glanced(asked.rid, [1] * (changed == "there")))
+    assert not to(CLIENT, sent) and to(N2, sent)
+
+
+def test_a_locked_key_is_confirmed_by_nobody() -> None:
+    locked = blob(replace(OLD, intent=Intent(1, 1, b"k")))
+    hand = holding(STRONG, record=locked)
+    assert one(N2, hand.hear(CLIENT, patient(mode=STRONG)), m.ReadRegister)
+
+
+def test_with_five_owners_two_confirmations_are_no_one_moment() -> None:
+    hand = newest(ring=ring_of("n1 n2 n3 n4 n5", n=5))
+    asked = mget(hand)
+    sent = [s for peer in (N2, N3) for s in hand.hear(peer, m.Glanced(asked.rid, []))]
+    assert not to(CLIENT, sent + hand.commit())

@@ -28,6 +28,7 @@ from kvnode.core.values.contents import Contents
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol import messages as m
+from kvnode.protocol.codec import OLDEST_PROTOCOL
 from kvnode.protocol.context import encode_context, join
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Suspicion
 from kvnode.protocol.ring import Member, Ring
@@ -109,13 +110,18 @@ class Hand:
         founded: bool = True,
         breakable: Breakable | None = None,
         on_bug: OnBug = raise_bug,
+        protocol: int = OLDEST_PROTOCOL,
     ) -> None:
+        """In the oldest protocol a batch leaves as one message for each key, which a test answers
+        more easily. `trio.py` speaks the newest.
+        """
         self.store = store if store is not None else DictStore()
         self.ring = ring if ring is not None else ring_of()
         self.now = 1_000.0
         self.wall = WALL
         settings = settings if settings is not None else Settings()
         self.local = Local(me, 1, self.ring, self.store, Random(seed), settings, "fsync")
+        self.local.protocol = protocol
         self.node = Node(
             self.local,
             vitals,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from kvnode import config
-from kvnode.core.values.consensus import Register, decode_register, encode_register
+from zlib import crc32
+
+from kvnode.core.values.consensus import Register, decode_register, encode_register, pack_ballot
 from kvnode.core.values.store import Aside
 from kvnode.protocol import messages as m
-from kvnode.protocol.types import Ballot
+from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.types import NO_BALLOT, Ballot
 from tests.harness.core.hand import (
     CLIENT,
     N1,
@@ -15,6 +17,7 @@ from tests.harness.core.hand import (
     WALL,
     Hand,
     blob,
+    one,
     to,
     values,
     version,
@@ -32,12 +35,40 @@ def keep_register(hand, key, promised=EARLY, accepted=EARLY, value=OLD):
     hand.store.apply({}, Aside({}, {}, {key: encode_register(register)}))
 
 
+def newest(**options):
+    """A node that speaks the newest protocol, and knows that its clock is right."""
+    hand = Hand(protocol=MEMBER_PROTOCOL, **options)
+    hand.wait(0)
+    hand.commit()
+    hand.local.majority_ahead = 0
+    return hand
+
+
+def prepare(ballot=NOW, keys=(b"a",), accepted=NO_BALLOT, deadline=WALL + 900):
+    count = len(keys)
+    named = [pack_ballot(accepted)] * count
+    return m.PrepareRegisters(5, 1, deadline, list(keys), [1] * count, ballot, named, [0] * count)
+
+
+def accept(ballot=NOW, keys=(b"a",), promised=NO_BALLOT, registers=None):
+    register = encode_register(Register(max(ballot, promised), ballot, blob(OLD)))
+    registers = [register] * len(keys) if registers is None else registers
+    checksum = crc32(b"".join([*keys, *registers]))
+    return m.AcceptRegisters(5, 1, WALL + 900, list(keys), [1] * len(keys), registers, checksum)
+
+
+def verdicts(hand, request):
+    """Place -> what a node says to a batch, for the keys that have no plain yes."""
+    votes = one(N2, hand.say(N2, request), m.Votes).votes
+    return {vote.place: vote.verdict for vote in votes}
+
+
 class Cluster:
     """Three nodes. n1 is asked, and messages go round until all is quiet."""
 
-    def __init__(self, *, batches):
-        self.hands = {name: Hand(me=name, seed=seed) for seed, name in enumerate((N1, N2, N3))}
-        self.hands[N1].local.batch_from = 0 if batches else config.PENDING_MAX
+    def __init__(self, protocol=MEMBER_PROTOCOL):
+        names = enumerate((N1, N2, N3))
+        self.hands = {name: Hand(me=name, seed=seed, protocol=protocol) for seed, name in names}
         for hand in self.hands.values():
             hand.wait(0)
         self.mute, self.gone = set(), set()
@@ -59,8 +90,10 @@ class Cluster:
             if sent := self.hands[sender].commit():
                 queue.append((sender, sent))
 
-    def outcome(self, requests):
-        self.carry(N1, self.hands[N1].hear(CLIENT, *requests))
+    def outcome(self, requests, *, together=True):
+        """Replies and disks, after requests that come in one turn, or each in a turn of its own."""
+        turns = [requests] if together else [[request] for request in requests]
+        self.carry(N1, [sent for turn in turns for sent in self.hands[N1].hear(CLIENT, *turn)])
         for _ in range(60):
             for name, hand in self.hands.items():
                 hand.trust()

@@ -73,6 +73,8 @@ ANSWERS: dict[type, tuple[type[m.Wire], ...]] = {
     m.ReadHint: (m.ReplicaRead,),
     m.WriteReplica: (m.ReplicaWritten, m.HintKept, m.Stale),
     m.WriteBatch: (m.BatchAnswer, m.ReplicaWritten),
+    m.PrepareRegisters: (m.Votes, m.BatchAnswer),
+    m.AcceptRegisters: (m.Votes, m.Accepted),
     m.PrepareBatch: (m.BatchAnswer, m.Promised),
     m.AcceptBatch: (m.BatchAnswer, m.Accepted),
     m.KeepHint: (m.HintKept, m.ReplicaWritten, m.Stale),

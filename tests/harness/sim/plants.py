@@ -4,25 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from kvnode.core.registers.proposer import Proposer
-from kvnode.core.values.consensus import READ
+from kvnode.core.registers.reads import RegisterReads
 from kvnode.protocol.consensus import RegisterRead
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NodeId, decode_record
 
 
 def reads_do_not_complete_what_they_show(patch: pytest.MonkeyPatch) -> None:
     """A majority disagrees, and the newest of it is told as if it were chosen."""
 
-    def newest(self: Proposer, sender: NodeId, told: RegisterRead) -> None:
-        one = self._round(sender, told.rid, READ, "register_read")
-        if one is None or not one.poll.agree(sender):
+    def newest(self: RegisterReads, sender: NodeId, told: RegisterRead) -> None:
+        one = self.rounds.get(told.rid)
+        if one is None or one.told is None or not one.poll.agree(sender):
             return
         one.told[sender] = told
         if one.poll.enough:
-            latest = max(one.told.values(), key=lambda t: t.accepted)
-            self._got(told.rid, one, self._decoded(latest.record) or ())
+            latest = max(one.told.values(), key=lambda t: t.accepted).record
+            self._proposer.got(self.rounds.pop(told.rid), decode_record(latest) if latest else ())
 
-    patch.setattr(Proposer, "_on_register_read", newest)
+    patch.setattr(RegisterReads, "_on_register_read", newest)
 
 
 def a_write_is_made_again(patch: pytest.MonkeyPatch) -> None:

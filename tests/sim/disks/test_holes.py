@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from kvnode import config
-from kvnode.core.registers.rejoin import VOTELESS
+from kvnode.core.registers.recovery.rejoin import VOTELESS
 from kvnode.core.values.store import is_hole
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.messages import (
@@ -71,6 +71,7 @@ def test_a_damaged_register_is_learned_again_from_the_others_once_old_ballots_ar
     """Its node casts no ballot for that key meanwhile, and for every other one it does."""
     world.disk("n2").damage_register(BAD.encode())
     assert put(world, BAD, "w").written  # by the other two
+    world.run(config.SLOW_TICK_MS)
     assert holes(world) == {"n2": 1}
     world.crash("n3")
     world.run(3_000)

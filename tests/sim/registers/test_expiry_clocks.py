@@ -74,6 +74,6 @@ def test_late_heartbeats_do_not_shorten_a_time_to_live() -> None:
     world.run(3_000)
     for peer in ("n2", "n3"):
         last = membership._seen[peer].alive
-        membership._take(replace(last, heartbeat=last.heartbeat + 1))
+        membership._take(replace(last, heartbeat=last.heartbeat + 1), peer)
     world.run(config.BEAT_MS)
     assert local.cluster_wall == local.wall

@@ -15,10 +15,10 @@ from kvnode.config import Settings
 from kvnode.core.registers import proposal
 from kvnode.core.registers import reaper as regreaper
 from kvnode.core.registers.reaper import RegisterReaper, died_at
-from kvnode.core.registers.rejoin import Rejoin
+from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.state.floors import floor_of, for_ballots, raise_floor
 from kvnode.core.values.consensus import Register, decode_register, encode_register
-from kvnode.protocol.consensus import Accept, Accepted, ReapRegister, RegistersCopied
+from kvnode.protocol.consensus import AcceptRegisters, ReapRegister, RegistersCopied, Votes
 from kvnode.protocol.messages import Condition, Error, Written
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId
@@ -135,6 +135,7 @@ def test_a_promise_of_which_nothing_came_is_kept_by_the_floor(world: World) -> N
         )
     )
     assert call.failed.error == Error.CONFLICT
+    world.run(config.PROMISE_MS + config.CEILING_STEP_MS)
     promised = max(decode_register(register).promised for register in kept(world, "never").values())
     assert promised != NO_BALLOT
     world.run(LONG)
@@ -322,11 +323,15 @@ def made_again(world: World) -> tuple[Call, list[bytes]]:
 
     What came of the write in the end, and what is read then.
     """
-    late: list[tuple[NodeId, Accept]] = []
+    late: list[tuple[NodeId, AcceptRegisters]] = []
     lone, third = world.node("n1").node._from_node, world.node("n3").node._from_node
-    accepted, accept = lone[Accepted], third[Accept]
-    lone[Accepted] = lambda sender, told: accepted(sender, told) if sender == "n1" else None
-    third[Accept] = lambda sender, ask: (
+    accepted, accept = lone[Votes], third[AcceptRegisters]
+    proposed = world.node("n1").local.counters
+    before = proposed["strong_writes"]
+    lone[Votes] = lambda sender, told: (
+        accepted(sender, told) if sender == "n1" or proposed["strong_writes"] == before else None
+    )
+    third[AcceptRegisters] = lambda sender, ask: (
         late.append((sender, ask)) if sender == "n1" else accept(sender, ask)
     )
     call = world.put("k", "v", "n1", mode="strong", timeout_ms=9_000, client="slow")
@@ -336,7 +341,7 @@ def made_again(world: World) -> tuple[Call, list[bytes]]:
     world.run(4_000)
     assert get(world, "n2") == []
 
-    lone[Accepted], third[Accept] = accepted, accept
+    lone[Votes], third[AcceptRegisters] = accepted, accept
     accept(*late[0])
     return world.wait(call), get(world, "n2")
 
@@ -364,7 +369,7 @@ def a_majority_is_enough(patch: pytest.MonkeyPatch) -> None:
 
 
 def there_is_no_floor(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("kvnode.core.state.floors.floor_of", lambda outbox, partition: NO_BALLOT)
+    patch.setattr("kvnode.core.state.promises.floor_of", lambda outbox, partition: NO_BALLOT)
 
 
 def late_pages_are_taken(patch: pytest.MonkeyPatch) -> None:

@@ -12,10 +12,12 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.registers.repair import RegisterRepair, Repair
+from kvnode.core.registers.batches import RoundBatches
+from kvnode.core.registers.repair import RegisterRepair
+from kvnode.core.registers.round import Round
 from kvnode.core.state.floors import raise_floor
 from kvnode.core.values.clock import COUNTER_BITS
-from kvnode.core.values.consensus import PREPARE, Register, decode_register
+from kvnode.core.values.consensus import Register, decode_register, unpack_ballot
 from kvnode.protocol.messages import Condition, Error, Written
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import Ballot
@@ -288,31 +290,23 @@ def test_registers_that_nobody_repairs_never_converge(
         world.converge(many(30_000, 120_000))
 
 
-def the_first_value_told_wins(patch: pytest.MonkeyPatch) -> None:
-    """Whoever answers first is believed, whatever the others accepted later."""
-    hear = RegisterRepair._hear
-
-    def first(
-        self: RegisterRepair, rid: int, repair: Repair, accepted: Ballot, value: bytes
-    ) -> None:
-        believed = repair.phase == PREPARE and repair.value
-        hear(self, rid, repair, *((repair.latest, repair.value) if believed else (accepted, value)))
-
-    patch.setattr(RegisterRepair, "_hear", first)
+def the_own_value_wins(patch: pytest.MonkeyPatch) -> None:
+    """This node's own value is believed, whatever the others accepted later."""
+    learn = Round.learn
+    patch.setattr(Round, "learn", lambda one, told: None if one.thorough else learn(one, told))
 
 
 def repair_proposes_without_promises(patch: pytest.MonkeyPatch) -> None:
-    """What was read is accepted under a new ballot: it writes over what came between."""
-    ask = RegisterRepair._ask
+    """This node's own value is accepted under a new ballot: it writes over what came between."""
+    prepare = RoundBatches.prepare
 
-    def skip(self: RegisterRepair, repair: Repair, phase: str) -> None:
-        if phase == PREPARE:
-            told = [self._outbox.register(repair.key)]
-            repair.latest, repair.value = repair.highest, decode_register(told[0]).value
-            phase = "accept" if repair.value else "read"
-        ask(self, repair, phase)
+    def skip(self: RoundBatches, one: Round) -> None:
+        if not (one.thorough and one.record):
+            return prepare(self, one)
+        one.ballot = self._ballots.above(unpack_ballot(one.highest))
+        return self.accept(one, one.record)
 
-    patch.setattr(RegisterRepair, "_ask", skip)
+    patch.setattr(RoundBatches, "prepare", skip)
 
 
 BUSY = RegisterShape(
@@ -325,9 +319,7 @@ BUSY = RegisterShape(
 )
 
 
-@pytest.mark.parametrize(
-    "plant", [*later(the_first_value_told_wins), repair_proposes_without_promises]
-)
+@pytest.mark.parametrize("plant", [*later(the_own_value_wins), repair_proposes_without_promises])
 def test_a_careless_repair_is_found_by_seeds(
     plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -59,7 +59,7 @@ def test_a_proposer_that_crashes_between_promise_and_accept_leaves_the_register_
 ) -> None:
     """All have promised its ballot, nobody accepted anything: the next proposer goes above it."""
     call = put(world, "lost")
-    world.run_until(lambda: decode_register(world.disk("n2").accepted(b"k")).promised.time > 0)
+    world.run_until(lambda: b"k" in world.node("n2").local.promises.ballots)
     world.crash("n1")
     assert accepted(world) == [False] * 3
 

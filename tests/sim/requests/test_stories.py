@@ -235,7 +235,7 @@ def test_an_acknowledgement_from_before_a_crash_is_not_counted_after_it(world: W
     world.partition({"n1"}, {"n2"}, one_way=True)
     put = world.put("k", "after", via="n1", w=2, timeout_ms=600)
     world.wait(put)
-    assert world.node("n1").local.counters["ignored_replica_written"] == 1
+    assert world.node("n1").local.counters["ignored_batch_answer"] == 1
     assert put.failed.acked == 1
 
 
@@ -271,7 +271,8 @@ def test_two_puts_in_one_turn_see_each_other() -> None:
         world.wait(one)
         world.wait(two)
         world.settle()
-        assert any(line.count("WriteReplica") == 2 for line in lines), "they were not in one turn"
+        batches = [line for line in lines if "WriteBatch" in line and "n1" in line and "n2" in line]
+        assert len(batches) == 1, "they were not in one turn"
         assert values(world.replicas("k")) == dict.fromkeys(("n1", "n2", "n3"), left)
         assert not world.violations()
 

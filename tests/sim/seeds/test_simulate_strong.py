@@ -11,15 +11,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run_one
 from kvnode.config import Settings
-from kvnode.core.registers.acceptor import Acceptor
-from kvnode.core.values.consensus import EMPTY, Register
-from kvnode.protocol.consensus import Accept, Prepare
-from kvnode.protocol.types import NO_BALLOT, NodeId
+from kvnode.core.state.promises import Promises
+from kvnode.core.values.consensus import NOT_ACCEPTED
 from tests.harness.cases import many, some
 from tests.harness.sim.plants import a_write_is_made_again, reads_do_not_complete_what_they_show
 
@@ -53,15 +50,7 @@ def test_a_leave_may_wait_for_a_wiped_node_that_is_still_down_when_the_run_ends(
 
 def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
     """An acceptor takes whatever comes, under whatever ballot."""
-    kept = Acceptor._register
-
-    def unbound(self: Acceptor, sender: NodeId, ask: Prepare | Accept) -> Register | None:
-        register = kept(self, sender, ask)
-        if register is None:
-            return None
-        return EMPTY if isinstance(ask, Accept) else replace(register, promised=NO_BALLOT)
-
-    patch.setattr(Acceptor, "_register", unbound)
+    patch.setattr(Promises, "of", lambda self, keys, *_: [NOT_ACCEPTED] * len(keys))
 
 
 PLANTED: dict[Callable[[pytest.MonkeyPatch], None], tuple[range, int]] = {

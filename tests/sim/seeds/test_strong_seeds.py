@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from kvnode.core.registers.rejoin import Rejoin
+from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Outbox
-from kvnode.protocol.consensus import Accepted, Promised
+from kvnode.protocol.consensus import Votes
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId
 from tests.harness.sim.nemesis import KINDS
@@ -84,7 +84,7 @@ def own_votes_count_before_their_commit(patch: pytest.MonkeyPatch) -> None:
         init(self, me, *rest)
 
         def hasty(to: Address, message: Message) -> None:
-            own = to == me and isinstance(message, Promised | Accepted)
+            own = to == me and isinstance(message, Votes)
             (Outbox.send if own else ack)(self.outbox, to, message)
 
         self.outbox.ack = hasty  # type: ignore[method-assign]
@@ -93,11 +93,11 @@ def own_votes_count_before_their_commit(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_leave_before_their_commit(patch: pytest.MonkeyPatch) -> None:
-    """A promise that a crash takes back."""
+    """An acceptance that a crash takes back."""
     ack = Outbox.ack
 
     def hasty(self: Outbox, to: Address, message: Message) -> None:
-        (Outbox.send if isinstance(message, Promised | Accepted) else ack)(self, to, message)
+        (Outbox.send if isinstance(message, Votes) else ack)(self, to, message)
 
     patch.setattr(Outbox, "ack", hasty)
 

@@ -1,0 +1,5 @@
+"""Recovery of votes: an owner that may have forgotten a promise casts no vote until that is safe.
+
+rejoin.py   the partitions of a disk that is new, or older than it should be
+holes.py    one register that this disk cannot read
+"""

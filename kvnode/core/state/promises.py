@@ -1,0 +1,167 @@
+"""The promises of an acceptor that are in memory only, and the durable ceiling above them.
+
+Promises: a promise is told before it is in its row only if it lies below a ceiling that is durable. After
+a start the node acts as if it had promised that ceiling for every key, until no forgotten promise can
+matter. Never: lets a ballot that is far ahead raise the ceiling: after a start it would date every key.
+
+Nearly every promise is replaced by an Accept within milliseconds. So a write needs one row and one sync,
+not two. A promise that is not replaced is written to its row after `PROMISE_MS`.
+
+A forgotten promise matters only if another owner has accepted its ballot and this one has not. A partition
+is *verified* once all such ballots are dead, and an exchange has since found each other owner to hold the
+same registers as this one. See docs/internals/strong.md "Promises in memory".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from itertools import repeat
+
+from kvnode import config
+from kvnode.core.state.floors import floor_of
+from kvnode.core.state.outbox import Outbox
+from kvnode.core.state.routes import Routes
+from kvnode.core.values.consensus import (
+    NOT_ACCEPTED,
+    PROMISED,
+    VALUED,
+    PackedBallot,
+    Register,
+    decode_register,
+    pack_ballot,
+    unpack_ballot,
+    with_promise,
+)
+from kvnode.protocol.types import Ballot, Millis, NodeId, Time, WallMillis
+
+CEILING = "ceiling"
+"""The fact that names a time above all promises that are in no row."""
+
+
+class Promises:
+    """What one acceptor has promised beyond its rows."""
+
+    def __init__(self, outbox: Outbox, routes: Routes) -> None:
+        self._outbox = outbox
+        self.ballots: dict[bytes, PackedBallot] = {}
+        """Key -> its promise. Invariant: each is below the ceiling that was noted last."""
+        self._noted = self._durable = int(outbox.fact(CEILING) or b"0")
+        self._noted_in = 0
+        """The turn that noted the ceiling."""
+        self._at_start = pack_ballot(Ballot(self._noted, 0))
+        shared = [p for p, peers in enumerate(routes.asked) if peers or p in routes.taking]
+        self.unverified: dict[int, set[NodeId]] = {p: set() for p in shared if self._noted}
+        """Partition in which a promise may be forgotten -> the owners that hold the same."""
+
+    # ---- what is promised ------------------------------------------------------------------
+
+    def of(
+        self, keys: Sequence[bytes], registers: Sequence[bytes], partitions: Sequence[int]
+    ) -> list[PackedBallot]:
+        """The lowest ballot that each of these registers takes. One without a value has promised the
+        floor of its partition.
+        """
+        promised = [register[PROMISED] for register in registers]
+        if self.ballots:
+            promised = list(map(max, promised, map(self.ballots.get, keys, promised)))
+        if self.unverified or min(registers) < VALUED:
+            for place, partition in enumerate(partitions):
+                if partition in self.unverified:
+                    promised[place] = max(promised[place], self._at_start)
+                if registers[place] < VALUED:
+                    floor = pack_ballot(floor_of(self._outbox, partition))
+                    promised[place] = max(promised[place], floor)
+        return promised
+
+    def register(self, key: bytes, partition: int, kept: bytes) -> Register:
+        """A kept register with all that may be promised for it. Raises `Unreadable` for a hole."""
+        register = decode_register(kept)
+        promised = max(register.promised, self.in_no_row(key, partition))
+        return Register(promised, register.accepted, register.value)
+
+    def in_no_row(self, key: bytes, partition: int) -> Ballot:
+        """What a key may have promised beyond its row."""
+        promised = unpack_ballot(self.ballots.get(key, NOT_ACCEPTED))
+        return max(promised, self.forgotten(partition))
+
+    def forgotten(self, partition: int) -> Ballot:
+        """A ballot above all promises in a partition that a start may have lost."""
+        return unpack_ballot(self._at_start if partition in self.unverified else NOT_ACCEPTED)
+
+    def floor(self, partition: int, routes: Routes) -> Ballot:
+        """What another node must take as promised for the keys of a partition that have no row here."""
+        kept = [
+            unpack_ballot(b) for k, b in self.ballots.items() if routes.partition(k) == partition
+        ]
+        return max(floor_of(self._outbox, partition), self.forgotten(partition), *kept)
+
+    # ---- promising -------------------------------------------------------------------------
+
+    def keep(self, registers: dict[bytes, bytes], ballot: Ballot, wall: WallMillis) -> bool:
+        """Promise a ballot for these registers. True if that may be told before the next commit.
+
+        wall: a time that this node's clock is sure to have reached.
+        """
+        outbox, packed = self._outbox, pack_ballot(ballot)
+        far_ahead = ballot.time > _time(wall + config.CEILING_AHEAD_MS_MAX)
+        if far_ahead or len(self.ballots) >= config.PROMISES_MAX:
+            outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
+            return False
+        self.ballots.update(zip(registers, repeat(packed)))
+        if outbox.durable >= self._noted_in:
+            self._durable = self._noted
+        if ballot.time + _time(config.CEILING_STEP_MS // 2) >= self._noted:
+            self._note(ballot.time + _time(config.CEILING_STEP_MS))
+        return ballot.time < self._durable
+
+    def _note(self, ceiling: Time) -> None:
+        self._outbox.note(CEILING, b"%d" % ceiling if ceiling else b"", vote=True)
+        self._noted, self._noted_in = ceiling, self._outbox.number
+        self._durable = min(self._durable, ceiling)
+
+    def forget(self, keys: Iterable[bytes]) -> None:
+        """The rows of these keys have promised as much by now."""
+        if self.ballots:
+            list(map(self.ballots.pop, keys, repeat(None)))
+
+    def on_tick(self, wall: WallMillis, routes: Routes) -> None:
+        """Write the promises that no Accept has replaced. Remove a ceiling that nothing needs."""
+        if self.ballots:
+            old = pack_ballot(Ballot(_time(max(0, wall - config.PROMISE_MS)), 0))
+            far = pack_ballot(Ballot(_time(wall + 2 * config.CEILING_AHEAD_MS_MAX), 0))
+            keys = [key for key, ballot in self.ballots.items() if not old < ballot < far]
+            for key, kept in zip(keys, self._outbox.registers_of(keys), strict=True):
+                ballot = self.ballots.pop(key)
+                if kept is not None and routes.holds(routes.partition(key)):
+                    self._outbox.keep_register(key, with_promise(kept, ballot))
+            return
+        idle = self._noted and abs(_time(wall) - self._noted) > _time(config.CEILING_IDLE_MS)
+        if idle and not self.unverified:
+            self._note(0)
+
+    # ---- after a start ---------------------------------------------------------------------
+
+    def on_alike(self, partition: int, peer: NodeId, began: Millis, routes: Routes) -> None:
+        """An exchange has found no register that differs. began: how long after this node's start."""
+        alike = self.unverified.get(partition)
+        if alike is not None and began > config.BALLOTS_DEAD_MS and partition not in routes.pending:
+            alike.add(peer)
+            if alike.issuperset(routes.other_owners(partition)):
+                del self.unverified[partition]
+
+    def on_ring(self, changed: Collection[int], routes: Routes) -> None:
+        """Some partitions have other owners now: what the old ones held proves nothing."""
+        for partition in self.unverified.keys() & changed:
+            self.unverified[partition].clear()
+            if not routes.asked[partition] and partition not in routes.taking:
+                del self.unverified[partition]
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        ceiling = pack_ballot(Ballot(self._noted, 0))
+        assert max(self.ballots.values(), default=b"") < ceiling, "a start would lose a promise"
+        assert not self.unverified or self._at_start <= ceiling, "the ceiling has sunk"
+
+
+def _time(ms: int) -> Time:
+    return ms << 16

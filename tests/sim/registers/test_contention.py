@@ -1,0 +1,78 @@
+"""Many clients on one key: transactions and scripts wait their turn, and readers get theirs."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from kvnode.sim.judge.redis import ErrorReply
+from kvnode.sim.world.world import World
+from tests.harness.sim.dialogue import ask, send
+
+
+def repeat(world, via, lines, replies):
+    """A client that sends these commands again as soon as they are answered."""
+    wire, told = world.node(via).door.connect(), []
+
+    def on_reply(reply):
+        told.append(reply)
+        if len(told) % len(lines) == 0:
+            replies.append(reply)
+            wire.send(commands, on_reply)
+
+    commands = [tuple(line.encode().split()) for line in lines]
+    wire.send(commands, on_reply)
+
+
+def contend(seed, nodes, clients, readers=0):
+    world, commits, reads = World(seed, nodes=nodes), [], []
+    world.run(1_000)
+    for n in range(clients):
+        lines = "MULTI", "INCR hot", f"INCR own:{n}", "INCR warm", "EXEC"
+        repeat(world, world.names[n % (nodes - 1 if readers else nodes)], lines, commits)
+    for n in range(readers):
+        repeat(world, world.names[-1 - n % nodes], ["MGET hot warm"], reads)
+    world.run(3_000)
+    return commits, reads
+
+
+@pytest.mark.parametrize(("seed", "nodes"), [(1, 3), (2, 5)])
+def test_fifty_clients_on_a_hot_key_commit_more_than_one_and_no_reader_is_refused(seed, nodes):
+    alone, _ = contend(seed, nodes, 1)
+    commits, reads = contend(seed, nodes, 50, readers=nodes)
+
+    assert not [reply for reply in commits + reads if isinstance(reply, ErrorReply)]
+    assert len(commits) >= len(alone) and len(reads) >= 2 * nodes
+    assert all(hot == warm for hot, _, warm in commits) and all(a == b for a, b in reads)
+    assert max(Counter(hot for hot, *_ in commits).values()) == 1
+
+
+def test_a_transaction_that_fails_costs_those_that_ran_with_it_nothing():
+    world = World(1)
+    world.run(1_000)
+    told = [
+        send(world.node("n1").door.connect(), "MULTI", "INCR hot", f"INCR k{n}", "EXEC")
+        for n in range(4)
+    ]
+    too_large = send(world.node("n1").door.connect(), f"MSET hot 0 big {'x' * 10_000}")
+    world.run_until(lambda: too_large and all(len(replies) == 4 for replies in told))
+
+    assert isinstance(too_large[0], ErrorReply)
+    assert sorted(replies[-1][0] for replies in told) == [1, 2, 3, 4]
+    assert ask(world, "n2", "MGET hot big") == [[b"4", None]]
+
+
+def test_a_queued_transaction_has_its_watch_checked_after_those_before_it():
+    world = World(1)
+    world.run(1_000)
+    watcher = world.node("n1").door.connect()
+    watched = send(watcher, "WATCH w")
+    world.run_until(lambda: bool(watched))
+    first = send(world.node("n1").door.connect(), "MSET hot 1 a 1")
+    second = send(world.node("n1").door.connect(), "MSET hot 2 w 1")
+    world.run(2)
+    last = send(watcher, "MULTI", "SET hot 3", "SET b 1", "EXEC")
+    world.run_until(lambda: first and second and len(last) == 4)
+
+    assert last[-1] is None and ask(world, "n2", "MGET w b") == [[b"1", None]]
