@@ -70,6 +70,7 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
                 marking = partial(write_mark, register=register, value=new)
                 mark = _past_of(requests.written_of((yield marking)))
                 if not requests.item_of((yield partial(read_versions, key=key))).found:
+                    requests.written_of((yield partial(delete_mark, key=key, mark=mark)))
                     continue
                 copy = new, (yield from _copy(register, new, mark))
                 seen |= mark
@@ -78,13 +79,8 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
         else:
             result = yield from _settle_delete(versions, register, None if done else keep, copy)
             done = done and result._replace(dropped=done.dropped)
-        yield from _delete(key, seen)
+        requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
         done = done or result
-
-
-def _delete(key: bytes, seen: Past) -> Generator[Request, Call, None]:
-    """Step 4."""
-    requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
 
 
 def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, Past]:
@@ -95,7 +91,7 @@ def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, 
     except Conflict as error:
         if _is_strong(register, new) and error.applied == "no":
             # The next run would take the write that came between for one over the copy.
-            yield from _delete(key, mark)
+            requests.written_of((yield partial(delete_mark, key=key, mark=mark)))
         raise
     return _past_of(written)
 
@@ -151,6 +147,13 @@ def delete_versions(session: Session, timeout_ms: int, key: bytes, seen: Past) -
     context = encode_context(stored_key(session.db, key), seen)
     put = requests.put(session, timeout_ms, key, None, "all", "quorum", context=context)
     return replace(put, force=True)
+
+
+def delete_mark(session: Session, timeout_ms: int, key: bytes, mark: Past) -> Put:
+    """The request that takes a mark back. With an expiry its tombstone is none of a conversion that
+    has copied a value (`missed_deletes`).
+    """
+    return replace(delete_versions(session, timeout_ms, key, mark), expires_at=1)
 
 
 def _past_of(written: Written) -> Past:

@@ -108,7 +108,7 @@ class MixedRun:
         clients.schedule([op for op in self._case.ops if second <= op.at_ms < later], second)
         breaker, operators = self._disturb(second, config.FOREVER_MS)
         world.run(restore.at_ms - second)
-        restored = self._restore(clients, restore.count)
+        restored = self._restore(clients, breaker, restore.count)
         clients.schedule([op for op in self._case.ops if op.at_ms >= later], later)
         self._conclude(clients, breaker, operators, restored)
 
@@ -138,7 +138,9 @@ class MixedRun:
             replies = clients.flush(node)
             self._world.run_until(lambda: bool(replies))  # noqa: B023 -- called at once
 
-    def _restore(self, clients: MixedClients, interrupted_after: int) -> TimedBackup:
+    def _restore(
+        self, clients: MixedClients, breaker: Breaker, interrupted_after: int
+    ) -> TimedBackup:
         """Restore the last backup as an operator would: again and again, until it is done."""
         world, entries = self._world, self._backups[-1].entries
         began = world.timeline.now
@@ -148,6 +150,8 @@ class MixedRun:
             assert in_time, f"the restore never ends: {why}"
             self._outcomes["restores_failed"] += 1
             interrupted_after = 0
+            if world.timeline.now - began > tenths(2 * RESTORED_FROM_MS):
+                breaker.mend()  # a disk may have failed after the end of its fault
             world.run(AGAIN_MS)
             if NOT_EMPTY in why:
                 self._flush(clients)
