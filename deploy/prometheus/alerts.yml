@@ -209,3 +209,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not taken a key, a list or a certificate"
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodereloadfailed"
+
+      - alert: KvnodeWritesTooLarge
+        expr: sum by (job) (increase(kvnode_oversized_writes_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} refuses writes that exceed max_pair_bytes: caches may serve old data"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodewritestoolarge"

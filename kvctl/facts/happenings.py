@@ -89,6 +89,7 @@ KIND_LEVELS = dict.fromkeys(
 ) | dict.fromkeys(
     (
         "overloaded",
+        "oversized",
         "unread",
         "script",
         "votes",

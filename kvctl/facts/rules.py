@@ -31,16 +31,18 @@ from kvctl.facts.health import (
     unsure_of,
     up_of,
 )
-from kvctl.facts.keys import key_problems
 from kvctl.facts.quorums import of_cluster
 from kvctl.facts.racks import rack_losses, racks_advice, racks_text
 from kvctl.facts.shape import replicas, settled, shares
 from kvctl.facts.thresholds import (
+    RAISE_LIMIT,
     REPAIR_FAIL_MS,
     REPAIR_WARN_MS,
     clock_spread_ms,
     clocks_differ,
     disk_is_short,
+    key_problems,
+    oversized_text,
 )
 from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
@@ -67,6 +69,7 @@ HELP = {
     "addresses": "stop the stranger, or correct the name that leads to it",
     "versions": "run the same release on all members",
     "keys": "put the right files on the nodes, and send each a SIGHUP",
+    "sizes": RAISE_LIMIT,
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 STRAYS_NAMED = 10
@@ -125,6 +128,7 @@ def findings(
         _versions,
         _settings,
         _keys,
+        _sizes,
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
     advised = []
@@ -475,6 +479,13 @@ def _keys(cluster: ClusterReport) -> Finding:
         return Finding("keys", OK, "no certificate ends soon, and no reload has failed")
     text = "; ".join(f"{' '.join(ids)}: {what}" for (_, what), ids in nodes.items())
     return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
+
+
+def _sizes(cluster: ClusterReport) -> Finding:
+    """Writes of Redis and memcached clients that were too large. Libraries tend to hide that."""
+    if text := oversized_text(reports_of(cluster)):
+        return Finding("sizes", WARN, f"{text}; a cache may serve old values")
+    return Finding("sizes", OK, "no write was lately refused for its size")
 
 
 def _differing(values: Mapping[Any, object]) -> str:

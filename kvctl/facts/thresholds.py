@@ -6,9 +6,12 @@ one calls healthy. Nothing here changes what a node does; those limits are in `k
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator
 
-from kvnode.config import Settings
+from kvctl.output import show, tally
+from kvnode.config import CERTIFICATE_WARN_DAYS, Settings, keystate
 from kvnode.protocol.reports import NodeReport
 
 CLOCK_WARN_MS = 2_000
@@ -25,6 +28,10 @@ something prevents them."""
 REPAIR_FAIL_MS = Settings().grace_ms
 """A partition that was not compared for longer is a failure: its tombstones cannot be reaped, and a
 copy that missed a delete cannot be trusted."""
+
+DAY_S = 86_400
+PREFIXES_NAMED = 3
+RAISE_LIMIT = "raise max_pair_bytes on all nodes, as by kvctl up --max-pair 1MB"
 
 
 def clock_spread_ms(reports: Iterable[NodeReport]) -> int:
@@ -45,3 +52,49 @@ def disk_is_short(report: NodeReport) -> bool:
     """Whether a node has less than twice its headroom free, or no room to grow by a quarter."""
     early = max(DISK_WARN_BYTES, 2 * report.disk_headroom_bytes, report.disk_bytes // 4)
     return report.disk_free_bytes < early
+
+
+def oversized_text(reports: Iterable[NodeReport]) -> str:
+    """How many writes of which keys were refused, as a sentence; empty if none was."""
+    counts: Counter[bytes] = Counter()
+    for report in reports:
+        counts.update({view.prefix: view.count for view in report.oversized})
+    if not counts:
+        return ""
+    named = [f"{show(prefix)}* ({count:,})" for prefix, count in counts.most_common(PREFIXES_NAMED)]
+    more = ", ..." * (len(counts) > PREFIXES_NAMED)
+    return f"max_pair_bytes has refused {tally(counts.total(), 'write')}: {', '.join(named)}{more}"
+
+
+def key_problems(report: NodeReport) -> Iterator[tuple[bool, str]]:
+    """Whether clients are locked out by it already, and the problem. Nodes with the same problem
+    give the same text.
+    """
+    state = {setting.name: setting.value for setting in report.settings}
+    now = report.wall_ms // 1000
+    certificates = {
+        keystate.CERT_ENDS: "the certificate of the doors",
+        keystate.CLIENT_CERT_ENDS: f"the certificate of {state.get(keystate.CLIENT_CERT)}",
+    }
+    for name, which in certificates.items():
+        ends = state.get(name)
+        if not isinstance(ends, int):
+            continue
+        if now > ends:
+            yield name == keystate.CERT_ENDS, f"{which} expired on {_date(ends)}"
+        elif ends - now < CERTIFICATE_WARN_DAYS * DAY_S:
+            yield False, f"{which} expires on {_date(ends)}"
+    begins = state.get(keystate.CERT_BEGINS)
+    if isinstance(begins, int) and now < begins:
+        yield True, f"the certificate of the doors is not valid before {_date(begins)}"
+    if keystate.RELOAD_PROBLEM in state:
+        yield False, f"the last reload failed, and {state[keystate.RELOAD_PROBLEM]}"
+    if keystate.OTHER_CLUSTER_KEY in state:
+        used, other = (
+            str(state[n])[:8] for n in (keystate.CLUSTER_KEY, keystate.OTHER_CLUSTER_KEY)
+        )
+        yield False, f"the cluster's key is being changed: {used} is used, {other} is trusted too"
+
+
+def _date(seconds: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(seconds))

@@ -42,3 +42,7 @@ COMBINED_KEYS_MAX = 1_024
 
 PICKED_BYTES_MAX = 4 * 1024 * 1024
 """Longest reply of SRANDMEMBER and the like with a negative count. A longer one is refused."""
+
+SCRIPT_TIME_AHEAD_MS = 1_000
+"""How far the time of a script may run ahead of the cluster's clock, to be later than its keys' versions.
+A version from a clock that is further ahead is ignored."""

@@ -1,7 +1,8 @@
 """A full disk: which writes a coordinator refuses before they leave a trace.
 
-Promises: a write that would make a key larger is refused if this node's disk is full, or if too few
-nodes with room could take it. Reads and deletes go on. Never: refuses to free the keys of a transaction.
+Promises: a node with a full disk passes writes on to an owner with room. Without one, or if too few
+nodes have room, a write that would make a key larger is refused. Reads and deletes go on. Never: refuses
+to free the keys of a transaction.
 
     fullness     as a coordinator                  as a replica (`state/room.py`)
     FULL         no write that makes a key larger  takes no partitions over
@@ -42,6 +43,15 @@ def disk_problem(local: Local, ask: Put) -> str:
         return ""
     whose = f"disk of {full[0]} is" if len(full) == 1 else f"disks of {', '.join(full)} are"
     return f"the {whose} full: keys can be read and deleted, but not added or made larger"
+
+
+def has_other_owner(local: Local, ask: Put) -> bool:
+    """Whether a write that has come to a full disk can go on to an owner with room."""
+    routes, peers = local.routes, local.peers
+    return not ask.forwarded and any(
+        owner != local.me and owner not in peers.full and owner not in peers.out(ask.mode)
+        for owner in routes.owners[routes.partition(ask.key)]
+    )
 
 
 def _full_peers(local: Local, ask: Put) -> list[str]:

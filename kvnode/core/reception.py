@@ -3,7 +3,7 @@
 Promises: a request goes to exactly one mechanism, which answers it. Never: answers one itself.
 
     too much to do          `requests/admission.py` refuses it
-    no room on disk         `diskfull.py` says why it is refused
+    no room on disk         `diskfull.py` says whether another owner gets it, or why it is refused
     a key of other owners   `requests/forwarder.py`
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -19,7 +19,7 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.databases import are_stored_keys
-from kvnode.core.diskfull import disk_problem
+from kvnode.core.diskfull import disk_problem, has_other_owner
 from kvnode.core.keyspace import Keyspace
 from kvnode.core.registers.round import refuse
 from kvnode.core.registers.wiring import Registering
@@ -108,7 +108,7 @@ class Reception:
         local, routes = self._local, self._local.routes
         partition = hash_slot(ask.key) >> routes.shift
         peers = routes.asked[partition]
-        if peers is None:
+        if peers is None or (local.store.fullness and has_other_owner(local, ask)):
             self._forwarder.on_request(sender, ask)
         elif (local.store.fullness or local.peers.full) and (why := disk_problem(local, ask)):
             refuse(local, sender, ask, Error.REFUSED, why, "kvctl check")

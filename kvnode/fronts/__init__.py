@@ -7,6 +7,7 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     pipeline.py      commands under way: order of replies, and who waits for whom
     desk.py          questions as messages to the node, and its answers as replies
     about.py         what a node tells of itself: INFO, TIME and the like
+    oversized.py     writes that were refused for their size, by the prefixes of their keys
     census.py        the keys of each database, counted for INFO
     cluster.py       CLUSTER SLOTS and the like, and which node is better for a key
     stories.py       KV.EXPLAIN and KV.STORY: where a key lives, and how a request went

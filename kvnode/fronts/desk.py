@@ -30,6 +30,7 @@ from kvnode.core.functions.stored import content_of
 from kvnode.fronts import stories
 from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run, Together, Walk
 from kvnode.fronts.connection import Connection
+from kvnode.fronts.oversized import Oversized
 from kvnode.protocol import messages as m
 from kvnode.protocol.redis.databases import MARK, STORED, key_problem
 from kvnode.protocol.requests import EVENTUAL_KEY
@@ -98,8 +99,14 @@ class Desk:
     """The questions of one connection to the node."""
 
     def __init__(
-        self, connection: Connection, rng: Random, tell: Tell, lookups: Lookups | None = None
+        self,
+        connection: Connection,
+        rng: Random,
+        tell: Tell,
+        lookups: Lookups | None = None,
+        oversized: Oversized | None = None,
     ) -> None:
+        self._oversized = oversized or Oversized()
         self._lookups = lookups or Lookups()
         self.connection = connection
         self._rng = rng
@@ -156,8 +163,13 @@ class Desk:
                 self._lookups.hits += 1
             elif question.function in LOOKUPS:
                 self._lookups.count_one(question, reply)
+            if type(reply) is Problem:
+                self._oversized.note_replies((question,), reply)
         elif type(question) is Together:
             self._lookups.count(question.runs, reply)
+            # A pipeline that is refused as a whole is asked again in parts.
+            if Problem in map(type, reply) if type(reply) is tuple else not question.pipelined:
+                self._oversized.note_replies(question.runs, reply)
         return reply
 
     def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
@@ -261,7 +273,7 @@ class Desk:
             steps=tuple(
                 [KeyStep(run.key, run.function, run.args, run.more) for run in together.runs]
             ),
-            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) // 2,
+            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs),
             watched=together.watched,
             pipelined=together.pipelined,
             db=STORED,

@@ -14,6 +14,7 @@ from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
 
 PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 """Where the limit of a pair is set. Every error for a size says so."""
+PAIR_TOO_LARGE = "bytes together, the most is"
 
 
 def pair_problem(ask: Put, limit: int) -> str:
@@ -22,7 +23,7 @@ def pair_problem(ask: Put, limit: int) -> str:
         len(ask.value) if ask.value is not None else 0
     )
     if size > limit:
-        return f"key and value are {size} bytes together, the most is {limit} ({PAIR_SETTING})"
+        return f"key and value are {size} {PAIR_TOO_LARGE} {limit} ({PAIR_SETTING})"
     return meta_problem(ask.value, ask.meta) if ask.meta else ""
 
 

@@ -202,6 +202,16 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """Commands a second, lately."""
 
 
+class OversizedView(Struct, frozen=True, array_like=True, gc=False):
+    """Writes of Redis and memcached clients that a node has refused for their size."""
+
+    prefix: Annotated[bytes, Meta(max_length=config.OVERSIZED_PREFIX_BYTES)]
+    """How their keys begin."""
+    count: int
+    last_ms: int
+    """When the last one came, by the wall clock of the node."""
+
+
 class Stranger(Struct, frozen=True, array_like=True, gc=False):
     """Another node that answers at the address of a member."""
 
@@ -301,3 +311,5 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """With less free space it takes no new data."""
     disk_full: bool = False
     """Whether that is so now. Then it is not `writable`, but serves reads and deletes."""
+    oversized: tuple[OversizedView, ...] = ()
+    """The writes that its front doors have lately refused for their size."""

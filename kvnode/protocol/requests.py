@@ -98,6 +98,8 @@ class Put(Wire, frozen=True, tag=3):
     force: bool = False
     db: Database = 0
     """These three are as in `Get`."""
+    after: Time = 0
+    """In mode `strong`: the write is dated later than this, the time that its script has seen."""
 
     def expiry(self, wall: int) -> int:
         """When the value expires if it is written at this wall time; 0 for never."""

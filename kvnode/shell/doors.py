@@ -27,6 +27,7 @@ from kvnode import config
 from kvnode.fronts.about import Visitor
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.desk import Desk, Lookups, Tell
+from kvnode.fronts.oversized import Oversized
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
@@ -196,6 +197,7 @@ class Doors:
         self.guests: dict[ClientId, Guest] = {}
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
+        self.oversized = Oversized()
         self._rng = rng
         self._admit = admit
         self._tell = tell
@@ -284,7 +286,7 @@ class Doors:
 
     def on_turn(self, now: Millis, wall: WallMillis) -> None:
         """Time passes: close what was ended, and count the commands of the last second."""
-        self._now, self._wall = now, wall
+        self._now, self._wall, self.oversized.wall = now, wall, wall
         while self._dismissed:
             self._close(self._dismissed.pop())
         passed = now - self._counted_at
@@ -363,7 +365,9 @@ class Doors:
                 tune(connection)
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
-            desk = Desk(door.speaks(self._number), self._rng, self._tell, door.lookups)
+            desk = Desk(
+                door.speaks(self._number), self._rng, self._tell, door.lookups, self.oversized
+            )
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)

@@ -40,7 +40,7 @@ EVENT_LEVELS = (
     (logging.WARNING, re.compile(r"(address|amnesia|branch|decree|nonsense|overloaded|scrub):")),
     (
         logging.WARNING,
-        re.compile(r"(script|stall|unread|unreadable):|votes: an operator|disk: is full"),
+        re.compile(r"(oversized|script|stall|unread|unreadable):|votes: an operator|disk: is full"),
     ),
 )
 """The level of an event, by the first pattern that `KIND: TEXT` matches. All others are `info`."""

@@ -166,6 +166,9 @@ class Loop:
         scripts, lua = self._node.scripts, self._lua
         for result in lua.exchange(scripts.take_jobs(), readable=readable):
             scripts.on_result(result)
+            if result.oversized and self._doors is not None:
+                for key in result.oversized:
+                    self._doors.oversized.note(key)
         while lua.warnings:
             self._local.event("script", lua.warnings.pop(0))
 
@@ -206,6 +209,8 @@ class Loop:
                 self._local.event(
                     "nonsense", f"a client was disconnected for a bug in kvnode, {why}"
                 )
+            while self._doors.oversized.warnings:
+                self._local.event("oversized", self._doors.oversized.warnings.pop(0))
             if cut := self._doors.cut_deaf(self._local.now):
                 self._tell_of_cut(len(cut), config.UNSENT_MS_MAX, cut[0] if len(cut) == 1 else "")
         while self._sockets.strangers.warnings:

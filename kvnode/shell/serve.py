@@ -231,12 +231,12 @@ def open_doors(
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
     mode, scripts = MODES[node.local.settings.redis_mode], ScriptCache()
-    tally, security = Tally(), transport.security
+    tally, security, limit = Tally(), transport.security, node.local.settings.max_pair_bytes
     redis = GuardedRedis if security else RedisConnection
     memcached = GuardedMemcached if security else MemcachedConnection
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: redis(number, guide.better, mode, scripts, about.census),
-        "memcached": lambda number: memcached(number, tally, node.local.settings.max_pair_bytes),
+        "memcached": lambda number: memcached(number, tally, limit, doors.oversized),
     }
     about = About(
         report=node.report,

@@ -67,5 +67,8 @@ class ProcessVitals:
             protocols=(OLDEST_PROTOCOL, MEMBER_PROTOCOL),
             strangers=self._strangers(),
             settings=self._settings(),
-            counters=stats.counters | dict(self._transport_counters),
+            oversized=doors.oversized.views() if doors is not None else (),
+            counters=stats.counters
+            | dict(self._transport_counters)
+            | ({"oversized_writes": doors.oversized.total} if doors is not None else {}),
         )

@@ -53,6 +53,19 @@ const programs = {
     await (await redlock.lock(key, 300000)).unlock();
   },
 
+  // Its own client speaks HTTP. It passes an empty name in KEYS for a key that it does not use.
+  async upstash() {
+    const { Ratelimit } = require("@upstash/ratelimit");
+    const client = ioredis();
+    const send = (command) => (script, keys, args) => client[command](script, keys.length, ...keys, ...args);
+    const redis = { eval: send("eval"), evalsha: send("evalsha") };
+    const kinds = [Ratelimit.fixedWindow(3, "20 d"), Ratelimit.slidingWindow(3, "20 d"), Ratelimit.tokenBucket(3, "20 d", 3)];
+    await allowsThree(...kinds.map((limiter, number) => {
+      const limit = new Ratelimit({ redis, limiter, prefix: `${key}${number}`, ephemeralCache: false, timeout: 0 });
+      return async () => (await limit.limit("ann")).success;
+    }));
+  },
+
   async semaphore() {
     const { Mutex, Semaphore } = require("redis-semaphore");
     const client = ioredis();

@@ -53,9 +53,10 @@ limiter  py  throttled        redis     throttled-py          all five algorithm
 limiter  js  flexible         redis     rate-limiter-flexible with ioredis and node-redis
 limiter  js  expressLimit     redis     express-rate-limit+rate-limit-redis as middleware of Express
 limiter  js  asyncLimiter     redis     async-ratelimiter     a window in a sorted set
+limiter  js  upstash          redis     @upstash/ratelimit    the scripts of all three algorithms, sent by ioredis
 cache    py  django_cache     redis     django                `RedisCache` with `/1`
 cache    py  django_cache     memcached django                `PyMemcacheCache`, `PyLibMCCache`
-cache    py  django_redis     redis     django-redis          with `/1`, `delete_pattern` and `lock`
+cache    py  django_redis     redis     django-redis          `/1`, `lock`, `delete_pattern` of 10,000 keys
 cache    py  flask_caching    redis     flask-caching+cachelib `RedisCache`, `memoize`
 cache    py  flask_caching    memcached flask-caching+cachelib `MemcachedCache`, `memoize`
 cache    py  dogpile          redis     dogpile.cache         with `distributed_lock`

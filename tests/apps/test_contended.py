@@ -67,6 +67,39 @@ def test_a_limit_holds_while_a_node_is_killed(nodes, strategy) -> None:
     assert LIMIT - errors <= told[True] <= LIMIT, told
 
 
+BY_TIME = """
+local now = redis.call('TIME')
+redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, now[1] - 3600)
+if redis.call('ZCARD', KEYS[1]) >= 10 then return 0 end
+redis.call('ZADD', KEYS[1], now[1], now[1] .. '.' .. now[2])
+return 1
+"""
+"""A sliding window whose members are named by the time."""
+
+
+@pytest.mark.parametrize("doors", [1, 3])
+def test_a_limiter_that_names_its_calls_by_the_time_admits_its_limit(nodes, doors) -> None:
+    key, ports = secrets.token_hex(4), nodes.ports("redis")[:doors]
+
+    def client(number: int) -> int:
+        with redis.Redis(HOST, ports[number % doors], socket_timeout=60) as door:
+            return sum(door.eval(BY_TIME, 1, key) for _ in range(15))
+
+    with ThreadPoolExecutor(20) as pool:
+        assert sum(pool.map(client, range(20))) == 10
+
+
+@pytest.mark.parametrize("transaction", [False, True])
+def test_a_thousand_changes_of_a_large_leaderboard_all_succeed(nodes, transaction) -> None:
+    key = secrets.token_hex(4)
+    with redis.Redis(HOST, nodes.ports("redis")[0], socket_timeout=60) as door:
+        door.zadd(key, {f"player:{number:08}": number for number in range(8_000)})
+        pipeline = door.pipeline(transaction)
+        for number in range(1_000):
+            pipeline.zincrby(key, 0.5, f"player:{number:08}")
+        assert pipeline.execute() == [number + 0.5 for number in range(1_000)]
+
+
 def test_workers_at_all_nodes_never_hold_the_lock_together(nodes) -> None:
     """The lock has no timeout. Whoever cannot release it, or may have got it, says so to another node."""
     key, ports = secrets.token_hex(4), nodes.ports("redis")

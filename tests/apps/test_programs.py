@@ -61,7 +61,7 @@ def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
         reached.append(True)
 
     site = python_apps.Site(
-        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle
+        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle, not kills
     )
     try:
         run(program, site)

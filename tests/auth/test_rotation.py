@@ -13,7 +13,7 @@ import pytest
 import zmq
 
 from kvctl.client.errors import Conflict, Invalid
-from kvctl.facts.keys import key_problems
+from kvctl.facts.thresholds import key_problems
 from kvctl.local.keydir import KeyDirectory
 from kvnode import config
 from kvnode.auth.guard import Login

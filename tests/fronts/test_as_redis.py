@@ -9,12 +9,16 @@ from hypothesis import strategies as st
 
 from kvnode.core.functions import GONE, Content, apply, collection, pack_step, several
 from kvnode.core.functions.content import size_problem
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.registers.effect import effect_of
 from kvnode.fronts.redis import RedisConnection
 from kvnode.fronts.resp import Verbatim, pack
 from kvnode.fronts.scripts.calls import ScriptKeys
 from kvnode.fronts.scripts.requests import sha_of
 from kvnode.protocol.redis.kinds import HASH, LIST, SET, ZSET, pack_collection
+from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import Ballot
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import pack_command
 
@@ -179,6 +183,13 @@ def test_commands_on_an_unpacked_collection_do_what_they_do_one_by_one(commands)
     )
     assert (list(told), changes.get(b"k", GONE)) == (replies, content)
 
+    puts = [
+        Put(1, b"k", None, 0, 0, 0, function=name, args=tuple(args)) for name, *args in commands
+    ]
+    version, packed = effect_of(puts, (), Ballot(1, 1), 5, 300) if puts else (None, ())
+    replies, content = one_by_one(commands, 300)
+    assert (list(map(unpack_reply, packed)), version and version.value) == (replies, content.value)
+
     commands = [command for command in commands if command[0] != b"OBJECT"]
     script = ScriptKeys({b"k": GONE}, 5, 300, iter(range(99)))
     told = [script.call([name, b"k", *args]) for name, *args in commands]
@@ -210,3 +221,9 @@ def test_a_thousand_commands_unpack_and_pack_a_collection_once(way, monkeypatch)
     assert calls == ["unpack_collection", "by_score", "pack_collection"]
     assert list(replies) == [9000.0 + n for n in range(1_000)]
     assert apply(b"ZRANGE", (b"-1", b"-1"), after, 5).reply == (b"player0999",)
+
+
+def test_a_command_that_is_too_large_leaves_an_unpacked_collection_as_it_was() -> None:
+    script = ScriptKeys({b"k": GONE}, 5, 200, iter(()))
+    replies = [script.call([b"sadd", b"k", member]) for member in (b"a", b"b", bytes(200), b"c")]
+    assert replies[2].text.startswith("ERR set exceeds") and script.call([b"scard", b"k"]) == 3

@@ -45,6 +45,7 @@ HEALTHY = {
     'kvnode_refused_logins_total{cause="key"}': "0+1",
     EXPIRY: f"{22 * DAY}+0",
     "kvnode_key_reload_failed": "0+0",
+    "kvnode_oversized_writes_total": "4+0",
 }
 """Series -> its first value, and what it gains each minute."""
 ILL = [
@@ -69,6 +70,7 @@ ILL = [
     ("KvnodeLoginsRefused", 'kvnode_refused_logins_total{cause="key"}', "0+60"),
     ("KvnodeCertificateEnding", EXPIRY, f"{20 * DAY}+0"),
     ("KvnodeCertificateEnding KvnodeCertificateEnded", EXPIRY, "0+0"),
+    ("KvnodeWritesTooLarge", "kvnode_oversized_writes_total", "0+1"),
     ("KvnodeReloadFailed", "kvnode_key_reload_failed", "1+0"),
 ]
 """The alerts that fire if one of two nodes has these values in a series."""

@@ -17,7 +17,7 @@ from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.quorums import Quorums, side_text
-from kvctl.facts.thresholds import clock_spread_ms, clocks_differ, disk_is_short
+from kvctl.facts.thresholds import clock_spread_ms, clocks_differ, disk_is_short, oversized_text
 from kvctl.render.faults import Listed
 from kvnode.protocol import faults as inside
 from kvnode.protocol.reports import NodeReport
@@ -132,6 +132,7 @@ def _whole_cluster(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
         yield from _sides(view, now_ms)
         yield from _epochs(view)
         yield from _clocks(view)
+        yield from _sizes(view)
 
 
 def _quorum(view: ClusterView, ring: Ring) -> Iterator[Trouble]:
@@ -196,6 +197,17 @@ def _clocks(view: ClusterView) -> Iterator[Trouble]:
         why="the wall clocks of the nodes differ",
         heals="when you set the clocks",
     )
+
+
+def _sizes(view: ClusterView) -> Iterator[Trouble]:
+    if text := oversized_text(_current_reports(view)):
+        yield Trouble(
+            key="sizes",
+            level=DEGRADED,
+            what="writes are too large",
+            why=text,
+            heals="when you raise max_pair_bytes",
+        )
 
 
 def _current_reports(view: ClusterView) -> list[NodeReport]:

@@ -40,6 +40,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """Number of a step, counted through all transactions -> the error that stands in for it."""
     until: float = 0.0
     """No step begins after this time of the machine's monotonic clock. The shell sets it."""
+    micros: int = 0
+    """What `TIME` tells the first step; each further one gets a microsecond more. 0 for `wall`."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):
@@ -51,6 +53,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     changes: dict[bytes, Content]
     oversized: list[bytes] = []
     """The names of keys whose writes were refused for their size."""
+    latest: int = 0
+    """The latest microsecond that a script has got from `TIME`; 0 if none has asked."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -64,14 +68,16 @@ def digest_of(content: Content) -> bytes:
     return b"" if content.value is None else blake2b(_encode(content[:4]), digest_size=16).digest()
 
 
-def swapping(old: Content, new: Content) -> tuple[bytes, bytes]:
-    """The arguments of `kv:swap`."""
-    return digest_of(old), _encode(new[:4])
+def swapping(old: Content, new: Content, *, dated: bool = False) -> tuple[bytes, ...]:
+    """The arguments of `kv:swap`. `dated`: the new content depends on the time of the old version."""
+    return digest_of(old), _encode(new[:4]), *[old.cas.to_bytes(8)] * dated
 
 
 def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`kv:swap`: writes a content if the key has the one with this digest, and tells whether it has."""
-    if args[0] != digest_of(content):
+    """`kv:swap`: writes a content if the key has the one with this digest, and tells whether it has. A
+    third argument is the latest time that its version may have.
+    """
+    if args[0] != digest_of(content) or (args[2:] and content.cas > int.from_bytes(args[2])):
         return Outcome(0)
     try:
         value, expires_at, flags, kind = _decoder.decode(args[1])
@@ -86,4 +92,4 @@ def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(1, Content(value, expires_at, flags, kind))
 
 
-FUNCTIONS: dict[bytes, Function] = table((b"kv:swap", swap, 2, 2))
+FUNCTIONS: dict[bytes, Function] = table((b"kv:swap", swap, 2, 3))

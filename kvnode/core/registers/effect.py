@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvnode.core.functions import GONE, Content, Outcome, apply, size_problem
+from kvnode.core.functions.collection import as_stored, ready_for
 from kvnode.core.functions.content import TOO_LARGE, too_large
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, meta_of
@@ -38,15 +39,22 @@ def effect_of(
     content = content_of(current[0]) if current else GONE
     written, replies = None, []
     for ask in asks:
-        if written is not None:
+        if ask.after >= ballot.time:  # a swap that has joined an older round: it is tried again
+            replies.append(pack_reply(0))
+            continue
+        if written is content:
             # Whoever names a version that they have read must find that the key has changed.
-            content = written._replace(cas=ballot.time)
+            content = content._replace(cas=ballot.time)
+        if content.kind and len(asks) > 1:
+            content = ready_for(ask.function, ask.args, content, limit - len(ask.key))
         reply, after = within(
             limit, ask.key, apply(ask.function, ask.args, content, wall, ballot.time)
         )
         if after is not None:
-            written = after
+            written = content = after
         replies.append(pack_reply(reply))
+    if written is not None and written.kind:
+        written = as_stored(written)
     return None if written is None else version_of(ballot, stored(written)), tuple(replies)
 
 

@@ -181,6 +181,8 @@ class Proposer:
             if own[0] & LOCKED and (intent := record[0].intent) and blocks(intent, one.writes[0]):
                 return self._wait(one, intent)
             prepared = self.prepared.take(key, one.deadline)
+            if prepared is not None and prepared.ballot.time <= one.after:
+                prepared = None
             # If this node has promised a higher ballot itself, the others will have, too.
             usable = (
                 prepared is not None and not yields and promised <= pack_ballot(prepared.ballot)
@@ -191,6 +193,8 @@ class Proposer:
             one.yields += 1
             return self._yielding.append(one)
         one.accepted, one.record, one.tries = own[ACCEPTED], record, one.tries + 1
+        if after := one.after:
+            self._local.clock.mint({}, above=after)  # so that the ballot is later, too
         if promised > one.highest:
             one.highest = promised
         return self.batches.prepare(one)

@@ -129,6 +129,11 @@ class Round(Struct, gc=False):
             if pack_ballot(vote.accepted) > self.accepted:
                 self.accepted, self.record = pack_ballot(vote.accepted), record
 
+    @property
+    def after(self) -> int:
+        """The time after which its write must be dated (`transactions/scriptclock.py`); mostly 0."""
+        return self.ask.after if type(self.ask) is Put else 0
+
     def prepares_next(self, *, busy: bool) -> bool:
         """Whether a ballot is to be prepared for the next write of the key. One that is not used makes
         reads wait for all owners. So a busy node does that only if the write is likely to be its own.

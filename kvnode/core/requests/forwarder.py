@@ -1,4 +1,5 @@
-"""Forwarding: a request that reached a node which does not own its key goes on to one that does.
+"""Forwarding: a request that reached a node which does not own its key goes on to one that does. So
+does a write that reached a full disk (`core/diskfull.py`).
 
 Once no owner can be reached, an `eventual` request is coordinated here, by a fallback.
 
@@ -88,6 +89,8 @@ class Forwarder:
         local = self._local
         owner = self._choose(ask.key, tried)
         stands_in = ask.mode == EVENTUAL and local.me not in local.routes.leaving
+        if local.store.fullness and local.routes.holds(local.routes.partition(ask.key)):
+            stands_in = False  # it has passed the write on for its own disk
         if stands_in and (owner is None or owner in local.peers.out(EVENTUAL)):
             remaining = max(1, int(deadline - local.now))
             ask = msgspec.structs.replace(ask, timeout_ms=remaining)
@@ -127,8 +130,10 @@ class Forwarder:
         """The first owner not tried yet, those worth waiting for before the others."""
         routes, peers = self._local.routes, self._local.peers
         owners = [o for o in routes.owners[routes.partition(key)] if o not in tried]
-        if peers.avoided or peers.silent:
-            owners.sort(key=lambda o: (o in peers.avoided, o in peers.silent))
+        if self._local.store.fullness and self._local.me in owners:
+            owners.remove(self._local.me)
+        if peers.avoided or peers.silent or peers.full:
+            owners.sort(key=lambda o: (o in peers.avoided, o in peers.silent, o in peers.full))
         return owners[0] if owners else None
 
     def on_reply(self, sender: NodeId, reply: Got | Written | Failed) -> None:

@@ -38,7 +38,7 @@ from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Outcome, Steps
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import ABORT, COMMIT, DONE, HOLD, RELEASE, KeyStep, Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, WallMillis
+from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, Time, WallMillis
 
 _pack = msgspec.msgpack.Encoder().encode
 _READ = pack_step(b"kv:read", ())
@@ -46,10 +46,10 @@ ABORTED = Failed(0, 0, Error.OVERLOADED, "other clients kept using the keys of t
 EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
 Evaluate: TypeAlias = Callable[
-    [Mapping[bytes, Content], WallMillis], Steps[tuple[Reply, Changes] | Failed]
+    [Mapping[bytes, Content], WallMillis], Steps[tuple[Reply, Changes, Time] | Failed]
 ]
-"""What the locked keys hold, and the time -> the replies of a transaction with scripts, and what it
-writes."""
+"""What the locked keys hold, and the time -> the replies of a transaction with scripts, what it
+writes, and the time after which those writes must be dated (`scriptclock.py`)."""
 
 
 class IntentWrites:
@@ -60,6 +60,8 @@ class IntentWrites:
         self._rids = rids
         self.intent = intent
         self._packed = _pack(intent)
+        self.after: Time = 0
+        """The ballots of further writes are to be later than this."""
 
     def put(self, key: bytes, function: bytes, *args: bytes, ms: int = 0) -> Put:
         """One write. ms: how long it may take, if not as long as a command."""
@@ -70,6 +72,7 @@ class IntentWrites:
             w=DEFAULT,
             mode=STRONG,
             timeout_ms=ms or config.FRONT_TIMEOUT_MS,
+            after=self.after,
             function=function,
             args=(self._packed, *args),
         )
@@ -125,6 +128,8 @@ class Attempt:
         self._held: dict[bytes, None] = {}
         """The keys that may have this attempt's intent."""
         self._told: dict[bytes, tuple[Reply, ...]] = {}
+        self._versions: dict[bytes, Time] = {}
+        """The times of the versions that the held keys have."""
         self._committed: bool | None = False
         """None if nobody knows."""
 
@@ -169,9 +174,13 @@ class Attempt:
                 lambda step, held: apply(step.function, step.args, held, wall),
             )
         began = self._local.now
-        evaluated = yield from evaluate(contents, wall)
+        dated = {key: held._replace(cas=self._versions[key]) for key, held in contents.items()}
+        evaluated = yield from evaluate(dated, wall)
         self._deadline += self._local.now - began  # scripts have a limit of their own
-        return evaluated
+        if isinstance(evaluated, Failed):
+            return evaluated
+        replies, changes, self._writes.after = evaluated
+        return replies, changes
 
     def _hold(self, commands: dict[bytes, list[bytes]]) -> Steps[Reply | Failed]:
         """Hold keys. Ends with what stops the transaction; empty if nothing does."""
@@ -184,6 +193,7 @@ class Attempt:
             reply = reply_of(answer)
             if isinstance(reply, tuple):
                 self._held[key], self._told[key] = None, reply
+                self._versions[key] = answer.time if type(answer) is Written else 0
                 continue
             if isinstance(reply, Failed) and reply.maybe_applied:
                 self._held[key], reply = None, replace(ABORTED, message=reply.message)

@@ -20,6 +20,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TypeAlias
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
 from kvnode.core.functions.combining import Changes
@@ -29,6 +31,7 @@ from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.transactions.locking import Finish, lock, reply_of
 from kvnode.core.transactions.moment import moment_of
+from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
@@ -37,8 +40,9 @@ from kvnode.protocol.transactions import SWAP, Transact
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, Time, WallMillis, decode_record
 
 Batch: TypeAlias = list[tuple[Address, Transact]]
-Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes] | Failed
-"""The packed replies of each transaction of a batch, and what they write together."""
+Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | Failed
+"""The packed replies of each transaction of a batch, what they write together, and the time after which
+that must be dated."""
 TellClient: TypeAlias = "Callable[[Address, int, Reply | Failed], None]"
 
 RACED = Failed(0, 0, Error.OVERLOADED, "the key did not hold what the script was given")
@@ -61,6 +65,7 @@ class Scripts:
         self._lua_ready_until: Millis = 0
         self._contended: set[bytes] = set()
         """Keys with a queue here whose last batch has written, and of which one has met another writer."""
+        self._clock = ScriptClock()
 
     @property
     def due(self) -> bool:
@@ -149,16 +154,17 @@ class Scripts:
                 evaluated = yield from self._evaluate(batch, {key: seen})
         if isinstance(evaluated, Failed):
             return evaluated
-        replies, changes = evaluated
+        replies, changes, after = evaluated
         if not changes:
             self._contended.discard(key)
             return replies
-        (answer,) = yield [self._swap(key, swapping(seen, changes[key]), timeout, rank)]
+        swap = self._swap(key, swapping(seen, changes[key], dated=bool(after)), timeout, rank)
+        (answer,) = yield [replace(swap, after=after)]
         if type(answer) is Written and answer.reply == _SWAPPED:
             return replies
         return reply_of(answer) or RACED
 
-    def _swap(self, key: bytes, args: tuple[bytes, bytes], timeout: int, rank: Time) -> Put:
+    def _swap(self, key: bytes, args: tuple[bytes, ...], timeout: int, rank: Time) -> Put:
         rid = self._tasks.rids.next()
         return Put(rid, key, None, DEFAULT, STRONG, timeout, number=rank, function=SWAP, args=args)
 
@@ -173,7 +179,8 @@ class Scripts:
         version = decode_record(record)[0]
         if version.intent is not None:
             return None
-        return GONE if 0 < version.expires_at <= self._local.cluster_wall else content_of(version)
+        ended = 0 < version.expires_at <= self._local.cluster_wall
+        return Content(None, cas=version.time) if ended else content_of(version)
 
     def _get(self, key: bytes, timeout: int) -> Steps[Content | Failed]:
         (answer,) = yield [Get(self._tasks.rids.next(), key, DEFAULT, STRONG, timeout, follow=True)]
@@ -190,12 +197,15 @@ class Scripts:
             wall = moment_of(contents.values(), self._local.cluster_wall) or 0
         steps = [[(s.key, s.function, s.args, s.more) for s in ask.steps] for _, ask in batch]
         limit = self._local.settings.max_pair_bytes
-        (result,) = yield [ScriptJob(self._tasks.rids.next(), steps, dict(contents), wall, limit)]
+        job = ScriptJob(self._tasks.rids.next(), steps, dict(contents), wall, limit)
+        versions = [content.cas for content in contents.values()]
+        job.micros = self._clock.reserve(sum(map(len, steps)), wall, versions)
+        (result,) = yield [job]
         if not isinstance(result, ScriptResult) or len(result.replies) != len(batch):
             return NO_LUA
-        return tuple(result.replies), {
-            k: result.changes[k] for k in contents if k in result.changes
-        }
+        changes = {key: result.changes[key] for key in contents if key in result.changes}
+        after = time_of(result.latest) if self._local.protocol >= 3 else 0
+        return tuple(result.replies), changes, after
 
     def _tell(self, batch: Batch, result: Reply | Failed) -> None:
         local = self._local

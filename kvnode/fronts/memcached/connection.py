@@ -35,6 +35,7 @@ from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
+from kvnode.fronts.oversized import Oversized
 from kvnode.fronts.pipeline import Packer
 from kvnode.fronts.scans import flush
 
@@ -59,12 +60,17 @@ class MemcachedConnection(Connection):
     """Lines or packets, as the first byte decides."""
 
     def __init__(
-        self, number: int, tally: Tally | None = None, limit: int = config.PAIR_BYTES_CEILING
+        self,
+        number: int,
+        tally: Tally | None = None,
+        limit: int = config.PAIR_BYTES_CEILING,
+        oversized: Oversized | None = None,
     ) -> None:
-        """`tally` is shared with the other connections of the node. `limit` is `max_pair_bytes`."""
+        """`tally` and `oversized` are those of the node. `limit` is `max_pair_bytes`."""
         super().__init__(number)
         self._tally = tally or Tally()
         self._limit = limit
+        self._oversized = oversized or Oversized()
         self._refused_any = False
         """One error stands for all refused commands: many of them expect no reply."""
         self._parser: Lines | Packets | None = None
@@ -142,7 +148,7 @@ class MemcachedConnection(Connection):
 
     def _add(self, request: Request, packer: Packer) -> None:
         """A command on keys."""
-        stored = in_database(_within(self._limit, request), 0)
+        stored = in_database(_within(self._limit, request, self._oversized), 0)
         self._pipeline.add(stored, partial(self._counted, request, packer))
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
@@ -153,7 +159,7 @@ class MemcachedConnection(Connection):
         return packer(reply)
 
 
-def _within(limit: int, request: Request) -> Request:
+def _within(limit: int, request: Request, oversized: Oversized) -> Request:
     """The request, or its refusal if it stores too much. A refused plain `set` deletes the old value:
     its client ignores the error, and must not read what it meant to replace.
     """
@@ -163,6 +169,7 @@ def _within(limit: int, request: Request) -> Request:
     function, *args = run.args if run.function == STORED else (run.function, *run.args)
     if function not in STORING or len(run.key) + len(args[0]) <= limit:
         return request
+    oversized.note(run.key)
     if function != b"mc:set" or not is_blind(function, args):
         return Known(too_large(limit))
     delete = Run(run.key, b"mc:delete")

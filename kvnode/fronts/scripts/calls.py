@@ -38,6 +38,10 @@ class ScriptKeys:
         self._limit = pair_bytes_max
         self._seeds = seeds
         self.read_only = False
+        self.micros = wall * 1000
+        """What `TIME` tells."""
+        self.timed = False
+        """Whether the script has asked for that."""
         self._changes: dict[bytes, Content] = {}
         self.oversized: list[bytes] = []
         """The keys of the first writes that were refused for their size. A script may not tell."""
@@ -73,7 +77,8 @@ class ScriptKeys:
     def _request(self, spec: Spec, args: Sequence[bytes]) -> Request:
         match spec.name:
             case "time":
-                return Known((b"%d" % (self._wall // 1000), b"%d" % (self._wall % 1000 * 1000)))
+                self.timed = True
+                return Known(tuple(b"%d" % part for part in divmod(self.micros, 1_000_000)))
             case "ping":
                 return answers.ping(args)
             case "echo":

@@ -137,6 +137,7 @@ class Interpreter:
         self._keys = ScriptKeys({}, 0, 0, self._seeds)
         """Those of the script that runs."""
         self._oversized: list[bytes] = []
+        self._latest = 0
         self._version = 2
 
     def _library(self, functions: Mapping[str, Callable[..., Any]]) -> Any:
@@ -146,13 +147,13 @@ class Interpreter:
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
         held, changed, packed, first = job.contents, Changes(), [], 0
-        self._oversized = []
+        self._oversized, self._latest = [], 0
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
             held, first = held | changes, first + len(steps)
             changed |= changes
-        return ScriptResult(job.rid, packed, changed, self._oversized)
+        return ScriptResult(job.rid, packed, changed, self._oversized, self._latest)
 
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
@@ -165,7 +166,7 @@ class Interpreter:
             if number in job.failed:
                 reply, changes = Problem(job.failed[number]), Changes()
             elif step[1] == SCRIPT:
-                reply, changes = self._script(step, held, job)
+                reply, changes = self._script(step, held, job, number)
             else:
                 (reply,), changes = several.run(
                     [KeyStep(*step)],
@@ -182,7 +183,7 @@ class Interpreter:
         return tuple(replies), changed
 
     def _script(
-        self, step: Step, held: Mapping[bytes, Content], job: ScriptJob
+        self, step: Step, held: Mapping[bytes, Content], job: ScriptJob, number: int
     ) -> tuple[Reply, Changes]:
         key, _, args, more = step
         keys = (key, *more) if key else ()
@@ -194,6 +195,7 @@ class Interpreter:
         stored = dict(zip(usable, keys, strict=True))
         copies = {name: held[key] for name, key in stored.items()}
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
+        own.micros = (job.micros or own.micros) + number
         self._version = 2
         self._cjson.changed.clear()
         try:
@@ -211,6 +213,7 @@ class Interpreter:
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
         self._oversized += own.oversized
+        self._latest = own.micros if own.timed else self._latest
         return reply, {stored[name]: content for name, content in own.changes.items()}
 
     def _load(self, source: bytes) -> tuple[Any, bool]:

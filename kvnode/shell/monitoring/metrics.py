@@ -167,6 +167,8 @@ METRICS = (
              ("protocol",)),
     Declared("commands_total", "Commands of Redis and memcached clients.",
              lambda s: {(door.protocol,): door.commands for door in s.report.doors}, ("protocol",)),
+    Declared("oversized_writes_total", "Writes of Redis and memcached clients refused for their size.",
+             _counter("oversized_writes")),
     Declared("refused_logins_total", "Connections and commands refused for lack of a right.",
              _counters("denied_", LOGIN_CAUSES), ("cause",)),
     Declared("certificate_expiry_timestamp_seconds", "When the first certificate in force ends.",

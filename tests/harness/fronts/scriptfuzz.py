@@ -16,6 +16,7 @@ from kvnode.protocol.redis.commands import TOP
 from tests.harness.fronts.lua import evaluate
 
 JSON = rb'[ ] { } " : , 1e999 -1 \ud800 \u00e9 null "a"'.split() + [b"\xff", b"[" * 2_000]  # noqa: RUF005
+JSON += b"007 +1 0x1p99999 0x . e- inf nan \\".split()
 WORDS = b"a a a b b 0 1 1 2 -1 -9 1.5 inf (1 [a - + LEFT MIN COUNT LIMIT REV WEIGHTS NX".split()
 PACKED = b"\x00\x01\x7f\x81\x82\x91\x92\xa1\xc0\xc1\xc3\xca\xcb\xcf\xd0\xd9\xdc\xdd\xdf\xff"
 FORMAT = b"<>! xbBhHlLTiIcsfd0139q\xff"

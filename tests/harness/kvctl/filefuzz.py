@@ -82,10 +82,19 @@ def fuzz_import(seed: int, folder: Path) -> None:
         for n in range(rng.randint(1, 5))
     ]
     objects = [{"key": key, "value": value} for key, value in pairs]
-    form = rng.choice(("lines", "array", "indented", ",", ";", "export"))
+    form = rng.choice(("lines", "array", "indented", ",", ";", "export", "pandas", "tsv"))
     if form == "export":
         write_export(str(folder / "f"), b"", objects)
         text = (folder / "f").read_text(encoding="utf-8")
+    elif form == "pandas":
+        table = io.StringIO()
+        csv.writer(table).writerows([("", "key", "value"), *((n, *p) for n, p in enumerate(pairs))])
+        text = table.getvalue()
+    elif form == "tsv":  # without quoting, which its first row shows
+        plain = {ord(char): None for char in "\t\r\n\\"}
+        rest = [(key.translate(plain), f"v{value.translate(plain)}") for key, value in pairs]
+        pairs = [("k", '"Hi" she said'), *rest]
+        text = "key\tvalue\n" + "".join(f"{key}\t{value}\n" for key, value in pairs)
     elif form == "array":
         text = json.dumps(objects, indent=rng.choice((None, 2)), ensure_ascii=False)
     elif form in ",;":

@@ -9,6 +9,7 @@ from kvctl.console.model.troubles import troubles_of
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.facts.rules import findings
 from kvctl.facts.thresholds import CLOCK_WARN_MS, DISK_WARN_BYTES
+from kvnode.protocol.reports import OversizedView
 from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, report, ring3
 
 
@@ -19,6 +20,8 @@ from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, report, ring3
         ({"wall_ms": WALL + CLOCK_WARN_MS + 1}, "clock skew", "clocks", True),
         ({"disk_free_bytes": DISK_WARN_BYTES}, "disk", "disk n3", False),
         ({"disk_free_bytes": DISK_WARN_BYTES - 1}, "disk", "disk n3", True),
+        ({"oversized": ()}, "sizes", "sizes", False),
+        ({"oversized": (OversizedView(b"page:", 3, WALL),)}, "sizes", "sizes", True),
     ],
 )
 def test_the_console_and_check_warn_of_the_same_cluster(

@@ -9,6 +9,7 @@ from kvnode.protocol.messages import ChangeKind, Error
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask
 from tests.harness.sim.guarding import QUICK, world_of
+from tests.harness.sim.scripts import COUNT, SimLua, run_script
 
 
 def fill(world: World, fullness: int, *names: str) -> None:
@@ -65,6 +66,37 @@ def test_the_others_go_on_without_one_full_node_which_catches_up_later() -> None
     fill(world, ROOMY, "n3")
     world.converge()
     assert world.disk("n3").live_keys == 2
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("fullness", [FULL, OVERFULL, EXHAUSTED])
+def test_one_full_disk_refuses_nobody(nodes: int, fullness: int) -> None:
+    """Neither its own clients, nor those of a node that would forward their writes to it."""
+    world = world_of(nodes, QUICK)
+    SimLua(world)
+    ask(world, "n3", "MSET old 1 big 1234567890")
+    fill(world, fullness, "n3")
+
+    for via in world.names:
+        keys = [f"{via}:{number}" for number in range(6)]
+        for key in keys:
+            assert ask(world, via, f"SET {key} 1") + ask(world, via, f"APPEND {key} 0") == [
+                b"OK",
+                2,
+            ]
+            for mode in ("eventual", "quorum"):
+                assert ask(world, via, f"KV.MODE {mode}", f"SET {mode}:{key} 1") == [b"OK"] * 2
+        assert ask(world, via, *(f"INCRBY {key} 90" for key in keys)) == [100] * 6
+        assert (
+            ask(world, via, f"RENAME {keys[0]} {via}", f"MSET {via}:a 1 {via}:b 2") == [b"OK"] * 2
+        )
+        replies = run_script(world, via, COUNT, b"n")
+        world.run_until(lambda replies=replies: bool(replies))
+        assert replies == [int(via[1:])]
+    assert ask(world, "n3", "DEL old big", "MGET n1 n3:b old") == [2, [b"100", b"2", None]]
+
+    fill(world, ROOMY, "n3")
+    world.converge()
 
 
 def test_a_node_with_room_begins_no_write_that_too_few_others_could_take() -> None:

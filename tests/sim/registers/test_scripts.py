@@ -162,3 +162,43 @@ def test_scripts_are_linearizable_whatever_breaks(seed) -> None:
     for command, sent, _, reply in seen:
         before = max((told for *_, ended, told in seen if ended < sent), default=0)
         assert reply >= before + (command != PEEKS)
+
+
+STAMP = b"local t = redis.call('time') redis.call('rpush', KEYS[1], t[1] * 1e6 + t[2]) return 1"
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("keys", [[b"log"], [b"log", b"a"]], ids=["one key", "two keys"])
+@pytest.mark.parametrize("clients", [1, 20])
+def test_the_time_of_scripts_on_a_key_strictly_grows_whatever_node_runs_them(
+    nodes, keys, clients
+) -> None:
+    """The clocks differ by less than the members correct, and by more than a write takes."""
+    world = world_of(nodes)
+    SimLua(world, takes=(1, 2))
+    for number, name in enumerate(world.names):
+        world.wall_skew(name, 80 - 40 * number)
+    world.run(1_000)
+    if clients == 1:
+        for via in [name for name in world.names for _ in range(2)] * 4:
+            assert reply_to(world, via, STAMP, *keys) == 1
+    else:
+        command = (b"EVAL", STAMP, b"%d" % len(keys), *keys)
+        running = ScriptClients(world, Random(1), [command], clients=clients, calls=200)
+        world.run_until(lambda: not running.open)
+
+    times = list(map(int, ask(world, "n1", "LRANGE log 0 -1")[0]))
+
+    assert len(times) == (8 * nodes if clients == 1 else 200) and times == sorted(set(times))
+
+
+def test_one_clock_that_is_far_ahead_does_not_become_the_time_of_scripts() -> None:
+    world = world_of(3)
+    SimLua(world)
+    world.wall_skew("n1", 30_000)
+    world.run(2_000)
+    for via in ("n1", "n2"):
+        assert reply_to(world, via, STAMP, b"log") == 1
+    assert all(
+        abs(int(t) // 1000 - world.wall_ms) < 1_000 for t in ask(world, "n2", "LRANGE log 0 -1")[0]
+    )
