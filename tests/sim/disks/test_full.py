@@ -43,6 +43,19 @@ def test_what_adds_data_is_refused_without_a_trace_and_all_else_goes_on(fullness
     assert ask(world, "n2", "SET new 1") == [b"OK"]
 
 
+def test_a_script_that_has_read_the_time_adds_no_data_to_full_disks_either() -> None:
+    world = world_of(3)
+    SimLua(world, takes=(0, 0))
+    fill(world, FULL, *world.names)
+
+    replies = run_script(
+        world, "n2", b"return redis.call('rpush', KEYS[1], redis.call('time')[2])", b"log"
+    )
+    world.run_until(lambda: bool(replies))
+
+    assert "is full: keys can be read and deleted" in replies[0].text
+
+
 def test_without_any_room_deletes_are_refused_too_and_reads_go_on() -> None:
     world = world_of(3)
     ask(world, "n1", "SET a 1")
