@@ -36,8 +36,6 @@ class Site(NamedTuple):
     key: str
     """A name that no other run uses."""
     middle: Callable[[], None]
-    whole: bool
-    """Whether all nodes stay up. Then the long steps are taken, too."""
 
     @property
     def address(self) -> str:
@@ -195,21 +193,12 @@ def django_cache(site: Site) -> None:
 
 
 def django_redis(site: Site) -> None:
-    location = f"{site.url}/1?socket_timeout=60"
-    (cache,) = django_caches(site, {"django_redis.cache.RedisCache": location})
+    (cache,) = django_caches(site, {"django_redis.cache.RedisCache": f"{site.url}/1"})
     cache.set_many({"foo_1": 1, "foo_2": 2, "bar": 3}, 600)
     assert 0 < cache.ttl("bar") <= 600 and cache.persist("bar") and cache.ttl("bar") is None
     assert (cache.delete_pattern("foo_*"), cache.keys("*")) == (2, ["bar"])
     with cache.lock("somekey"):
         assert cache.sadd("tags", "a", "b") == 2
-    many = {f"many_{number}": number for number in range(10_000)}
-    if site.whole:
-        cache.set_many(many, 600)
-        assert cache.get("many_9999") == 9999
-        assert (cache.delete_pattern("many_*", itersize=1_000), cache.keys("many_*")) == (
-            10_000,
-            [],
-        )
     assert cache.smembers("tags") == {"a", "b"} and cache.keys("somekey") == []
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from tests.apps import python_apps
 from tests.apps.programs import HEAD, HERE, PROGRAMS, Program, table
-from tests.suites.servers import HOST
+from tests.suites.servers import HOST, three_nodes
 
 RUNNERS = {"js": "node", "php": "php", "rb": "ruby"}
 PAGE = Path(__file__).parents[2] / "docs/applications.md"
@@ -61,7 +61,7 @@ def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
         reached.append(True)
 
     site = python_apps.Site(
-        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle, not kills
+        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle
     )
     try:
         run(program, site)
@@ -69,6 +69,21 @@ def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
         if kills and reached:
             nodes.do("fault restart n2")
     assert reached == [True]
+
+
+def test_django_redis_sets_and_deletes_ten_thousand_keys_at_once() -> None:
+    """On a cluster of its own: the tombstones would slow the scans of the other programs."""
+    from django.conf import settings
+    from django_redis.cache import RedisCache
+
+    if not settings.configured:
+        settings.configure()
+    with three_nodes() as nodes:
+        cache = RedisCache(f"redis://{HOST}:{nodes.ports('redis')[0]}/1?socket_timeout=60", {})
+        cache.set_many({f"page_{number}": number for number in range(10_000)}, 600)
+        assert cache.get("page_9999") == 9999
+        assert cache.delete_pattern("page_*", itersize=1_000) == 10_000
+        assert cache.get_many(["page_0", "page_9999"]) == {}
 
 
 def test_the_docs_have_the_table_of_these_programs(request) -> None:
