@@ -273,7 +273,7 @@ class Desk:
             steps=tuple(
                 [KeyStep(run.key, run.function, run.args, run.more) for run in together.runs]
             ),
-            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs),
+            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) * 2,
             watched=together.watched,
             pipelined=together.pipelined,
             db=STORED,

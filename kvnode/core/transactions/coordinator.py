@@ -67,7 +67,8 @@ class Transactions:
         elif len(self.tasks) + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
         elif SCRIPT not in (functions := {step.function for step in ask.steps}):
-            timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
+            longest = config.BALLOT_LIFE_MS + len(ask.steps)  # many keys take many ballots
+            timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
             go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
             reads = keys and READS.issuperset(functions) and timeout > config.HURRIED_MS
             return None if reads and self._read_list(keys, go_on) else go_on(None)
