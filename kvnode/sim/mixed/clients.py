@@ -33,6 +33,8 @@ from kvnode.sim.world.world import World
 TIMEOUT_MS = 2_000
 FULL_MS = 400
 """How long a disk stays full."""
+RIVAL_WITH = (2, 3, 3, 4)
+"""The places of a conversion's requests, from 0, beside which a write of its key may be sent."""
 SCRIPT = "script"
 """How the names of the clients begin that send scripts."""
 
@@ -237,6 +239,8 @@ class MixedClients:
                 return end()
             if 0 < op.count == len(run.calls):
                 return end()
+            if op.commands[1:] and len(run.calls) == RIVAL_WITH[op.via // 8 % len(RIVAL_WITH)]:
+                self._native(replace(op, commands=op.commands[1:]), node)
             run.calls.append(self.call(node, request))
             run.calls[-1].on_done = go_on
             return None

@@ -43,7 +43,8 @@ class Act(StrEnum):
     NATIVE = "native"
     """A GET, SET or DEL without a mode, in the node's own protocol. It begins in `mode`."""
     CONVERT = "convert"
-    """The key and the side to keep. It is interrupted after `count` requests, unless that is 0."""
+    """The key and the side to keep. It is interrupted after `count` requests, unless that is 0. A
+    native write may follow, which is sent beside one of its requests."""
     FLUSH = "flush"
     BACKUP = "backup"
     RESTORE = "restore"
@@ -246,8 +247,9 @@ class GroupPlan:
         """A key is deleted or written while it is converted."""
         rng, key = self._rng, self._keys[0]
         self._native(begins, b"SET", key, mode="eventual")
-        self.add(begins + 40, Act.CONVERT, (key, b""))
-        self._native(begins + 40 + rng.randrange(35), rng.choice((b"DEL", b"DEL", b"SET")), key)
+        rival = (b"DEL", key) if rng.randrange(4) else (b"SET", key, next(self._items))
+        mode = rng.choice(("eventual", "strong"))
+        self.add(begins + 40, Act.CONVERT, (key, b""), rival, mode=mode)
 
     def _rerun(self, begins: int) -> None:
         """A conversion is interrupted, the key is written, and the conversion runs again."""
