@@ -107,10 +107,12 @@ def awaited(what: str, true: Callable[[], bool]) -> None:
 # ---- ours --------------------------------------------------------------------------------------
 
 
-def kvnode(home: Path, stack: ExitStack, *flags: str) -> Running:
-    """Three nodes as `kvctl up` starts them, with three copies of each key."""
+def kvnode(home: Path, stack: ExitStack, *flags: str, source: Path | None = None) -> Running:
+    """Three nodes as `kvctl up` starts them, with three copies of each key. source: another checkout."""
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
+    if source is not None:
+        env |= {"PYTHONSAFEPATH": "1", "PYTHONPATH": str(source)}
     port = free_ports(3, in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS))[0]
 
     def run(*words: str) -> dict[str, object]:

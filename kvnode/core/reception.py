@@ -51,8 +51,10 @@ class Reception:
             read_list=self.glances.takes_list,
         )
         ledgers = self._writer.ledger, self._reader.ledger
-        self._batches = self.glances, self._writer.batches, registering.proposer
-        self._filling = [each.filling for each in (*self._batches, registering.proposer.batches)]
+        proposer = registering.proposer
+        batching = self.glances, self._writer.batches, proposer, proposer.batches
+        self._sealing = [(each.filling, each) for each in batching]
+        self._filling = [each.filling for each in batching]
         awaited = (
             *ledgers,
             self._writer.batches,
@@ -121,10 +123,12 @@ class Reception:
         """Do for a client's requests what is done for all at once. Returns those that are left: digest
         reads take most gets, and the records that puts will write over are read by one statement.
         """
+        if len(requests) == 1:
+            return requests
         kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
-        if Put in kinds and requests[1:] and self._outbox.any_records:
+        if Put in kinds and self._outbox.any_records:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)
         return requests
@@ -132,8 +136,9 @@ class Reception:
     def seal(self) -> None:
         """The turn ends, and what its requests ask together leaves."""
         while any(self._filling):
-            for batches in self._batches:
-                batches.seal()
+            for filling, batches in self._sealing:
+                if filling:
+                    batches.seal()
 
     def on_own(self, ask: Get | Put) -> None:
         """A get or put that this node needs for a transaction."""

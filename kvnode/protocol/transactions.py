@@ -6,6 +6,9 @@ Never: says how one is carried out (`core/transactions`).
 
 from __future__ import annotations
 
+from functools import cached_property
+from itertools import chain
+from operator import attrgetter
 from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct, field
@@ -40,7 +43,10 @@ class KeyStep(Struct, frozen=True, array_like=True, gc=False):
     """The further keys of RENAME, COPY and the like."""
 
 
-class Transact(Wire, frozen=True, tag=35):
+_key_of, _more_of = attrgetter("key"), attrgetter("more")
+
+
+class Transact(Wire, frozen=True, tag=35, dict=True, gc=True):
     """Asks to carry out steps at one moment. Answered with `Failed`, or with `Written`, whose reply has
     one reply for each step, or is null if a watched key has changed.
     """
@@ -62,17 +68,17 @@ class Transact(Wire, frozen=True, tag=35):
         """The key of its commit record, whose owner is the best node to ask."""
         return min(self.keys, default=b"")
 
-    @property
+    @cached_property
     def keys(self) -> list[bytes]:
         """Every key that it uses, once."""
         if len(self.steps) == 1 and not (self.watched or self.steps[0].more) and self.steps[0].key:
             return [self.steps[0].key]
-        named = [step.key for step in self.steps if step.key or step.function != SCRIPT]
-        keys = dict.fromkeys(named) | dict.fromkeys(self.watched)
-        for step in self.steps:
-            if step.more:
-                keys |= dict.fromkeys(step.more)
-        return list(keys)
+        keys = dict.fromkeys(map(_key_of, self.steps))
+        if b"" in keys:
+            keys = dict.fromkeys(s.key for s in self.steps if s.key or s.function != SCRIPT)
+        return [
+            *keys | dict.fromkeys(chain(self.watched, *filter(None, map(_more_of, self.steps))))
+        ]
 
 
 def transaction_problem(keys: list[bytes], steps: int) -> str:

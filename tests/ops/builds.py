@@ -1,4 +1,4 @@
-"""Later releases, made from a copy of today's source.
+"""The last release, and later ones that are made from a copy of today's source.
 
 From the next protocol on, their members compress each data message into an `Envelope`, which today's
 code cannot read. They do so only while the negotiation allows it, as a real release must.
@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import re
 import shutil
+import subprocess
+import tarfile
+from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
 
@@ -72,6 +75,19 @@ class Build(NamedTuple):
 
 
 TODAY = Build(__version__, ROOT)
+
+
+def last_release(directory: Path) -> Build | None:
+    """Release 0.2.0, from the history of this checkout; None if that lacks it."""
+    command = ["git", "-C", ROOT, "archive", "76a8dfe2", "kvnode"]
+    packed = (
+        subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
+    )
+    if packed is None or packed.returncode:
+        return None
+    with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
+        archive.extractall(directory, filter="data")
+    return Build("0.2.0", directory)
 
 
 def later(directory: Path, releases: int, *, new_format: bool = False) -> Build:

@@ -17,7 +17,7 @@ from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.reports import NodeReport
 from kvnode.shell.disk.format import FORMAT
 from tests.conftest import Kvctl, Ran, eventually
-from tests.ops.builds import TODAY, Build, later
+from tests.ops.builds import TODAY, Build, last_release, later
 from tools.live.procs import START_S, Cluster
 
 MODES = ("eventual", "quorum", "strong")
@@ -35,9 +35,9 @@ class Fleet(Cluster):
     def kvctl(self, line: str) -> Ran:
         return self._kvctl(*line.split(), "--connect", self.endpoints, "-o", "json")
 
-    def found(self) -> None:
+    def found(self, build: Build = TODAY) -> None:
         for name in self.names:
-            self.start(name, wrap=TODAY.wrap)
+            self.start(name, wrap=build.wrap)
         self.wait_up(sure=True)
 
     def install(self, name: str, build: Build) -> None:
@@ -130,6 +130,26 @@ def values(item: Item) -> set[bytes]:
 
 def total(reports: list[NodeReport], counter: str) -> int:
     return sum(report.counters.get(counter, 0) for report in reports)
+
+
+def test_the_last_release_is_upgraded_node_by_node_under_load(tmp_path: Path, kvctl: Kvctl) -> None:
+    """No request fails. Afterwards that release refuses the directories."""
+    old = last_release(tmp_path / "old")
+    if old is None:
+        pytest.skip("needs the history of the repository")
+    with closing(Fleet(tmp_path, kvctl)) as fleet:
+        fleet.found(old)
+        with load(fleet) as more:
+            for count, name in enumerate(fleet.names, 1):
+                fleet.install(name, TODAY)
+                builds = [TODAY] * count + [old] * (3 - count)
+                reports = fleet.wait_for(2 if old in builds else MEMBER_PROTOCOL, *builds)
+                more()
+                assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
+        assert fleet.stop("n1") == 0
+        fleet.start("n1", wrap=old.wrap)
+        assert fleet.processes["n1"].wait(START_S) == 1
+        assert f"has format {FORMAT}, this kvnode reads format 3" in fleet.log("n1")
 
 
 def test_two_releases_are_rolled_out_under_load_and_no_request_fails(

@@ -29,6 +29,7 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, as_read
 
 accepted_in = itemgetter(ACCEPTED)
+_kind_in = itemgetter(slice(1))
 _record_in = itemgetter(slice(HEAD_BYTES, None))
 
 
@@ -65,12 +66,14 @@ def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
 def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
     """The registers of these keys. The digest of one is the ballot under which it has accepted."""
     found = local.outbox.registers_of(keys)
-    busy = local.outbox.changes_registers(keys) | (local.promises.ballots.keys() & keys)
-    kept = [register or b"" for register in found]
+    damaged, busy = not all(found) and None in found, local.outbox.changes_registers(keys)
+    kept: list[bytes] = [register or b"" for register in found] if damaged else found  # type: ignore[assignment]
     copies = OwnCopies(list(map(accepted_in, kept)), list(map(_record_in, kept)) if asking else [])
-    if busy or None in found:
+    if local.promises.ballots:
+        busy |= local.promises.ballots.keys() & keys
+    if busy or damaged:
         copies.unfit = {p for p, key in enumerate(keys) if key in busy or found[p] is None}
-    if min(kept) < VALUED or max(kept)[0] != PLAIN:
+    if b"".join(map(_kind_in, kept)) != VALUED * len(kept):
         wall = local.cluster_wall if asking else 0
         for place, register in enumerate(kept):
             kind = register[0] if register else PLAIN | DELETED

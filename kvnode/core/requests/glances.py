@@ -27,7 +27,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from functools import cache
-from operator import attrgetter
 
 from msgspec import Struct
 
@@ -46,13 +45,12 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import poll_of, reads_in_one_trip
 from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
-from kvnode.protocol.ring import majority
+from kvnode.protocol.ring import hash_slot, majority
 from kvnode.protocol.types import DEFAULT, MAJORITY, QUORUM, STRONG, Address, Millis, NodeId
 
 ReadInFull = Callable[[Address, Get], None]
 Group = tuple[tuple[NodeId, ...], int, int]
 """The other owners, the mode, and R."""
-_key_of = attrgetter("key")
 
 
 class ListRead(Struct, gc=False):
@@ -117,7 +115,8 @@ class Glances:
     def takes(self, client: Address, gets: list[Get]) -> list[Get]:
         """Begin these gets. Returns those that must be read in full, or that others own."""
         routes, others = self._local.routes, []
-        for ask, partition in zip(gets, routes.partitions(list(map(_key_of, gets))), strict=True):
+        for ask in gets:
+            partition = hash_slot(ask.key) >> routes.shift
             peers = routes.peers[partition]
             read = self._open.get((peers, ask.mode, ask.r))  # type: ignore[arg-type]
             # A full read tells a forced get whether other owners have a register.
@@ -162,7 +161,7 @@ class Glances:
 
     def seal(self) -> None:
         """The turn ends: look at this node's own copies, and ask the other owners."""
-        local, reads = self._local, self.filling.copy()
+        local, reads = self._local, self.filling[:]
         self.filling.clear()
         self._open.clear()
         for read in reads:
@@ -170,7 +169,9 @@ class Glances:
             everyone = mode == STRONG and local.now < self._everyone_until
             everyone = everyone and self._choose(read, everyone=True)
             if everyone or self._choose(read, everyone=False):
-                keys = [ask.key for _, ask in read.gets] + [k for r in read.lists for k in r.keys]
+                keys = [ask.key for _, ask in read.gets]
+                for each in read.lists:
+                    keys += each.keys
                 own = (own_registers if mode == STRONG else own_records)(local, keys, asking=True)
                 if own.ahead and not everyone:
                     everyone = self._choose(read, everyone=True)
@@ -186,7 +187,8 @@ class Glances:
         need = (
             _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
         ) - 1
-        there = [peer for peer in peers if not self._out(peer)]
+        anyone_out = local.peers.avoided or local.peers.silent
+        there = [peer for peer in peers if not self._out(peer)] if anyone_out else list(peers)
         hurried = local.settings.deadline_ms <= HURRIED_MS
         if not 0 < need <= len(there) or hurried or not self._holds(read):
             return False
@@ -195,17 +197,10 @@ class Glances:
 
     def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies, *, everyone: bool) -> None:
         local, gets = self._local, read.gets
-        vacant = [place for place in own.vacant if place >= len(gets) or gets[place][1].follow]
+        vacant = own.vacant and [p for p in own.vacant if p >= len(gets) or gets[p][1].follow]
         rid, read.records = self._rids.next(), own.records
-        read.question = Glance(
-            rid=rid,
-            epoch=local.routes.epoch,
-            mode=read.group[1],
-            keys=keys,
-            digests=own.digests,
-            vacant=vacant,
-            everyone=everyone,
-        )
+        epoch, mode = local.routes.epoch, read.group[1]
+        read.question = Glance(rid, epoch, mode, keys, own.digests, vacant, everyone)
         if own.unfit or vacant:
             self._hand_on(read, own.unfit.union(with_versions(local, keys, vacant)), asked=False)
         if len(read.over) < len(keys):
@@ -234,11 +229,14 @@ class Glances:
         if ask.epoch != local.routes.epoch or not keys or not self._counts(ask.mode):
             return self._outbox.send(sender, Glanced(ask.rid, list(range(len(keys)))))
         own = (own_registers if ask.mode == STRONG else own_records)(local, keys, asking=False)
-        differing = own.unfit.union(with_versions(local, keys, ask.vacant))
+        differing = own.unfit
+        if ask.vacant:
+            differing.update(with_versions(local, keys, ask.vacant))
         if own.digests != ask.digests:
             differing.update(p for p, digest in enumerate(own.digests) if digest != ask.digests[p])
-        ahead = set() if ask.everyone else own.ahead - differing
-        return self._outbox.send(sender, Glanced(ask.rid, sorted(differing | ahead), bool(ahead)))
+        ahead = not ask.everyone and not own.ahead <= differing
+        places = sorted(differing | own.ahead if ahead else differing)
+        return self._outbox.send(sender, Glanced(ask.rid, places, ahead))
 
     # ---- answers ---------------------------------------------------------------------------
 
@@ -268,8 +266,9 @@ class Glances:
         if read.over:
             places = [place for place in range(len(gets)) if place not in read.over]
             gets, records = [gets[place] for place in places], [records[place] for place in places]
-        for (client, ask), record in zip(gets, records, strict=False):
-            send(client, Got(ask.rid, epoch, record, None, mode == STRONG and record != b""))
+        strong, record = mode == STRONG, iter(records).__next__
+        for client, ask in gets:
+            send(client, Got(ask.rid, epoch, blob := record(), None, strong and blob != b""))
         self.load -= len(gets)
         assert self.load >= 0, "a get has ended twice"
         count = len(read.records) - len(read.over)

@@ -216,7 +216,7 @@ class Outbox:
         if self._aside is not None:
             found = list(map(self._aside.registers.get, keys, found))
         # No other register begins with as high a byte as a hole.
-        if None in found or max(found, default=b"") >= HOLE:  # type: ignore[operator, type-var]
+        if (not all(found) and None in found) or (found and max(found) >= HOLE):  # type: ignore[operator, type-var]
             for place in [place for place, kept in enumerate(found) if is_hole(kept)]:
                 self.on_hole(keys[place])
                 found[place] = None
@@ -375,14 +375,7 @@ class Outbox:
             else:
                 self._later.append((self._submitted, self._dues))
             self._dues = []
-        turn = Turn(
-            number=self._number,
-            sends=self._sends,
-            writes=self._writes,
-            acks=self._acks,
-            aside=self._aside,
-            control=self._control,
-        )
+        turn = Turn(self._number, self._sends, self._writes, self._acks, self._aside, self._control)
         registers = self._aside.registers if self._aside is not None else {}
         if self._writes or registers:
             self._committing.append((self._number, self._writes, registers))

@@ -86,6 +86,9 @@ class HotCache:
         for generation in self._generations:
             if generation.registers:
                 found = list(map(generation.registers.get, keys, found))
+                if all(found):  # a search for None costs several times as much
+                    self.hits += len(found)
+                    return found
         self.hits += len(found) - found.count(None)
         return found
 

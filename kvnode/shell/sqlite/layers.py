@@ -293,7 +293,7 @@ class Layers:
         for layer in (self.frozen.registers, self.memtable.registers):
             if layer:
                 found = list(map(layer.get, keys, found))
-        if None in found:
+        if not all(found):
             for place in [place for place, kept in enumerate(found) if kept is None]:
                 try:
                     found[place] = self.register(keys[place])
@@ -415,7 +415,7 @@ class Layers:
         """The registers that these replace. Keys that are new to the memtable get their place in it."""
         memtable, frozen, take = self.memtable, self.frozen, self.cache.take_register
         olds: list[Any] = list(map(memtable.registers.get, keys))
-        if None not in olds:
+        if all(olds):
             return olds
         replaced, fresh = memtable.replaced_registers, memtable.register_order.fresh
         for place in [place for place, old in enumerate(olds) if old is None]:

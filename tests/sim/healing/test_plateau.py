@@ -84,6 +84,7 @@ def test_a_tombstone_under_the_promise_of_a_refused_write_goes_and_the_promise_h
     world.run(100)
     world.partition({"n1"}, {"n2", "n3"})
     assert ask(world, "n1", "SET k again") != [b"OK"]
+    world.run(config.PROMISE_MS + 100)
     world.heal()
     tombstone = decode_register(world.disk("n1").accepted(b"k"))
     assert tombstone.promised > tombstone.accepted
