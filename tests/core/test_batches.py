@@ -13,7 +13,14 @@ from kvnode.core.state.floors import FLOOR
 from kvnode.core.state.modes import has_stray, strong_here
 from kvnode.core.state.room import DISK_FULL
 from kvnode.core.state.routes import Routes
-from kvnode.core.values.consensus import Register, decode_register, encode_register
+from kvnode.core.values.consensus import (
+    Register,
+    decode_register,
+    encode_register,
+    pack_ballot,
+    poll_of,
+    reads_in_one_trip,
+)
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import KeyVote, Verdict
 from kvnode.protocol.replication import STALE_EPOCH
@@ -226,6 +233,50 @@ def test_an_accept_carries_the_promise_of_the_prepared_ballot():
     second = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.AcceptRegisters)
     promised = decode_register(order.registers[0]).promised
     assert asked.ballot < promised == decode_register(second.registers[0]).accepted
+
+
+def test_an_owner_tells_its_value_unless_the_prepare_has_named_it():
+    hand = newest()
+    hand.say(N2, accept())
+    held = decode_register(hand.store.register(b"a"))
+    later = Ballot(held.promised.time + 1, 9)
+    named = replace(prepare(), ballot=later, accepted=[pack_ballot(held.accepted)])
+    assert one(N2, hand.say(N2, named), m.Votes).votes == []
+    older = replace(named, accepted=[pack_ballot(Ballot(1, 1))])
+    assert [vote.record for vote in one(N2, hand.say(N2, older), m.Votes).votes] == [held.value]
+
+
+def test_a_vote_for_one_key_of_a_batch_counts_for_no_other():
+    hand = newest()
+    writes = put(b"a", mode=STRONG), replace(put(b"b", mode=STRONG), rid=2)
+    asked = one(N2, hand.say(CLIENT, *writes), m.PrepareRegisters)
+    outbid = KeyVote(0, Verdict.OUTBID, Ballot(asked.ballot.time + 1, 9))
+    assert one(N2, hand.say(N2, m.Votes(asked.rid, [outbid])), m.AcceptRegisters).keys == [b"b"]
+
+
+def test_a_repair_that_was_outbid_comes_back_above_that_ballot():
+    """No read shows a floor."""
+    hand, floor = newest(), Ballot(NOW.time + (60_000 << 16), 9)
+    keep_register(hand, b"a")
+    hand.node._registering.repair.want(b"a")
+
+    def prepared():
+        while not (read := [r for r in to(N2, hand.wait(100)) if type(r) is m.ReadRegister]):
+            hand.trust()
+        absent = m.RegisterRead(read[0].rid, NO_BALLOT, NO_BALLOT, b"")
+        return one(
+            N2, hand.commit() + hand.say(N2, absent) + hand.say(N3, absent), m.PrepareRegisters
+        )
+
+    hand.say(N2, m.Votes(prepared().rid, [KeyVote(0, Verdict.OUTBID, floor)]))
+    assert prepared().ballot > floor
+
+
+def test_while_owners_copy_from_one_that_leaves_not_even_all_of_them_end_a_read():
+    members = N1, N2, N3, "n4"
+    sides = (frozenset(members), 3), (frozenset(members[:3]), 2)
+    assert reads_in_one_trip(poll_of(members, 3), members, ())
+    assert not reads_in_one_trip(poll_of(members, 3, sides), members, ())
 
 
 def test_a_get_sees_a_register_that_is_not_durable_yet():

@@ -59,6 +59,7 @@ def test_a_transaction_that_fails_costs_those_that_ran_with_it_nothing():
     world.run_until(lambda: too_large and all(len(replies) == 4 for replies in told))
 
     assert isinstance(too_large[0], ErrorReply)
+    assert {type(replies[-1]) for replies in told} == {list}
     assert sorted(replies[-1][0] for replies in told) == [1, 2, 3, 4]
     assert ask(world, "n2", "MGET hot big") == [[b"4", None]]
 
