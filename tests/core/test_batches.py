@@ -279,6 +279,12 @@ def test_while_owners_copy_from_one_that_leaves_not_even_all_of_them_end_a_read(
     assert not reads_in_one_trip(poll_of(members, 3, sides), members, ())
 
 
+def test_an_acceptance_leaves_after_its_commit():
+    hand = newest()
+    assert hand.hear(N2, accept()) == []
+    assert one(N2, hand.commit(), m.Votes).votes == []
+
+
 def test_a_get_sees_a_register_that_is_not_durable_yet():
     hand = newest()
     hand.hear(N2, accept())

@@ -342,7 +342,7 @@ def value_of(local: Local, accepted: Ballot, blob: bytes) -> Record | None:
 
 def no_majority(need: int, owners: tuple[NodeId, ...], out: list[NodeId]) -> str:
     """Why no majority can be reached, as a sentence."""
-    who = ", ".join(out) or "too many"
+    who = ", ".join(sorted(out)) or "too many"
     return (
         f"mode strong needs {need} of the {len(owners)} owners: {who} cannot be reached or may not "
         f"vote"

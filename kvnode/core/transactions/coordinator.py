@@ -18,7 +18,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import READS, Reply, pack_step, several
+from kvnode.core.functions import READS, STEPS, Reply, pack_step, several
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
 from kvnode.core.transactions.locking import IntentWrites, reply_of
@@ -105,7 +105,8 @@ class Transactions:
         answer = partial(self._answer, client, ask.rid)
         if READS.issuperset(functions):
             few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
-            if few and self._queue.busy(keys):  # no two readings would be equal
+            # Where transactions queue, no two readings would be equal.
+            if few and functions <= STEPS and self._queue.busy(keys):
                 locked = partial(self._after_locking, ask, deadline, answer)
                 return self._queue.add(ask, deadline, locked)
             return (yield from self._read(ask, deadline, answer))
@@ -124,11 +125,15 @@ class Transactions:
         snapshots = Snapshots(self._local, self._rids, deadline)
         if ask.pipelined and not ask.watched:
             return answer((yield from snapshots.in_order(ask.steps)))
-        if (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is not CHANGING:
-            return answer(result)
-        if snapshots.unlockable is not None:
-            return answer(snapshots.unlockable)
-        return self._queue.add(ask, deadline, partial(self._after_locking, ask, deadline, answer))
+        while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
+            if snapshots.unlockable is not None:
+                return answer(snapshots.unlockable)
+            if STEPS.issuperset(step.function for step in ask.steps):  # a hold tells no version
+                locked = partial(self._after_locking, ask, deadline, answer)
+                return self._queue.add(ask, deadline, locked)
+            if self._local.now >= deadline:
+                break
+        return answer(result)
 
     def _after_locking(
         self,

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 
 import pytest
 
+from kvnode.protocol.messages import Error
+from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
@@ -46,6 +49,24 @@ def test_fifty_clients_on_a_hot_key_commit_more_than_one_and_no_reader_is_refuse
     assert len(commits) >= len(alone) and len(reads) >= 2 * nodes
     assert all(hot == warm for hot, _, warm in commits) and all(a == b for a, b in reads)
     assert max(Counter(hot for hot, *_ in commits).values()) == 1
+
+
+def test_a_read_of_versions_takes_no_lock_however_often_its_keys_change():
+    """A hold could not tell them."""
+    world, replies = World(1), []
+    world.run(1_000)
+    for n in range(6):
+        repeat(world, world.names[n % 2], ["MULTI", "INCR hot", "INCR warm", "EXEC"], [])
+    world.run(200)
+    node = world.node("n1").node._reception.transactions
+    node._answer = lambda client, rid, result, real=node._answer: (
+        replies.append(result) if client == b"reader" else real(client, rid, result)
+    )
+    steps = tuple(KeyStep(key, b"kv:version") for key in (b"hot", b"warm"))
+    node._local.outbox.soon(partial(node.on_transact, b"reader"), Transact(1, steps, 2_000))
+    world.run_until(lambda: bool(replies))
+
+    assert isinstance(replies[0], tuple) or replies[0].error == Error.OVERLOADED
 
 
 def test_a_transaction_that_fails_costs_those_that_ran_with_it_nothing():
