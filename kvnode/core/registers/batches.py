@@ -346,10 +346,10 @@ class RoundBatches:
             if now >= batch.deadline:
                 del self._sent[rid]
                 for one in batch.waiting():
-                    late = now >= one.deadline
-                    self._proposer.fail(one, *one.overdue(local)) if late else self._proposer.retry(
-                        one
-                    )
+                    if now >= one.deadline:
+                        self._proposer.fail(one, *one.overdue(local))
+                    else:
+                        self._proposer.retry(one)
                 continue
             for place, tally in batch.tallies():
                 if 0 < tally.one.again_at <= now:

@@ -184,10 +184,8 @@ class Proposer:
             if prepared is not None and prepared.ballot.time <= one.after:
                 prepared = None
             # If this node has promised a higher ballot itself, the others will have, too.
-            usable = (
-                prepared is not None and not yields and promised <= pack_ballot(prepared.ballot)
-            )
-            if prepared is not None and usable and self._can_skip_prepare(one):
+            usable = prepared and not yields and promised <= pack_ballot(prepared.ballot)
+            if prepared and usable and self._can_skip_prepare(one):
                 return self._use(one, prepared)
         if yields and one.yields < config.YIELDS_MAX:
             one.yields += 1

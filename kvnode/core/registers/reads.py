@@ -64,9 +64,8 @@ class RegisterReads:
         if not one.thorough and reads_in_one_trip(one.poll, alike, quiet):
             record = value_of(local, told.accepted, told.record)
             if why := local.standing.refusal:  # it could not tell whether a value has expired
-                return self._proposer.fail(
-                    self.rounds.pop(told.rid), Error.REFUSED, why, "kvctl check"
-                )
+                del self.rounds[told.rid]
+                return self._proposer.fail(one, Error.REFUSED, why, "kvctl check")
             if record and expired(record[0], local.expires_by) and not record[0].intent:
                 return self._proposer.prepare(self.rounds.pop(told.rid))
             if record is not None:
@@ -125,9 +124,8 @@ class RegisterReads:
                 self._proposer.fail(self.rounds.pop(rid), *one.overdue(local))
             elif one.again_at and now >= one.again_at:
                 del self.rounds[rid]
-                again = one.reads <= (
-                    config.REREADS_MAX if one.ask.key in writing else config.REREADS
-                )
+                most = config.REREADS_MAX if one.ask.key in writing else config.REREADS
+                again = one.reads <= most
                 if again and one.reads > config.REREADS:
                     self.in_vain.add(one.ask.key)
                 self.read(one) if again else self._proposer.prepare(one)

@@ -87,11 +87,9 @@ class PutBatches:
         self.puts += 1
         if not owned:  # the next put of its key is minted over the hint, which the split keeps
             return self._send(PutBatch(peers, w, started, owned=False, apart=True, puts=[put]))
-        batch = self.filling.get((peers, w, started, apart))
-        if batch is None:
-            batch = self.filling[peers, w, started, apart] = PutBatch(
-                peers, w, started, True, apart
-            )
+        group = peers, w, started, apart
+        if (batch := self.filling.get(group)) is None:
+            batch = self.filling[group] = PutBatch(peers, w, started, True, apart)
         batch.puts.append(put)
         batch.size += len(put[2].held.blob)
         full = len(batch.puts) == config.BATCH_KEYS_MAX or batch.size > config.BATCHED_BYTES_MAX
@@ -185,9 +183,7 @@ class PutBatches:
             self._local.ignore("batch_answer")
         for place, rid in enumerate(self._ledger.rids.taken(answer.rid, answer.count)):
             refusal = refusals.get(place, "") or "refused" * (place in answer.skipped)
-            if (
-                rid in self._ledger.quorums and refusal != STALE_EPOCH
-            ):  # that goes out with the next ring
+            if rid in self._ledger.quorums and refusal != STALE_EPOCH:  # the next ring sends it
                 self._writer.on_vote(owner, rid, refusal)
 
     # ---- trouble ---------------------------------------------------------------------------

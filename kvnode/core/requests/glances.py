@@ -184,9 +184,8 @@ class Glances:
         """Choose the owners to ask. False, with nothing changed, if no digest read can be made."""
         local, (peers, mode, r) = self._local, read.group
         owners = len(peers) + 1
-        need = (
-            _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
-        ) - 1
+        copies = _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
+        need = copies - 1
         anyone_out = local.peers.avoided or local.peers.silent
         there = [peer for peer in peers if not self._out(peer)] if anyone_out else list(peers)
         hurried = local.settings.deadline_ms <= HURRIED_MS
@@ -280,9 +279,8 @@ class Glances:
         """Answer the lists whose registers this node has held all the while."""
         start = len(read.gets)
         now = [kept or b"" for kept in self._outbox.registers_of(question.keys[start:])]
-        stalled = (
-            self._local.now - read.started > config.BALLOT_LIFE_MS
-        )  # one may have come and gone
+        # After so long a register may have come, and been reaped.
+        stalled = self._local.now - read.started > config.BALLOT_LIFE_MS
         if stalled or (digests := list(map(accepted_in, now))) != question.digests[start:]:
             places = range(start, len(read.records))
             self._hand_on(
@@ -298,10 +296,8 @@ class Glances:
     ) -> None:
         """Have the keys at these places, or all, read in full; a list together with any of its keys."""
         start = len(read.gets)
-        wanted = set(
-            range(start + config.GLANCE_KEYS_MAX - read.room) if places is None else places
-        )
-        wanted -= read.over
+        every = range(start + config.GLANCE_KEYS_MAX - read.room)
+        wanted = set(every if places is None else places) - read.over
         for place in sorted(place for place in wanted if place < start):
             read.over.add(place)
             self._local.counters["glanced_in_vain"] += asked

@@ -50,7 +50,9 @@ class TransactionQueue:
         self._locked = Counter[bytes]()
         """Key -> the attempts under way on it."""
         self.waiting: list[Queued] = []
-        """The oldest first. Invariant: the first one shares a key with an attempt under way."""
+        """The oldest first. Invariant: the first one shares a key with an attempt under way, or `_due`."""
+        self._due = False
+        """Whether the next turn looks who can begin."""
 
     def busy(self, keys: list[bytes]) -> bool:
         """Whether transactions wait here for one of these keys."""
@@ -79,7 +81,8 @@ class TransactionQueue:
         keys = Counter(ask.keys)
 
         def answer(result: Reply | Failed) -> None:
-            if not group[1:] or (isinstance(result, Failed) and result.maybe_applied):
+            late = self._local.now >= max(each.deadline for each in group)
+            if not group[1:] or (isinstance(result, Failed) and (result.maybe_applied or late)):
                 for each in group:
                     each.answer(result)
             elif isinstance(result, tuple):
@@ -91,13 +94,18 @@ class TransactionQueue:
 
         self._locked += keys
         deadline, finish = min(each.deadline for each in group), Finish(answer, self._finishing)
-        yield from lock(self._local, self._tasks.rids, ask, deadline, finish)
-        self._locked -= keys
+        try:
+            yield from lock(self._local, self._tasks.rids, ask, deadline, finish)
+        finally:
+            self._locked -= keys
         self.waiting[:0] = again
-        self._go_on()
+        if self.waiting and not self._due:
+            self._due = True  # not at once: a long line that fails would all be on the stack
+            self._local.outbox.soon(self._go_on, None)
 
-    def _go_on(self) -> None:
+    def _go_on(self, _: None = None) -> None:
         """Begin all whose turn has come, or who have waited long enough."""
+        self._due = False
         taken, groups, rest = set(self._locked), list[list[Queued]](), []
         group_of: dict[bytes, list[Queued]] = {}
         for one in self.waiting:
@@ -131,5 +139,5 @@ class TransactionQueue:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        for one in self.waiting[:1]:
+        for one in self.waiting[: not self._due]:
             assert not self._locked.keys().isdisjoint(one.keys), "a transaction waits for nothing"
