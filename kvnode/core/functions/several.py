@@ -167,7 +167,8 @@ def set_lease(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 def writing(content: Content) -> list[bytes]:
     """The packed commands that give a key this content."""
     if content.value is None:
-        return [pack_step(b"DEL", ())]
+        # Also a key that was absent gets a new version: a WATCH must see that it was written.
+        return [pack_step(b"kv:write", (b"", b"0", b"0", b"0")), pack_step(b"DEL", ())]
     numbers = (content.expires_at, content.flags, content.kind)
     commands = [pack_step(b"kv:write", (content.value, *(b"%d" % number for number in numbers)))]
     if content.lease:

@@ -135,7 +135,9 @@ class Restorer:
     def _store(self, entries: tuple[BackupEntry, ...], progress: RestoreProgress) -> None:
         """Write entries. Mostly their keys have no rows yet, and nothing need be read."""
         outbox = self._outbox
-        new = bool(entries) and self._local.store.are_new(sorted([e.key for e in entries]))
+        keys = sorted([entry.key for entry in entries])
+        unpromised = self._local.promises.ballots.keys().isdisjoint(keys)
+        new = bool(keys) and unpromised and self._local.store.are_new(keys)
         for entry in entries:
             if siblings := entry.siblings:
                 held = held_of(tuple([_version(v, progress, n) for n, v in enumerate(siblings)]))
@@ -158,9 +160,8 @@ class Restorer:
         """Accept a value over a tombstone, a lock or a promise. Without a version the key is eventual,
         and nothing in its register may hide or lock it. Raises `WrittenMeanwhile`.
         """
-        partition = self._local.routes.partition(key)
-        register = for_ballots(self._outbox, partition, key)
-        promised = max(register.promised, self._local.promises.in_no_row(key, partition))
+        register = for_ballots(self._outbox, self._local.routes.partition(key), key)
+        promised = max(register.promised, self._local.promises.in_memory(key))
         old = decode_record(register.value)[0] if register.value else None
         own = _version(NO_VALUE, progress, config.SIBLINGS_CAP)
         if old and old.value is not None and old.time > progress.time and old.actor != own.actor:
@@ -169,8 +170,10 @@ class Restorer:
             return
         record = encode_record((version or Version(0, 0, {}, None),))
         if record != register.value:
-            ballot = Ballot(max(own.time, promised.time + 1), own.actor)
-            self._outbox.keep_register(key, encode_register(Register(ballot, ballot, record)))
+            # All owners accept under one ballot: a higher one here would win over the next write.
+            above = Ballot(max(own.time, promised.time + 1), own.actor)
+            restored = Register(above, Ballot(own.time, own.actor), record)
+            self._outbox.keep_register(key, encode_register(restored))
 
     def on_end(self, client: ClientId, ask: EndRestore) -> None:
         """Serve clients again. A restore that has stored nothing anywhere ends in the same way."""

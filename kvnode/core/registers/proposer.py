@@ -245,7 +245,7 @@ class Proposer:
             return self.fail(one, Error.INDETERMINATE, text, "kvctl check")
         if len(proposal) != 1:
             return self.fail(one, *proposal) if proposal else self._written([one])
-        if proposal is one.record and _has_not_swapped(one):
+        if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
             # Nothing was written, and its scripts run again on this value: they need no Accept of it.
             self.prepared.keep(ask.key, prepared or unused_by(one))
             return self._written([one])
@@ -253,6 +253,11 @@ class Proposer:
             one.maybe_applied, one.proposals = False, {}
             return self.prepare(one)
         return self.batches.accept(one, proposal)
+
+    def _holds_the_same(self, one: Round) -> bool:
+        """Whether this node's own register has the value that a round has found."""
+        (own,) = self._outbox.registers_of((one.ask.key,))
+        return own is not None and own[ACCEPTED] == one.accepted
 
     def chosen(self, rounds: list[Round]) -> None:
         """A majority has accepted the proposal of each of these."""

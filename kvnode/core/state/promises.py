@@ -76,13 +76,12 @@ class Promises:
     def register(self, key: bytes, partition: int, kept: bytes) -> Register:
         """A kept register with all that may be promised for it. Raises `Unreadable` for a hole."""
         register = decode_register(kept)
-        promised = max(register.promised, self.in_no_row(key, partition))
+        promised = max(register.promised, self.in_memory(key), self.forgotten(partition))
         return Register(promised, register.accepted, register.value)
 
-    def in_no_row(self, key: bytes, partition: int) -> Ballot:
-        """What a key may have promised beyond its row."""
-        promised = unpack_ballot(self.ballots.get(key, NOT_ACCEPTED))
-        return max(promised, self.forgotten(partition))
+    def in_memory(self, key: bytes) -> Ballot:
+        """What a key has promised beyond its row since the start."""
+        return unpack_ballot(self.ballots.get(key, NOT_ACCEPTED))
 
     def forgotten(self, partition: int) -> Ballot:
         """A ballot above all promises in a partition that a start may have lost."""

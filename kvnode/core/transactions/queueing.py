@@ -1,7 +1,8 @@
 """The queue of transactions that lock: those of one node that share a key wait for each other here.
 
 Promises: first come, first served, and nobody waits for more than half of its time. Each gets the replies
-that it would have had alone, just after those before it. Never: is needed for safety: locks are.
+that it would have had alone, just after those before it; but the limit of a value's size holds for what
+they leave together. Never: is needed for safety: locks are.
 
 Transactions that contend for locks abort each other, and each attempt costs rounds on all its keys. So a
 node runs one at a time on a key, and those that have waited for it run as one: their steps follow each other
@@ -110,13 +111,14 @@ class TransactionQueue:
         group_of: dict[bytes, list[Queued]] = {}
         for one in self.waiting:
             group, *others = [group_of[key] for key in one.keys if key in group_of] or [[]]
-            free = taken.isdisjoint(one.keys) and all(other is group for other in others)
-            if not free or (group and not self._joins(one, group)):
-                if self._local.now < one.waits_until:
-                    rest.append(one)
-                    taken.update(one.keys)
-                    continue
-                group = []
+            fits = all(other is group for other in others) and (
+                not group or self._joins(one, group)
+            )
+            if not (fits and taken.isdisjoint(one.keys)) and self._local.now < one.waits_until:
+                rest.append(one)
+                taken.update(one.keys)
+                continue
+            group = group if fits else []
             if not group:
                 groups.append(group)
             group.append(one)

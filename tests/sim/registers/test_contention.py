@@ -69,6 +69,32 @@ def test_a_read_of_versions_takes_no_lock_however_often_its_keys_change():
     assert isinstance(replies[0], tuple) or replies[0].error == Error.OVERLOADED
 
 
+def test_a_watch_sees_a_key_that_a_transaction_has_written_and_deleted():
+    world = World(1)
+    world.run(1_000)
+    watcher = world.node("n1").door.connect()
+    watched = send(watcher, "WATCH k")
+    world.run_until(lambda: bool(watched))
+    ask(world, "n2", "MULTI", "RPUSH k 1", "INCR hot", "LPOP k", "EXEC")
+    told = send(watcher, "MULTI", "SET a 1", "EXEC")
+    world.run_until(lambda: len(told) == 3)
+
+    assert told[-1] is None
+
+
+def test_those_that_have_waited_too_long_contend_as_one():
+    world = World(1)
+    world.run(1_000)
+    queue = world.node("n1").node._reception.transactions._queue
+    queue._locked[b"hot"] += 1
+    lines = [("MULTI", "INCR hot", f"INCR k{n}", "EXEC") for n in range(30)]
+    told = [send(world.node("n1").door.connect(), *each) for each in lines]
+    world.run_until(lambda: all(len(replies) == 4 for replies in told))
+
+    assert sorted(replies[-1][0] for replies in told) == list(range(1, 31))
+    assert world.node("n1").local.counters["transactions_committed"] <= 3
+
+
 def test_a_transaction_that_fails_costs_those_that_ran_with_it_nothing():
     world = World(1)
     world.run(1_000)
