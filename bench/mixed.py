@@ -39,7 +39,7 @@ def main() -> int:
                 print(verdict.explain(), flush=True)
             pairs.update(verdict.report.pairs.keys())
             totals.update(
-                passed=verdict.passed,
+                passed=int(verdict.passed),
                 operations=verdict.judgement.operations,
                 faults=sum(verdict.report.faults.values()),
                 changes=sum(verdict.report.changes.values()),

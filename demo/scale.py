@@ -17,6 +17,7 @@ AUTOSCALE = (
     "--every 2s --cooldown 3s"
 )
 WITHIN_S, LOOK_S = 120.0, 0.5
+"""How long a change may take, and the pause between two looks: each asks all nodes for a report."""
 
 
 def tell(stage: Stage) -> None:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Explain, Failed, Get, Put, Scan, Transact
-from kvnode.protocol.redis.databases import MARK, STORED, key_problem, stored_key
+from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem, stored_key
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import Address
 
@@ -24,8 +24,7 @@ AboutKeys = Get | Put | Explain | Scan | Transact
 def are_stored_keys(gets: list[Get]) -> bool:
     """Whether `with_stored_keys` leaves all of these as they are."""
     keys = list(map(attrgetter("key"), gets))
-    usual = max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX
-    return usual and max(map(attrgetter("db"), gets)) <= 0
+    return are_usual(keys) and max(map(attrgetter("db"), gets)) <= 0
 
 
 def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys | None:
@@ -39,7 +38,7 @@ def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys
     else:
         keys = [ask.key]
     db = ask.db
-    if db <= 0 and (not keys or (max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX)):
+    if db <= 0 and are_usual(keys):
         return ask
     for key in keys:
         if problem := key_problem(db, key):

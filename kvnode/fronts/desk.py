@@ -32,7 +32,7 @@ from kvnode.fronts.asking import NEEDS_CONVERSION, NOT_SURE, Ask, Question, Run,
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.oversized import Oversized
 from kvnode.protocol import messages as m
-from kvnode.protocol.redis.databases import MARK, STORED, key_problem
+from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
@@ -131,17 +131,22 @@ class Desk:
 
     def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
         """The message for the connection's lone command. None if it must go through the pipeline."""
-        lone = self.connection.lone[0]  # type: ignore[index]
-        message = self._run(rid, lone, wall) if type(lone) is Run else self._transact(rid, lone)  # type: ignore[arg-type]
-        return message if rid in self._asked else None  # type: ignore[return-value]
+        assert self.connection.lone is not None
+        lone = self.connection.lone[0]
+        message = self._run(rid, lone, wall) if isinstance(lone, Run) else self._transact(rid, lone)
+        return message if isinstance(message, ToNode) else None
 
     def hear_alone(self, rid: int, message: m.Message, wall: WallMillis) -> bytes | None:
         """The packed reply to the lone command. None if the node was too busy to begin it."""
         connection, (question, known) = self.connection, self._asked.pop(rid)
-        failed = type(message) is m.Failed
-        if failed and message.error == m.Error.OVERLOADED and not message.maybe_applied:  # type: ignore[union-attr]
+        if (
+            type(message) is m.Failed
+            and message.error == m.Error.OVERLOADED
+            and not message.maybe_applied
+        ):
             return None
-        packer, connection.lone = connection.lone[1], None  # type: ignore[index]
+        assert connection.lone is not None
+        packer, connection.lone = connection.lone[1], None
         return packer(self._heard(message, question, known, wall))
 
     def _heard(
@@ -278,12 +283,10 @@ class Desk:
             pipelined=together.pipelined,
             db=STORED,
         )
-        keys = ask.keys
-        if keys and not (
-            min(keys) and max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX
-        ):
-            for problem in filter(None, map(no_key, keys)):
-                return problem
+        if not (all(ask.keys) and are_usual(ask.keys)):
+            for key in ask.keys:
+                if problem := no_key(key):
+                    return problem
         self._asked[rid] = (together, None)
         return ask
 
@@ -372,8 +375,8 @@ def shown(run: Run, got: m.Got, wall: WallMillis) -> Reply:
     """The reply to a read. What the owners of a register gave is there, whatever the clock of this node
     says: they decide together when a value has expired. In another mode a key may have siblings.
     """
-    versions = decode_record(got.record) if got.record else ()
     given = got.register and run.mode == STRONG
+    versions = decode_record(got.record) if got.record and (given or run.function == b"GET") else ()
     if len(versions) == 1 and run.function == b"GET":
         version = versions[0]
         if not version.meta and (given or not version.expires_at):

@@ -22,6 +22,7 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS
 
 Step = tuple[bytes, bytes, tuple[bytes, ...], tuple[bytes, ...]]
@@ -92,4 +93,4 @@ def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(1, Content(value, expires_at, flags, kind))
 
 
-FUNCTIONS: dict[bytes, Function] = table((b"kv:swap", swap, 2, 3))
+FUNCTIONS: dict[bytes, Function] = table((SWAP, swap, 2, 3))

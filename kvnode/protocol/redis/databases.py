@@ -12,6 +12,7 @@ The CRC16 of a header is 0, and no header has a `{`. So `hash_slot` need not kno
 from __future__ import annotations
 
 from binascii import crc_hqx
+from collections.abc import Sequence
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta
@@ -61,6 +62,11 @@ def scan_range(db: int, after: bytes, prefix: bytes) -> tuple[bytes, bytes, byte
     if db > 0:
         return stored_key(db, after), HEADERS[db] + prefix, b""
     return stored_key(db, after), stored_key(db, prefix), b"" if db else HEADERS[1]
+
+
+def are_usual(keys: Sequence[bytes]) -> bool:
+    """Whether none of these keys has or needs a header, or is too long."""
+    return not keys or (max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX)
 
 
 def key_problem(db: int, key: bytes) -> str:
