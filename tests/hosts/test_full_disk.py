@@ -70,11 +70,14 @@ class Store:
         return {each.id for each in self.client.admin.status().reports if each and each.disk_full}
 
     def fill(self) -> list[KvError]:
-        """Write until all disks are full, and a batch is refused as a whole. Returns its errors."""
+        """Write until most disks are full, and a batch is refused as a whole. Returns its errors.
+
+        The last disk may keep its room: without a quorum nothing more is written to it.
+        """
         deadline = time.monotonic() + WITHIN_S
         while True:
             errors = [error for error in self.write() if isinstance(error, Refused)]
-            if len(errors) == 2 * BATCH and self.full() == set(NODES):
+            if len(errors) == 2 * BATCH and len(self.full()) > len(NODES) // 2:
                 return errors
             assert self.cluster.running() == list(NODES) and time.monotonic() < deadline
 
