@@ -17,7 +17,10 @@ DATABASES = 16
 KEY_HEADER_BYTES = 6
 """What a key of another database than 0 is stored with (`protocol/redis/databases.py`)."""
 
-STORED_KEY_BYTES_MAX = KEY_BYTES_MAX + KEY_HEADER_BYTES
+TABLE_KEY_BYTES_MAX = 8_400
+"""Longest key in the database of tables: an index entry has two partition keys and two sort keys."""
+
+STORED_KEY_BYTES_MAX = TABLE_KEY_BYTES_MAX + KEY_HEADER_BYTES
 """Longest key that a decoder accepts."""
 
 PAIR_BYTES_CEILING = 1_000_000

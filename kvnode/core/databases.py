@@ -13,7 +13,14 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error, Explain, Failed, Get, Put, Scan, Transact
-from kvnode.protocol.redis.databases import MARK, STORED, are_usual, key_problem, stored_key
+from kvnode.protocol.redis.databases import (
+    MARK,
+    STORED,
+    TABLES_HEADER,
+    are_usual,
+    key_problem,
+    stored_key,
+)
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import Address
 
@@ -41,7 +48,10 @@ def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys
     if db <= 0 and are_usual(keys):
         return ask
     for key in keys:
-        if problem := key_problem(db, key):
+        problem = key_problem(db, key)
+        if isinstance(ask, Put | Transact) and stored_key(db, key).startswith(TABLES_HEADER):
+            problem = "tables are written through the DynamoDB door alone"
+        if problem:
             local.outbox.send(client, Failed(ask.rid, local.routes.epoch, Error.INVALID, problem))
             return None
     if db == STORED or isinstance(ask, Scan):

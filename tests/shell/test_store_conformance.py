@@ -11,6 +11,7 @@ import pytest
 
 from kvnode.core.values.consensus import Register, encode_register
 from kvnode.core.values.hashtree import leaf_of
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.ring import Member, Ring
@@ -390,6 +391,18 @@ def test_a_wrong_leaf_is_mended(engine: Engine) -> None:
     assert engine.mend_leaf(leaf_of(b"a"))
     assert not engine.mend_leaf(leaf_of(b"a"))
     assert_tree_is_exact(engine, [], "mended")
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_span_of_registers_is_read_in_either_direction(engine: Engine, reverse: bool) -> None:
+    """Half of the keys are flushed. The lower bound is in the span, the upper one is not."""
+    promised = encode_register(Register(Ballot(1, 1), NO_BALLOT, b""))
+    keys = [b"k%02d" % n + b"." * 8_000 for n in range(20)]
+    engine.submit(1, {}, Aside({}, {}, dict.fromkeys(keys[::2], promised)))
+    engine.submit(flush(engine, 1) + 1, {}, Aside({}, {}, dict.fromkeys(keys[1::2], promised)))
+    for low, high, limit in ((2, 12, 3), (3, 13, 4), (0, 19, 50), (4, 4, 5), (9, 2, 5)):
+        found = engine.register_keys_between(KeySpan(keys[low], keys[high], reverse), limit)
+        assert found == sorted(keys[low:high], reverse=reverse)[:limit]
 
 
 def test_a_register_that_has_only_promised_is_found_by_its_leaf(engine: Engine) -> None:

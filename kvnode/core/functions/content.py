@@ -23,7 +23,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.commands import SPECS
-from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.databases import TABLES_HEADER, client_key
 from kvnode.protocol.redis.kinds import KIND_NAMES
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
@@ -189,7 +189,8 @@ def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
     result asks here.
     """
     size = len(client_key(key)) + len(content.value or b"")
-    return too_large(limit, content.kind) if size > limit else None
+    fits = size <= limit or key.startswith(TABLES_HEADER)  # items have a limit of their own
+    return None if fits else too_large(limit, content.kind)
 
 
 def too_large(limit: int, kind: int = STRING) -> Problem:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
-from kvnode.core.values.order import KeyOrder
+from kvnode.core.values.order import KeyOrder, KeySpan
 from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
 
@@ -111,6 +111,10 @@ class Contents:
         """The next `limit` records in byte order; None for a damaged one."""
         keys = self._order.page(after, b"", limit)
         return [(key, None if key in self.damaged else self.records[key]) for key in keys]
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of registers in a span."""
+        return self._register_order.between(span, limit)
 
     def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
         """The next `limit` registers in byte order; None for a damaged one."""

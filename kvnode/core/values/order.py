@@ -12,6 +12,21 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from heapq import nsmallest
+from typing import NamedTuple
+
+
+class KeySpan(NamedTuple):
+    """The keys from `low` up to but without `high`, and the direction in which they are read."""
+
+    low: bytes
+    high: bytes
+    reverse: bool = False
+
+    def beyond(self, key: bytes) -> KeySpan:
+        """What is left to read after this key."""
+        if self.reverse:
+            return KeySpan(self.low, min(self.high, key), reverse=True)
+        return KeySpan(max(self.low, key + b"\0"), self.high)
 
 
 class KeyOrder:
@@ -39,6 +54,17 @@ class KeyOrder:
             found += nsmallest(limit, (k for k in self.fresh if k > after and k.startswith(prefix)))
         found.sort()
         return found[:limit]
+
+    def between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of a span, in its direction."""
+        self._sort_some()
+        found = [key for key in self.fresh if span.low <= key < span.high]
+        for run in (*self._sealed, *self._runs):
+            start, stop = bisect_left(run, span.low), bisect_left(run, span.high)
+            if span.reverse:
+                start = max(start, stop - limit)
+            found += run[start : min(stop, start + limit)]
+        return sorted(found, reverse=span.reverse)[:limit]
 
     def seal(self) -> None:
         """Sort the fresh keys if there are many, so that no page has to look at each of them."""

@@ -12,6 +12,7 @@ from typing import Protocol, TypeAlias
 from msgspec import Struct
 
 from kvnode.core.values.hashtree import HashTree
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NodeId, WallMillis
 
@@ -154,6 +155,12 @@ class Store(Protocol):
 
         A row is None if it is damaged, or was dropped lately: `scan` passes over those, however
         long that takes. Raises `Unreadable` if not even the keys can be read.
+        """
+        ...
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of registers in a span; fewer only at its end. Some may have been
+        dropped lately. Raises `Unreadable`.
         """
         ...
 

@@ -1,4 +1,4 @@
-"""Databases 0 to 15: the key under which a client's key is stored.
+"""Databases 0 to 15, and that of tables: the key under which a client's key is stored.
 
 Promises: no two pairs of database and key share a stored key. Keys keep their order and their hash
 slot, and each database is one range. Never: changes a key of database 0, unless it begins with `MARK`.
@@ -21,13 +21,17 @@ from kvnode import config
 
 MARK = b"\xff\xff\xff"
 """How a header begins. Nothing sorts higher, so `key >= MARK` tells whether a key begins with it."""
+TABLES = config.DATABASES
+"""The database of DynamoDB's tables. Clients may read it, and only the door writes it."""
 HEADERS = tuple(
     start + crc_hqx(start, 0).to_bytes(2)
-    for start in (MARK + bytes([db]) for db in range(config.DATABASES))
+    for start in (MARK + bytes([db]) for db in range(TABLES + 1))
 )
+TABLES_HEADER = HEADERS[TABLES]
 STORED = -1
-"""In place of a database: the keys of this message are stored keys, of any database."""
-Database: TypeAlias = Annotated[int, Meta(ge=STORED, le=config.DATABASES - 1)]
+"""In place of a database: the keys of this message are stored keys, of any database. A scan
+of them leaves the tables out."""
+Database: TypeAlias = Annotated[int, Meta(ge=STORED, le=TABLES)]
 
 
 def stored_key(db: int, key: bytes) -> bytes:
@@ -61,7 +65,7 @@ def scan_range(db: int, after: bytes, prefix: bytes) -> tuple[bytes, bytes, byte
     """
     if db > 0:
         return stored_key(db, after), HEADERS[db] + prefix, b""
-    return stored_key(db, after), stored_key(db, prefix), b"" if db else HEADERS[1]
+    return stored_key(db, after), stored_key(db, prefix), HEADERS[TABLES if db else 1]
 
 
 def are_usual(keys: Sequence[bytes]) -> bool:
@@ -71,9 +75,10 @@ def are_usual(keys: Sequence[bytes]) -> bool:
 
 def key_problem(db: int, key: bytes) -> str:
     """Why this is no key of a database, as a sentence; empty if it is one."""
-    own = client_key(key) if db == STORED else key
-    if not 0 < len(own) <= config.KEY_BYTES_MAX:
-        return f"a key has 1 to {config.KEY_BYTES_MAX} bytes here, this one has {len(own)}"
+    number, own = split_key(key) if db == STORED else (db, key)
+    most = config.TABLE_KEY_BYTES_MAX if number == TABLES else config.KEY_BYTES_MAX
+    if not 0 < len(own) <= most:
+        return f"a key has 1 to {most} bytes here, this one has {len(own)}"
     if db == STORED and key >= MARK and stored_key(*split_key(key)) != key:
         return "this is not the stored key of any database"
     return ""

@@ -18,7 +18,7 @@ from pathlib import Path
 import rocksdict
 
 from kvnode import config
-from kvnode.core.values.order import upper_bound
+from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.shell.disk.directory import WAY_OUT, make_durably
 from kvnode.shell.disk.format import Damaged
 from kvnode.shell.store import StoreFailed
@@ -74,6 +74,22 @@ class Database:
             raise Damaged(str(error)) from error
         finally:
             del cursor  # in a traceback it would keep the files open and locked
+
+    def names(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` names of a span. Raises `Damaged`."""
+        cursor, found = self._db.iter(rocksdict.ReadOptions()), list[bytes]()
+        try:
+            cursor.seek_for_prev(span.high) if span.reverse else cursor.seek(span.low)
+            while len(found) < limit and cursor.valid() and span.low <= cursor.key() <= span.high:
+                if cursor.key() != span.high:
+                    found.append(cursor.key())
+                cursor.prev() if span.reverse else cursor.next()
+            cursor.status()
+        except Exception as error:
+            raise Damaged(str(error)) from error
+        finally:
+            del cursor  # as in `under`
+        return found
 
     def write(self, changes: Iterable[Change]) -> bool:
         """Apply a batch in memory. False if RocksDB takes none for now. Raises `StoreFailed`."""

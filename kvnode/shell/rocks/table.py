@@ -19,6 +19,7 @@ from contextlib import suppress
 from itertools import islice
 
 from kvnode.core.values.marks import weigh
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import SLOTS
@@ -84,6 +85,13 @@ class RocksTable(Table):
 
     def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         return self._range(REGISTER + prefix, REGISTER + after + b"\0", limit)
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        names = KeySpan(REGISTER + span.low, REGISTER + span.high, span.reverse)
+        try:
+            return [name[1:] for name in self._database.names(names, limit)]
+        except Damaged as error:
+            raise self._unreadable() from error
 
     def keys_in(self, leaf: int) -> list[bytes]:
         return list({name[NUMBER_BYTES + 1 :] for name, _ in self._range(numbered(PLACE, leaf))})

@@ -25,6 +25,7 @@ import msgspec
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.hashtree import HashTree, leaf_of
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
@@ -215,6 +216,10 @@ class SqliteEngine:
     def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
         """The next `limit` rows of records; None for a damaged or dropped one. Raises `Unreadable`."""
         return self._layers.records_after(after, limit)
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of registers in a span."""
+        return self._layers.register_keys_between(span, limit)
 
     def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
         """The same for registers."""

@@ -59,6 +59,7 @@ from kvnode.core.values.hashtree import (
     leaves_of,
 )
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
@@ -325,6 +326,13 @@ class Layers:
                 break
             after, step = found[-1][0], config.SCAN_PAGE_MAX
         return page[:limit]
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of registers in a span, of any layer."""
+        keys = set(self.table.register_keys_between(span, limit))
+        for layer in (self.frozen, self.memtable):
+            keys.update(layer.register_order.between(span, limit))
+        return sorted(keys, reverse=span.reverse)[:limit]
 
     def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
         """The same as `records_after`, for registers."""

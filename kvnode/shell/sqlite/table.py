@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from kvnode import config
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.marks import weigh
-from kvnode.core.values.order import upper_bound
+from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import NodeId
@@ -95,6 +95,10 @@ class Table(ABC):
     @abstractmethod
     def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """The same as `rows`, for registers."""
+
+    @abstractmethod
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        """The first `limit` keys of registers in a span. Raises `Unreadable`."""
 
     @abstractmethod
     def is_orphan(self, leaf: int, key: bytes) -> bool:
@@ -192,6 +196,14 @@ class TableReader(Table):
 
     def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         return self._page("registers", after, prefix, limit)
+
+    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        sql = "SELECT key FROM registers WHERE key >= ? AND key < ? ORDER BY key "
+        sql += "DESC LIMIT ?" if span.reverse else "LIMIT ?"
+        try:
+            return [key for (key,) in self._connection.execute(sql, (span.low, span.high, limit))]
+        except sqlite3.Error as error:
+            raise self._unreadable() from error
 
     def is_orphan(self, leaf: int, key: bytes) -> bool:
         try:
