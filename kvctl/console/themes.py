@@ -43,4 +43,9 @@ NODE_COLOURS = {
     "#d9c22e": "#ffff55", "#8088ff": "#0000aa", "#2a9d9d": "#00aaaa", "#c9a27e": "#aaaaaa",
 }  # fmt: skip
 """The colour of each node, and what stands for it among 16 colours."""
+DARK_NODE_COLOURS = (
+    "#005f87", "#875f00", "#005f00", "#5f0087", "#005f5f", "#87875f",
+    "#87005f", "#5f8700", "#5f5f00", "#5f5f87", "#008787", "#875f5f",
+)  # fmt: skip
+"""The dark shade of each among 256 colours, where blue, green and cyan would be rounded to one."""
 GREY, DARK_GREY = "#aaaaaa", "#555555"

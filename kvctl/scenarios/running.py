@@ -71,7 +71,11 @@ def run_on(cluster: Cluster, name: str, seed: int | None) -> Verdict:
     prefix = f"scenario:{secrets.token_hex(4)}:"
     report = run_live(case, cluster, GuardedMachines(cluster), prefix)
     return _verdict(
-        scenario, case, report, f"cluster --yes --name {cluster.name}", time.perf_counter() - began
+        scenario,
+        case,
+        report,
+        suggest("cluster --yes --name {}", cluster.name),
+        time.perf_counter() - began,
     )
 
 
@@ -173,7 +177,7 @@ def _verdict(scenario: Scenario, case: Case, report: CaseReport, on: str, took_s
         nodes=case.nodes,
         keys=case.load.keys,
         took_s=took_s,
-        replay=suggest("kvctl scenario run {} --seed {} --on {}", case.name, case.seed, on),
+        replay=suggest("kvctl scenario run {} --seed {} --on " + on, case.name, case.seed),
         unmet=tuple(unmet(scenario, report, writes)),
         on=on.split()[0],
     )

@@ -15,12 +15,16 @@ from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
+from kvctl.console.text.bands import fair_sample
 from kvctl.console.text.exchanges import exchange_lines, progress_line
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
 from kvctl.console.text.ringscene import RingScene, way_line
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.tones import COLOURS, Line, text_of, tone_of, width_of
 from kvctl.render.merkle import paths_of
+from kvnode.core.placement.founding import found
+from kvnode.core.placement.plan import plan_of
+from kvnode.core.placement.transitions import flipped
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.reports import ExchangeTrace
 from kvnode.protocol.requests import Change, ChangeKind, Plan
@@ -373,3 +377,17 @@ def test_the_red_share_of_the_ring_is_the_share_without_a_quorum(lost: range) ->
     tones = arc_tones(ring_lines(scene, BIG), 32)
     assert sum(tone == "red" for tone in tones) == max(1, len(lost) // 8)
     assert not any(tone.endswith("/100") for tone in tones)
+
+
+@pytest.mark.parametrize(("q", "arcs"), [(64, 16), (64, 32), (256, 16), (256, 32)])
+def test_each_node_has_its_share_of_the_arcs_and_a_join_takes_only_for_the_newcomer(q, arcs):
+    members = [Member(NodeId(f"n{i}"), f"h:{i}", f"n{i}") for i in range(1, 7)]
+    ring = found("c", tuple(members[:5]), 3, q)
+    joined = flipped(plan_of(ring, [Change(ChangeKind.JOIN, "n6", members[5])]).ring, range(q))
+    old, new = ([owners[0] for owners in each.owners] for each in (ring, joined))
+
+    shown = fair_sample(old, arcs)
+    before, after = [old[p] for p in shown], [new[p] for p in fair_sample(new, arcs, shown)]
+
+    assert all(abs(before.count(node) - arcs / 5) < 2 for node in range(5))
+    assert {now for was, now in zip(before, after, strict=True) if now != was} == {5}

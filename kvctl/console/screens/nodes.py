@@ -181,7 +181,7 @@ def total_text(view: ClusterView) -> str:
     """Sum up the figures of all nodes."""
     reports = [row.current for row in view.rows if row.current is not None]
     return (
-        f"in all {sum(report.keys for report in reports):,} copies of keys, "
+        f"{sum(report.keys for report in reports):,} copies of keys, "
         f"{size(sum(report.value_bytes for report in reports))}, "
         f"memory {size(sum(report.rss_bytes for report in reports))}, "
         f"disk {size(sum(report.disk_bytes for report in reports))}"

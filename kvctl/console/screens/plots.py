@@ -87,7 +87,8 @@ class Plots(Page):
         """Two rows with two plots each."""
         with Grid(id="plots"):
             for name, _, _, _ in PLOTS:
-                yield Plot(took if name == "latency" else rate, empty="no requests", id=name)
+                form = took if name == "latency" else "{:,.0f}".format if name == "kept" else rate
+                yield Plot(form, empty="no requests", id=name)
 
     def on_mount(self) -> None:
         """Set the titles."""

@@ -7,6 +7,7 @@ that are marked. Never: marks every arc that has a marked member, which would sh
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import lru_cache
 
@@ -52,6 +53,28 @@ def stand_ins(marked: Collection[int], total: int, arcs: int) -> list[int]:
         members = range(-(-arc * total // arcs), -(-(arc + 1) * total // arcs))
         others = (member for member in members if member not in marked)
         shown.append(chosen[arc] if arc in chosen else next(others, members[0]))
+    return shown
+
+
+def fair_sample(firsts: Sequence[int], arcs: int, before: Sequence[int] = ()) -> list[int]:
+    """For each arc one of its partitions, so that each first owner has about its share of the arcs.
+
+    An earlier sample changes only for a node with under half of its share, so that old nodes do not
+    trade arcs in a join.
+    """
+    each, owned = len(firsts) // arcs, Counter(firsts)
+    shown = list(before or range(0, len(firsts), each))
+    drawn = Counter(firsts[partition] for partition in shown)
+    for node, count in owned.items():
+        least = (count // each + 1) // 2 if before else count // each
+        for _ in range(least - drawn[node]):
+            givers = {
+                p: firsts[shown[p // each]] for p, first in enumerate(firsts) if first == node
+            }
+            surplus, partition = max((drawn[g] * each - owned[g], p) for p, g in givers.items())
+            if surplus > 0:
+                drawn.update({node: 1, givers[partition]: -1})
+                shown[partition // each] = partition
     return shown
 
 

@@ -1,7 +1,7 @@
 """The ring, drawn as a circle with its nodes. Pure.
 
 Promises: slot 0 is at the top, and slots grow clockwise; each arc has the colour of the first owner of
-one of its partitions, always the same; the red share of the ring is the share without a quorum, and
+one of its partitions, by fair shares; the red share of the ring is the share without a quorum, and
 one arc at least; without colour, letters and shapes say the same.
 Never: gives the place of a node a meaning: it owns arcs all around.
 
@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from kvctl.console.text.bands import band_pixels, marked_arcs
+from kvctl.console.text.bands import band_pixels, fair_sample, marked_arcs
 from kvctl.console.text.canvas import XY, Canvas, between
 from kvctl.console.text.figures import count
 from kvctl.console.text.ringscene import FALLBACK, OUT, OWNER, RingScene, Stop
@@ -159,7 +159,9 @@ def _band(
 ) -> None:
     arcs, colour = arcs_of(scene, circle.radius), style.colour
     each = scene.ring.q // arcs
-    shown = [arc * each + each // 4 for arc in range(arcs)]
+    firsts, size = [owners[0] for owners in scene.ring.owners], (scene.ring.q, arcs)
+    scene.samples[size] = fair_sample(firsts, arcs, scene.samples.get(size, ()))
+    shown = list(scene.samples[size])
     if scene.large:  # a node has few partitions, and each of them counts
         own = scene.index[scene.selected]
         for partition, owners in enumerate(scene.ring.owners):

@@ -68,6 +68,8 @@ class RingScene:
         self.large = len(self.nodes) > DOZEN
         self.selected = selected if selected in self.index else self.nodes[0] * self.large
         self.rows = {str(row.id): row for row in view.rows}
+        self.samples: dict[tuple[int, int], list[int]] = {}
+        """(partitions, arcs) -> the partition that each arc has shown. The next scene takes it over."""
 
     @cached_property
     def live(self) -> frozenset[str]:

@@ -128,15 +128,15 @@ def _figures(view: ClusterView, width: int) -> list[Part]:
     hints = [None if each.hints is None else float(each.hints) for each in points]
     return [
         Part(0, f" ops/s {rate(point.ops_s)} "),
-        Part(2, (spark([each.ops_s for each in points], bars), "one")),
-        Part(1, f"  p50 {took(point.p50_ms)}"),
-        Part(0, f"  p99 {took(point.p99_ms)} "),
-        Part(2, (spark([each.p99_ms for each in points], bars), "two")),
-        Part(1, (f"  err/s {rate(point.errors_s)}", "warn" if point.errors_s else "plain")),
+        Part(3, (spark([each.ops_s for each in points], bars), "one")),
+        Part(2, f"  p50 {took(point.p50_ms)}"),
+        Part(1, f"  p99 {took(point.p99_ms)} "),
+        Part(3, (spark([each.p99_ms for each in points], bars), "two")),
+        Part(2, (f"  err/s {rate(point.errors_s)}", "warn" if point.errors_s else "plain")),
         Part(
             0, (f"  hints {count(point.hints)} {trend(view)}", "warn" if point.hints else "plain")
         ),
-        Part(3, (f" {spark(hints, bars)}", "three")),
+        Part(4, (f" {spark(hints, bars)}", "three")),
     ]
 
 

@@ -31,6 +31,8 @@ class RingDrawing(Text):
         """Show a scene; None while the ring is not known. `later` waits for the next frame, so that a
         key that moves a cursor elsewhere is not held up.
         """
+        if scene is not None and self._scene is not None:
+            scene.samples = self._scene.samples
         self._scene, self._style = scene, None
         if scene is None:
             self.show([(("the ring is not known yet", "dim"),)])

@@ -29,7 +29,7 @@ BESIDE_FROM, COLUMNS, ROWS = 116, 43, 12
 """From this width on the pane stands beside the page, so many columns wide; below it, so many rows high."""
 PAGE_ROWS_MIN, FOLDED_ROWS = 10, 3
 FEWER_ROWS = 8
-"""So many it has below the virtual nodes, which need a bar for each node."""
+"""So many it has below virtual nodes and gossip, which need rows for each node."""
 RING_COLUMNS = 40
 """The ring needs rows more than columns: it stays beside the pane while each has so many."""
 OUTPUT_LINES = 4
@@ -107,7 +107,7 @@ class ConsoleLearner:
             return Size(max(COLUMNS, terminal.width // 3), 0)
         if page == "ring" and terminal.width >= 2 * RING_COLUMNS:
             return Size(RING_COLUMNS, 0)
-        rows = FEWER_ROWS if page == "vnodes" else ROWS
+        rows = FEWER_ROWS if page in ("vnodes", "gossip") else ROWS
         return Size(0, max(FOLDED_ROWS, min(rows, terminal.height - PAGE_ROWS_MIN)))
 
 

@@ -6,6 +6,7 @@ enough, and `LINES_MAX` at most. Never: takes the focus.
 
 from __future__ import annotations
 
+from rich.style import Style
 from textual.strip import Strip
 
 from kvctl.console.widgets.tones import Line, Toned, text_of, tone_of, width_of, wrapped
@@ -50,4 +51,6 @@ class Toast(Toned):
         """Draw one line, with a blank at both ends."""
         if y >= len(self._lines):
             return Strip.blank(self.size.width)
-        return self.painted(self.strip([" ", *self._lines[y]], self.size.width))
+        strip = self.painted(self.strip([" ", *self._lines[y]], self.size.width))
+        # Among 16 colours it has no background of its own, and would run into the text below it.
+        return strip.apply_style(Style(reverse=True)) if self.few_colours else strip

@@ -19,7 +19,7 @@ from textual.color import Color
 from textual.strip import Strip
 from textual.widget import Widget
 
-from kvctl.console.themes import DARK_GREY, GREY, NODE_COLOURS, SIXTEEN
+from kvctl.console.themes import DARK_GREY, DARK_NODE_COLOURS, GREY, NODE_COLOURS, SIXTEEN
 from kvctl.output import escape
 
 Span: TypeAlias = tuple[str, str]
@@ -175,6 +175,9 @@ class Toned(Widget):
         else:
             colour = ground + self.screen.get_component_styles(f"tone--{base}").color
         strength = int(percent or 100)
+        rounded = self.app.console.color_system == "256" and not self.app.is_headless
+        if rounded and base in COLOURS and strength < 50:
+            return Color.parse(DARK_NODE_COLOURS[COLOURS.index(base)])
         if not self.few_colours:
             return ground.blend(colour, strength / 100)
         if strength >= 50:
