@@ -255,6 +255,7 @@ def _rack_warnings(plan: Plan) -> Iterator[str]:
     copies = min(after.n, len(members))
     if copies >= 3 and any(loss.without_quorum for loss in losses):
         yield f"{racks_text(losses)}: {racks_advice(after)}"
+        return
     full, rack = full_racks(members, copies), busiest(members, after.n)[0]
     for change in plan.changes:
         if change.kind == ChangeKind.JOIN and change.member and change.member.rack in full:

@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from itertools import count
+from threading import Event
+
 import pytest
 
 from kvctl import Client, KvError
@@ -10,8 +16,32 @@ from tests.conftest import Kvctl, eventually
 KEYS = [f"account:{number}" for number in range(64)]
 
 
+@contextmanager
+def load() -> Iterator[list[str]]:
+    """Two clients write new strong keys without a pause. Yields those that were acknowledged."""
+    acknowledged, over = [], Event()
+
+    def write(name: str) -> None:
+        with Client(timeout=5) as client:
+            for number in count():
+                if over.is_set():
+                    return
+                with suppress(KvError):
+                    client.put(key := f"{name}:{number}", key.encode(), mode="strong")
+                    acknowledged.append(key)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, name) for name in "xy"]
+        try:
+            yield acknowledged
+        finally:
+            over.set()
+        for writer in writers:
+            writer.result()
+
+
 @pytest.mark.timeout(240)
-def test_each_rack_is_killed_in_turn_and_every_strong_key_is_read_and_written(
+def test_each_rack_is_killed_under_load_and_every_strong_key_is_read_and_written(
     kvctl: Kvctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The founder has no rack, and leaves as the four join."""
@@ -29,11 +59,15 @@ def test_each_rack_is_killed_in_turn_and_every_strong_key_is_read_and_written(
     assert "any one of the racks a, b, c can be lost" in kvctl("status", "-o", "table").text
     assert kvctl("node", "can-stop", "--rack", "a", "n3").code == 8
     assert "no node is in rack 'd'" in kvctl("fault", "kill", "--rack", "d").errors
-    with Client(timeout=20) as client:
+    with Client(timeout=20) as client, load() as acknowledged:
         for turn, rack in enumerate("abc"):
             assert eventually(lambda r=rack: kvctl("node", "can-stop", "--rack", r).code == 0, 60)
             killed = kvctl("fault", "kill", "--rack", rack, "-o", "name").text.split()
             assert len(killed) == "abca".count(rack)
+            more = len(acknowledged) + 50
+            assert eventually(lambda n=more: len(acknowledged) >= n, 60), "the load stands still"
+            items = client.get_many(acknowledged[:more], mode="strong")
+            assert [item.value.decode() for item in items.values()] == acknowledged[:more]
             if turn:
                 items = client.get_many(KEYS, mode="strong")
                 assert {item.value for item in items.values()} == {b"%d" % (turn - 1)}

@@ -19,17 +19,18 @@ from math import floor
 
 from kvnode.core.placement.assignment import Group, rank, tree
 from kvnode.protocol.ring import Member
-from kvnode.protocol.shares import exact_shares
 
 
 class Bounds:
     """The bounds of all groups."""
 
-    def __init__(self, members: Sequence[Member], q: int, copies: int, held: Sequence[int]) -> None:
+    def __init__(
+        self, members: Sequence[Member], q: int, shares: Sequence[Fraction], held: Sequence[int]
+    ) -> None:
         """`held`: how many places each member has now."""
         cluster = tree(members)
-        _sum_up(cluster, exact_shares(members, q, copies), held)
-        cluster.left = q * copies
+        _sum_up(cluster, shares, held)
+        cluster.left = int(sum(shares))
         _round(cluster)
         hosts = [host for rack in cluster.inside for host in rack.inside]
         in_order = [member for host in hosts for member in host.inside]

@@ -23,6 +23,7 @@ for matroid intersection, Schrijver 2003, §41.2).
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from fractions import Fraction
 from heapq import heapify, heappop, heappush
 
 from msgspec import Struct
@@ -30,6 +31,7 @@ from msgspec import Struct
 from kvnode.core.placement.assignment import Owners, even_out, rank, seed_of
 from kvnode.core.placement.bounds import Bounds
 from kvnode.protocol.ring import Member
+from kvnode.protocol.shares import exact_shares
 from kvnode.protocol.types import NodeId
 
 HOLE = -1
@@ -46,7 +48,13 @@ class Handover(Struct, frozen=True):
 class Layout:
     """Which member has which place, while places change hands."""
 
-    def __init__(self, members: Sequence[Member], before: list[list[int]], copies: int) -> None:
+    def __init__(
+        self,
+        members: Sequence[Member],
+        before: list[list[int]],
+        copies: int,
+        shares: Sequence[Fraction],
+    ) -> None:
         """`before`: the old owners of each partition, with holes for those that left."""
         self.seeds = [seed_of(member.id) for member in members]
         held = [0] * len(members)
@@ -54,7 +62,7 @@ class Layout:
             for i in owners:
                 if i != HOLE:
                     held[i] += 1
-        self.bounds = Bounds(members, len(before), copies, held)
+        self.bounds = Bounds(members, len(before), shares, held)
         self.before = [frozenset(owners) - {HOLE} for owners in before]
         self.places: list[list[int]] = []
         self.of: list[set[int]] = [set() for _ in members]
@@ -118,7 +126,12 @@ class Layout:
 
 
 def reassign(
-    members_after: Sequence[Member], owners_before: Sequence[Sequence[NodeId]], q: int, n: int
+    members_after: Sequence[Member],
+    owners_before: Sequence[Sequence[NodeId]],
+    q: int,
+    n: int,
+    *,
+    racks_first: bool = True,
 ) -> Owners:
     """Owners of each partition as indices into `members_after`, the first place first.
 
@@ -130,7 +143,8 @@ def reassign(
     copies = min(n, len(members_after))
     index = {member.id: i for i, member in enumerate(members_after)}
     before = [[index.get(node, HOLE) for node in owners] for owners in owners_before]
-    layout = Layout(members_after, before, copies)
+    shares = exact_shares(members_after, q, copies, racks_first=racks_first)
+    layout = Layout(members_after, before, copies, shares)
     _fill(layout)
     _even(layout)
     assert not any(True for _ in layout.holes())
