@@ -68,8 +68,8 @@ REREADS_MAX = 6
 """The same while this node writes the key itself, which mostly brings the answer."""
 
 YIELD_MS, YIELDS_MAX = 250, 100
-"""How long a proposer lets another node's older request for the key finish before it outbids it, and for how
-many ticks one request does so in all."""
+"""How long a proposer lets another node's older request for the key finish before it outbids it, and how
+often one request does so in all."""
 
 # ---- promises in memory ------------------------------------------------------------------------
 

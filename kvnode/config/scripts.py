@@ -34,6 +34,9 @@ SCRIPT_BATCH_MAX = 256
 SCRIPT_SWAPS_MAX = 4
 """How often a batch on one key is evaluated without a lock. Then it takes one."""
 
+CONTENDED_MS = 1_000
+"""Once a batch has met another writer, batches on that key take their ballot first for up to so long."""
+
 SCRIPT_WAIT_S = 10.0
 """A script that has waited so long for the Lua process is refused with TRYAGAIN."""
 

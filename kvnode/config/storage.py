@@ -135,9 +135,6 @@ ENTRY_OVERHEAD_BYTES = 300
 """Measured size of Python's objects around a record in memory: headers, the struct, its place in a
 dict."""
 
-CACHE_GENERATIONS = 6
-"""Flushed memtables and other closed generations in the cache. A miss looks into each."""
-
 TABLE_CACHE_KB = 8 * 1024
 """SQLite's own page cache, on the connection that reads the table; or RocksDB's cache of blocks."""
 

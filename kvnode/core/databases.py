@@ -6,8 +6,6 @@ databases, but for the scanner, whose pages have keys. Never: touches what a mem
 
 from __future__ import annotations
 
-from operator import attrgetter
-
 from msgspec.structs import replace
 
 from kvnode import config
@@ -30,15 +28,15 @@ AboutKeys = Get | Put | Explain | Scan | Transact
 
 def are_stored_keys(gets: list[Get]) -> bool:
     """Whether `with_stored_keys` leaves all of these as they are."""
-    keys = list(map(attrgetter("key"), gets))
-    return are_usual(keys) and max(map(attrgetter("db"), gets)) <= 0
+    keys = [get.key for get in gets]
+    return are_usual(keys) and max({get.db for get in gets}) <= 0
 
 
 def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys | None:
     """A request as the mechanisms take it. None if one of its keys is none: the client is told so."""
-    if isinstance(ask, Transact):
+    if type(ask) is Transact:
         keys = ask.keys
-    elif isinstance(ask, Scan):
+    elif type(ask) is Scan:
         keys = [key for key in (ask.after, ask.prefix) if len(key) > config.KEY_BYTES_MAX]
     elif ask.db <= 0 and ask.key < MARK and len(ask.key) <= config.KEY_BYTES_MAX:
         return ask
@@ -58,6 +56,7 @@ def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys
         return ask
     if not isinstance(ask, Transact):
         return replace(ask, key=stored_key(db, ask.key), db=STORED)
+    ask = ask.with_steps()
     steps = [
         KeyStep(stored_key(db, s.key), s.function, s.args, tuple(stored_key(db, k) for k in s.more))
         for s in ask.steps

@@ -49,9 +49,9 @@ class Connection(ABC):
         self._pipeline = Pipeline()
         self._closing = False
         """Whether nothing more is read, and the end comes when all is answered."""
-        self.lone: tuple[Run | Together, Packer] | None = None
-        """The only command of an idle connection. It has no place in the pipeline, so nothing more may
-        be received until it is answered or `enqueue` is called."""
+        self.lone: tuple[Run | Together | list[bytes], Packer] | None = None
+        """The only command of an idle connection, or the keys of its GETs. It has no place in the pipeline,
+        so nothing more may be received until it is answered or `enqueue` is called."""
         self.deferred = 0
         """Commands that are parsed, and wait outside the pipeline."""
         self.refused = False
@@ -83,15 +83,22 @@ class Connection(ABC):
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
 
-    def receive_alone(self, data: bytes) -> None:
-        """The same, but a single command on one key may become `lone`."""
+    def receive_alone(self, data: bytes) -> int:
+        """The same, but a single command on one key may become `lone`. Returns how many commands came."""
+        before = self.commands
         self.receive(data)
+        return self.commands - before
 
     def enqueue(self) -> None:
-        """Let the lone command go the way of all others."""
+        """Let the lone command go the way of all others; GETs in smaller groups."""
         assert self.lone is not None
-        self._pipeline.add(*self.lone)
-        self.lone = None
+        (request, packer), self.lone = self.lone, None
+        if not isinstance(request, list):
+            return self._pipeline.add(request, packer)
+        for key in request:
+            self._pipeline.add(Run(key, b"GET"), packer)
+            self._pipeline.entries[-1].group_max = len(request) // 4
+        return None
 
     def end(self) -> None:
         """The client sends no more. What it has sent is still carried out and answered."""

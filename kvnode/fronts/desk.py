@@ -7,6 +7,7 @@ clock.
     Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
     Run INCR     ─► Put, with the function ─► Written ─► what the function answered
     Together     ─► Transact              ─► Written  ─► the replies of all its runs
+    GETs         ─► Transact, with a list ─► Written  ─► their values
     Walk         ─► Scan                  ─► Scanned  ─► some keys, and where to go on
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
@@ -19,7 +20,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from msgspec import Struct
 
@@ -50,7 +51,7 @@ EMPTY = Content(None)
 
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
-ToNode: TypeAlias = m.Get | m.Put | m.Transact | m.Scan | m.Explain
+ToNode: TypeAlias = m.Put | m.Transact | m.Get | m.Scan | m.Explain
 
 
 LOOKUPS = {name for name in READS if name.isupper() and name != b"OBJECT"}
@@ -68,12 +69,17 @@ class Lookups(Struct):
         """Count the replies to runs that were asked together."""
         if type(replies) is not tuple:
             return
-        if set(map(type, replies)) == {bytes} and {run.function for run in runs} == {b"GET"}:
-            self.hits += len(replies)
-        else:
-            for run, reply in zip(runs, replies, strict=False):
-                if run.function in LOOKUPS:
-                    self.count_one(run, reply)
+        for run, reply in zip(runs, replies, strict=False):
+            if run.function in LOOKUPS:
+                self.count_one(run, reply)
+
+    def count_gets(self, replies: Sequence[Reply]) -> None:
+        """Count the replies to GETs."""
+        kinds = list(map(type, replies))
+        hits = kinds.count(bytes)
+        self.hits += hits
+        if hits < len(kinds):
+            self.misses += replies.count(None)
 
     def count_one(self, run: Run, reply: Reply) -> None:
         """Count one of `LOOKUPS`. It has missed if it answers as it would without the key."""
@@ -133,21 +139,40 @@ class Desk:
         """The message for the connection's lone command. None if it must go through the pipeline."""
         assert self.connection.lone is not None
         lone = self.connection.lone[0]
+        if isinstance(lone, list):
+            timeout = config.FRONT_TIMEOUT_MS
+            if len(lone) > 1:
+                return m.Transact(rid, (), timeout + 2 * len(lone), {}, True, STORED, lone)
+            return m.Get(rid, lone[0], DEFAULT, STRONG, timeout, self._remembers, False, 0, True)
         message = self._run(rid, lone, wall) if isinstance(lone, Run) else self._transact(rid, lone)
-        return message if isinstance(message, ToNode) else None
+        return message if rid in self._asked else None  # type: ignore[return-value]
 
-    def hear_alone(self, rid: int, message: m.Message, wall: WallMillis) -> bytes | None:
-        """The packed reply to the lone command. None if the node was too busy to begin it."""
-        connection, (question, known) = self.connection, self._asked.pop(rid)
-        if (
-            type(message) is m.Failed
-            and message.error == m.Error.OVERLOADED
-            and not message.maybe_applied
-        ):
-            return None
+    def hear_alone(self, message: Any, wall: WallMillis) -> bytes | None:
+        """The packed reply to the lone command. None if it has gone to the pipeline: the node was too
+        busy to begin it, or has not read a list as a whole.
+        """
+        connection = self.connection
         assert connection.lone is not None
-        packer, connection.lone = connection.lone[1], None
-        return packer(self._heard(message, question, known, wall))
+        lone, packer = connection.lone
+        if type(message) is m.Failed:
+            busy = message.error == m.Error.OVERLOADED and not message.maybe_applied
+            if busy or (isinstance(lone, list) and lone[1:]):
+                self._asked.pop(message.rid, None)
+                connection.enqueue()
+                return None
+        connection.lone = None
+        if not isinstance(lone, list):
+            return packer(self._heard(message, lone, self._asked.pop(message.rid)[1], wall))
+        if len(lone) > 1:
+            values: Any = unpack_reply(message.reply)
+            self._lookups.count_gets(values)
+            return b"".join([packer(value) for value in values])
+        if type(message) is m.Got and message.register and message.record and not self._remembers:
+            version = decode_record(message.record)[0]
+            if version.value is not None and not version.meta:
+                self._lookups.hits += 1
+                return packer(version.value)
+        return packer(self._heard(message, Run(lone[0], b"GET"), None, wall))
 
     def _heard(
         self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
@@ -273,18 +298,17 @@ class Desk:
 
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
+        runs, steps, gets = together.runs, [], []
+        timeout = config.FRONT_TIMEOUT_MS + len(runs) * 2
+        if runs[1:] and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
+            gets = [run.key for run in runs]
+        else:
+            steps = [KeyStep(run.key, run.function, run.args, run.more) for run in runs]
         ask = m.Transact(
-            rid=rid,
-            steps=tuple(
-                [KeyStep(run.key, run.function, run.args, run.more) for run in together.runs]
-            ),
-            timeout_ms=config.FRONT_TIMEOUT_MS + len(together.runs) * 2,
-            watched=together.watched,
-            pipelined=together.pipelined,
-            db=STORED,
+            rid, tuple(steps), timeout, together.watched, together.pipelined, STORED, gets
         )
-        if not (all(ask.keys) and are_usual(ask.keys)):
-            for key in ask.keys:
+        if not (all(keys := ask.keys) and are_usual(keys)):
+            for key in keys:
                 if problem := no_key(key):
                     return problem
         self._asked[rid] = (together, None)

@@ -158,17 +158,24 @@ class RedisConnection(Connection):
             return
         self._take_on(self._requests.feed(data))
 
-    def receive_alone(self, data: bytes) -> None:
-        """The same, but a single command on one key may become `lone`."""
+    def receive_alone(self, data: bytes) -> int:
+        """The same, but a single command on one key may become `lone`, and so may any number of GETs,
+        which every role may send. Returns how many commands came.
+        """
         if self._pipeline.entries or self._closing or self.refused or not self._is_known():
-            return self.receive(data)
+            return super().receive_alone(data)
+        unusual = self.db or self._follows or self._silent or self._skips or self.mode != STRONG
+        if not unusual and self._queue is None and (keys := self._requests.keys_of_gets(data)):
+            self.lone = keys, PACKERS[self.version]
+            return len(keys)
         commands = self._requests.feed(data)
         if len(commands) != 1 or self._requests.problem is not None:
-            return self._take_on(commands)
+            self._take_on(commands)
+            return len(commands)
         self._alone = True
         self._accept_all(commands)
         self._alone = False
-        return None
+        return 1
 
     def _is_known(self) -> bool:
         """Whether the client may send more than a login."""

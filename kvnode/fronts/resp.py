@@ -11,14 +11,13 @@ Two parsers share the work:
 
 hiredis is made for replies, so it accepts more than a request may be. But a request has only one
 valid spelling. If what hiredis returned is not spelled as it was sent, the strict parser reads the same
-bytes again, and has the last word. For the same reason one short command needs no parser: every
-second line is a word, if those words are spelled as it was sent.
+bytes again, and has the last word. For the same reason short commands need no parser: every
+second line is a word, if the lines between them are the lengths of those words.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Any
 
 import hiredis
 
@@ -27,6 +26,7 @@ from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import OK, NullArray, Rows, Unordered
 from kvnode.core.functions.numbers import double_text
 from kvnode.protocol.limits import PAIR_SETTING
+from kvnode.protocol.redis.databases import MARK
 
 Command = list[bytes]
 """The name of a command, and its arguments."""
@@ -44,6 +44,27 @@ NO_VALUE = (
     f": key and value may never have more than {config.PAIR_BYTES_CEILING} bytes ({PAIR_SETTING})"
 )
 """Why an argument is refused that Redis would take."""
+_COUNTS = {b"*%d" % count: count for count in range(1, config.LONE_BYTES_MAX // 6)}
+_LENGTHS = [b"$%d" % size for size in range(config.LONE_BYTES_MAX)]
+_GET_BYTES = 13
+_GETS = {
+    get: {size: get + b"$%d\r\n" % size for size in range(1, config.KEY_BYTES_MAX + 1)}
+    for get in (b"*2\r\n$3\r\nGET\r\n", b"*2\r\n$3\r\nget\r\n")
+}
+"""How a GET begins -> the size of a key -> all that stands before that key."""
+
+
+def _split(data: bytes) -> list[Command] | None:
+    """The commands of short data, if all are whole and no word has a line break."""
+    lines, commands, at = data.split(b"\r\n"), [], 0
+    last = len(lines) - 1
+    while at < last:
+        start, at = at + 1, at + 1 + 2 * _COUNTS.get(lines[at], last)
+        words = lines[start + 1 : at : 2]
+        if at > last or lines[start:at:2] != [_LENGTHS[len(word)] for word in words]:
+            return None
+        commands.append(words)
+    return None if lines[last] else commands
 
 
 class Requests:
@@ -60,10 +81,8 @@ class Requests:
     def feed(self, data: bytes) -> list[Command]:
         """The commands that are complete with these bytes."""
         if self._strict is None:
-            if not self._held and len(data) <= config.LONE_BYTES_MAX:
-                words: Any = data.split(b"\r\n")[2::2]
-                if words and hiredis.pack_command(tuple(words)) == data:
-                    return [words]
+            if not self._held and len(data) <= config.LONE_BYTES_MAX and (short := _split(data)):
+                return short
             held = self._held + data
             commands = self._quickly(held, data)
             if commands is not None:
@@ -74,6 +93,21 @@ class Requests:
         if self._strict.idle:
             self._strict, self._held, self._reader = None, b"", hiredis.Reader()
         return commands
+
+    def keys_of_gets(self, data: bytes) -> list[bytes] | None:
+        """The keys, if these bytes are up to `TOGETHER_MAX` whole GETs of keys that need no header.
+        Otherwise they are still to be fed.
+        """
+        heads = _GETS.get(data[:_GET_BYTES])
+        if heads is None or self._held or self._strict or MARK[0] in data:
+            return None
+        keys, spelled = data.split(b"\r\n", 5 * config.TOGETHER_MAX)[4::5], []
+        try:
+            for key in keys:
+                spelled += [heads[len(key)], key, b"\r\n"]
+        except KeyError:
+            return None
+        return keys if b"".join(spelled) == data else None
 
     def _quickly(self, held: bytes, data: bytes) -> list[Command] | None:
         """The same by hiredis; None if the strict parser has to look at what is held."""

@@ -6,6 +6,7 @@ Never: are accepted from a client.
 
     PrepareRegisters ─► Votes          no lower ballot will be accepted; here is what was accepted last
     AcceptRegisters ─► Votes           these values are accepted under their ballots, durably
+    WantRegister                       a round waits its turn; it is not answered
     Prepare ─► Promised, Accept ─► Accepted, either ─► Outbid      the same for one key, in protocol 2
     ReadRegister ─► RegisterRead       what was promised and accepted: a majority that agrees needs no ballot
     CopyRegisters ─► RegistersCopied   a page of registers, for a member that lost its own
@@ -94,6 +95,13 @@ class Votes(Wire, frozen=True, tag=142):
 
     rid: Rid
     votes: Annotated[list[KeyVote], COLUMN]
+
+
+class WantRegister(Wire, frozen=True, tag=143):
+    """The sender's round for this key waits for another node's. Later requests let it go first."""
+
+    key: WireKey
+    rank: Count
 
 
 class Prepare(Wire, frozen=True, tag=66):

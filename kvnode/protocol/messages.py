@@ -32,6 +32,7 @@ from kvnode.protocol.consensus import (
     RegisterReapAnswer,
     RegistersCopied,
     Votes,
+    WantRegister,
 )
 from kvnode.protocol.faults import Fault, FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.liveness import Alive, AskDisk, Beat, DiskRemembered, Gossip, Suspicion
@@ -164,6 +165,7 @@ Message: TypeAlias = (
     | PrepareRegisters
     | AcceptRegisters
     | Votes
+    | WantRegister
     | PrepareBatch
     | AcceptBatch
     | BatchAnswer
@@ -369,6 +371,7 @@ __all__ = [
     "Votes",
     "VotesKnown",
     "WaiveVotes",
+    "WantRegister",
     "Welcome",
     "Wire",
     "WriteBatch",

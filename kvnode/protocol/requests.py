@@ -8,7 +8,7 @@ Never: say what only members may say: that is in `replication.py`.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, TypeAlias
+from typing import Annotated, TypeAlias, final
 
 from msgspec import Meta, Struct
 
@@ -106,6 +106,7 @@ class Put(Wire, frozen=True, tag=3):
         return self.expires_at or (wall + self.ttl_ms if self.ttl_ms else 0)
 
 
+@final
 class Scan(Wire, frozen=True, tag=4):
     """Asks for one page of keys in byte order, each merged from `r` owners."""
 

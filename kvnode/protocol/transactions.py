@@ -6,12 +6,12 @@ Never: says how one is carried out (`core/transactions`).
 
 from __future__ import annotations
 
-from functools import cached_property
 from itertools import chain
 from operator import attrgetter
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, final
 
 from msgspec import Meta, Struct, field
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol.redis.databases import Database
@@ -46,7 +46,8 @@ class KeyStep(Struct, frozen=True, array_like=True, gc=False):
 _key_of, _more_of = attrgetter("key"), attrgetter("more")
 
 
-class Transact(Wire, frozen=True, tag=35, dict=True, gc=True):
+@final
+class Transact(Wire, frozen=True, tag=35):
     """Asks to carry out steps at one moment. Answered with `Failed`, or with `Written`, whose reply has
     one reply for each step, or is null if a watched key has changed.
     """
@@ -60,6 +61,8 @@ class Transact(Wire, frozen=True, tag=35, dict=True, gc=True):
     """The steps need only take effect in their order, and the client can send them one by one if they
     are refused. So reads take no lock, and a conflict is not tried again."""
     db: Database = 0
+    gets: list[WireKey] = field(default_factory=list)
+    """In place of steps: a GET of each of these keys."""
 
     mode: ClassVar[int] = STRONG
 
@@ -68,11 +71,14 @@ class Transact(Wire, frozen=True, tag=35, dict=True, gc=True):
         """The key of its commit record, whose owner is the best node to ask."""
         return min(self.keys, default=b"")
 
-    @cached_property
+    @property
     def keys(self) -> list[bytes]:
         """Every key that it uses, once."""
-        if len(self.steps) == 1 and not (self.watched or self.steps[0].more) and self.steps[0].key:
-            return [self.steps[0].key]
+        if not self.steps:
+            return [*dict.fromkeys([*self.gets, *self.watched])]
+        first = self.steps[0]
+        if len(self.steps) == 1 and first.key and not (self.watched or first.more):
+            return [first.key]
         keys = dict.fromkeys(map(_key_of, self.steps))
         if b"" in keys:
             keys = dict.fromkeys(s.key for s in self.steps if s.key or s.function != SCRIPT)
@@ -80,9 +86,16 @@ class Transact(Wire, frozen=True, tag=35, dict=True, gc=True):
             *keys | dict.fromkeys(chain(self.watched, *filter(None, map(_more_of, self.steps))))
         ]
 
+    def with_steps(self) -> Transact:
+        """The same transaction with a step for each of `gets`."""
+        steps = self.steps or tuple([KeyStep(key, b"GET") for key in self.gets])
+        return replace(self, steps=steps, gets=[])
+
 
 def transaction_problem(keys: list[bytes], steps: int) -> str:
     """Why a transaction is too large, as a sentence; empty if it is not."""
+    if len(keys) == steps == 1:
+        return ""
     for what, count, most in (
         ("keys", len(keys), config.TRANSACTION_KEYS_MAX),
         ("bytes of keys", sum(map(len, keys)), config.TRANSACTION_KEY_BYTES_MAX),

@@ -6,6 +6,7 @@ transport.py   frames over ZeroMQ. `sharing.py` and `unread.py` keep greedy and 
 strangers.py   other nodes that answer at the addresses of members
 lua/           the child process that runs scripts
 doors.py       sockets for clients of Redis and memcached
+guests.py      the state of a door, and of a connection to it
 security.py    the keys of a node that has some: its files, their reload, who is let in
 store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches

@@ -18,21 +18,20 @@ import errno
 import os
 import selectors
 import socket
-from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from random import Random
+from typing import Any
 
 from kvnode import config
 from kvnode.fronts.about import Visitor
 from kvnode.fronts.connection import Connection
-from kvnode.fronts.desk import Desk, Lookups, Tell
+from kvnode.fronts.desk import Desk, Tell
 from kvnode.fronts.oversized import Oversized
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
+from kvnode.shell.guests import IN, OUT, Door, Guest, address_text
 
-IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
-"""The same numbers as ZeroMQ's POLLIN and POLLOUT."""
 MARK = b"front:"
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
 SHARED = ClientId(MARK + b"0")
@@ -69,116 +68,6 @@ def tune(connection: socket.socket) -> None:
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def address_text(host: str, port: int) -> str:
-    """`HOST:PORT`, with an IPv6 host in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-class Door:
-    """Where clients of one protocol come in."""
-
-    def __init__(
-        self,
-        protocol: str,
-        listener: socket.socket,
-        speaks: Callable[[int], Connection],
-        address: str,
-    ) -> None:
-        """`speaks` makes the protocol machine of a connection from its number."""
-        self.protocol = protocol
-        self.listener = listener
-        self.address = address
-        """Where its clients reach it."""
-        self.speaks = speaks
-        self.connections = 0
-        self.accepted = self.rejected = 0
-        """Connections since the boot."""
-        self.received_bytes = self.sent_bytes = 0
-        self.lookups = Lookups()
-        self.commands = 0
-        """Commands since the boot."""
-        self.per_s = 0.0
-        """Commands a second, lately."""
-        self._counted = 0
-        """The commands when they were counted last."""
-
-    def count(self, passed: Millis) -> None:
-        """So much time has passed since this was called last."""
-        self.per_s = (self.commands - self._counted) * 1_000 / passed
-        self._counted = self.commands
-
-    @property
-    def view(self) -> DoorView:
-        """This door, for reports."""
-        return DoorView(
-            protocol=self.protocol,
-            address=self.address,
-            connections=self.connections,
-            commands=self.commands,
-            per_s=round(self.per_s, 1),
-        )
-
-
-class Guest:
-    """One connection."""
-
-    __slots__ = (
-        "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "since", "socket",
-    )  # fmt: skip
-
-    def __init__(
-        self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis
-    ) -> None:
-        self.since = now
-        self.socket = connection
-        self.name = name
-        self.desk = desk
-        self.door = door
-        self.out = bytearray()
-        """Replies that the client has not taken yet."""
-        self.backlog = bytearray()
-        """What it has sent while it had too many of them, and is not parsed yet."""
-        self.paused = False
-        """Whether its commands were held back when it was served last."""
-        self.moved_at = now
-        """When it last took or sent anything."""
-        self.events = IN
-        """What its socket is watched for; 0 while it is not, and once it is closed."""
-        self.ended = False
-        """Whether the client has closed its side."""
-        self.closes = False
-        """Whether the connection ends once the replies have left."""
-
-    @property
-    def changes(self) -> bool:
-        """Whether the loop may have to wait for something else than before. Mostly it only listens."""
-        if self.out or self.backlog or self.paused or self.events != IN:
-            return True
-        return self.desk.connection.full or self.desk.connection.refused
-
-    @property
-    def behind(self) -> bool:
-        """Whether it has more replies to take than a client that reads has."""
-        return len(self.out) > config.UNSENT_BYTES_MAX
-
-    def visitor(self, now: Millis) -> Visitor:
-        """This connection, for CLIENT LIST."""
-        try:
-            ends = self.socket.getpeername()[:2], self.socket.getsockname()[:2]
-        except OSError:
-            ends = ("gone", 0), ("gone", 0)
-        return Visitor(
-            connection=self.desk.connection,
-            address=address_text(*ends[0]),
-            own_address=address_text(*ends[1]),
-            descriptor=self.socket.fileno(),
-            age_ms=int(now - self.since),
-            idle_ms=int(max(0, now - self.moved_at)),
-            unsent_bytes=len(self.out),
-        )
-
-
 class Doors:
     """All front doors of one node, and who came in."""
 
@@ -188,7 +77,7 @@ class Doors:
         own = getattr(self._selector, "fileno", None)
         self._descriptor: list[tuple[int, int]] = [(own(), IN)] if own is not None else []
         """That of epoll or kqueue; empty on a system that has neither."""
-        self._selected: deque[tuple[selectors.SelectorKey, int]] = deque()
+        self._selected: list[tuple[selectors.SelectorKey, int]] = []
         """Sockets that are ready, and did not fit into the last turn."""
         self._doors: dict[int, Door] = {}
         """Descriptor -> door."""
@@ -328,26 +217,40 @@ class Doors:
                 messages = self._drop(guest, bug)
             if messages:
                 yield guest.name, messages
-        selected = self._selected
-        if not selected:
-            selected.extend(self._selector.select(0))
-        for _ in range(min(len(selected), config.TURN_FRAMES_MAX)):
-            (_, fd, _, guest), events = selected.popleft()
-            if guest is None:
-                self._accept(self._doors[fd])
-                continue
-            if events & guest.events & OUT:
-                self._flush(guest, now)
-            if events & guest.events & IN:
-                try:
-                    messages = self._read(guest, now, wall)
-                except Exception as bug:  # noqa: BLE001 -- only this connection's state is in doubt
-                    messages = self._drop(guest, bug)
-                if messages:
-                    yield guest.name, messages
+        for guest, data in self._read_ready(now):
+            try:
+                messages = self._take_in(guest, data, now, wall)
+            except Exception as bug:  # noqa: BLE001 -- only this connection's state is in doubt
+                messages = self._drop(guest, bug)
+            if messages:
+                yield guest.name, messages
         if self._lone_messages:
             messages, self._lone_messages = self._lone_messages, []
             yield SHARED, messages
+
+    def _read_ready(self, now: Millis) -> list[tuple[Guest, bytes]]:
+        """What the ready sockets hold; no bytes for one that has ended.
+
+        All are read before any is parsed: code that runs between system calls finds the caches cold.
+        """
+        ready, arrived = self._selected or self._selector.select(0), []
+        self._selected = ready[config.TURN_FRAMES_MAX :]
+        for key, events in ready[: config.TURN_FRAMES_MAX]:
+            if (guest := key.data) is None:
+                self._accept(self._doors[key.fd])
+                continue
+            if events != IN and guest.events & OUT:
+                self._flush(guest, now)
+            if events & guest.events & IN:
+                try:
+                    arrived.append((guest, guest.socket.recv(config.READ_BYTES)))
+                except BlockingIOError:
+                    continue
+                except OSError:
+                    arrived.append((guest, b""))
+                except Exception as bug:  # noqa: BLE001 -- as in `receive`
+                    self._drop(guest, bug)
+        return arrived
 
     def _accept(self, door: Door) -> None:
         for _ in range(config.TURN_ACCEPTS_MAX):
@@ -389,18 +292,22 @@ class Doors:
             listener.accept()[0].close()
         self._spare = os.open(os.devnull, os.O_RDONLY)
 
-    def _read(self, guest: Guest, now: Millis, wall: WallMillis) -> list[Message]:
-        try:
-            data = guest.socket.recv(config.READ_BYTES)
-        except BlockingIOError:
-            return []
-        except OSError:
-            data = b""
-        guest.moved_at = now
-        guest.door.received_bytes += len(data)
-        speaker = guest.desk.connection
+    def _take_in(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
+        """Parse what a client has sent. The command of one that waits for each reply goes past its
+        pipeline, into the list of this turn; what it sends before the reply waits in its backlog.
+        """
+        door, speaker, guest.moved_at = guest.door, guest.desk.connection, now
+        door.received_bytes += len(data)
         if data and not (guest.out or guest.backlog or speaker.lone or now < self._shares_from):
-            return self._parse_alone(guest, data, now, wall)
+            door.commands += speaker.receive_alone(data)
+            if speaker.lone is not None:
+                self._rid = rid = self._rid + 1
+                if (message := guest.desk.ask_alone(rid, wall)) is not None:
+                    self._lone[rid] = guest
+                    self._lone_messages.append(message)
+                    return []
+                speaker.enqueue()
+            return self._serve(guest, now, wall)
         if guest.backlog or speaker.lone or (data and guest.behind):
             guest.backlog += data
             guest.ended = not data
@@ -410,26 +317,6 @@ class Doors:
             guest.ended = True
             self._watch(guest)
         return self._parse(guest, data, now, wall)
-
-    def _parse_alone(
-        self, guest: Guest, data: bytes, now: Millis, wall: WallMillis
-    ) -> list[Message]:
-        """The short way for a client that waits for each reply: past its pipeline, into the list of
-        this turn. What it sends before the reply waits in its backlog.
-        """
-        speaker = guest.desk.connection
-        before = speaker.commands
-        speaker.receive_alone(data)
-        if speaker.lone is not None:
-            self._rid += 1
-            if (message := guest.desk.ask_alone(self._rid, wall)) is not None:
-                guest.door.commands += 1
-                self._lone[self._rid] = guest
-                self._lone_messages.append(message)
-                return []
-            speaker.enqueue()
-        guest.door.commands += speaker.commands - before
-        return self._serve(guest, now, wall)
 
     def _parse(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
         speaker = guest.desk.connection
@@ -503,25 +390,34 @@ class Doors:
         if following:
             self._asked.append((name, following))
 
-    def _hear_lone(self, messages: list[Message], now: Millis, wall: WallMillis) -> None:
+    def _hear_lone(self, messages: list[Any], now: Millis, wall: WallMillis) -> None:
+        """Pack all replies to lone commands, and then send them."""
+        replies = []
         for message in messages:
-            rid = getattr(message, "rid", 0)
-            guest = self._lone.pop(rid, None)
-            if guest is None or guest.name not in self.guests:
+            guest = self._lone.pop(message.rid, None)
+            if guest is None or not (guest.events or guest.name in self.guests):
                 continue
             try:
-                reply = guest.desk.hear_alone(rid, message, wall)
-                if reply is None:
-                    self._shares_from = now + config.SHARED_REST_MS
-                    guest.desk.connection.enqueue()
-                else:
-                    guest.out += reply
-                    self._flush(guest, now)
+                reply = guest.desk.hear_alone(message, wall)
             except Exception as bug:  # noqa: BLE001 -- as in `receive`
                 self._drop(guest, bug)
                 continue
+            if reply is None:
+                self._shares_from = now + config.SHARED_REST_MS
+            else:
+                replies.append((guest, reply))
             if reply is None or guest.ended:
                 self._resumed[guest] = None
+        for guest, reply in replies:
+            try:
+                sent = guest.socket.send(reply) if reply and not guest.out else 0
+            except OSError:
+                sent = 0  # `_flush` meets the error again, and acts on it
+            guest.door.sent_bytes += sent
+            guest.moved_at = now
+            if sent < len(reply) or guest.backlog or guest.closes or guest.events != IN:
+                guest.out += reply[sent:]
+                self._flush(guest, now)
 
     def _flush(self, guest: Guest, now: Millis) -> None:
         try:

@@ -6,6 +6,7 @@ import hiredis
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import astuple
 
 from kvnode.core.functions import GONE, Content, apply, collection, pack_step, several
 from kvnode.core.functions.content import size_problem
@@ -176,7 +177,10 @@ def one_by_one(commands, limit):
 def test_commands_on_an_unpacked_collection_do_what_they_do_one_by_one(commands) -> None:
     replies, content = one_by_one(commands, 10**6)
     together = apply(b"kv:exec", [b"", *(pack_step(c[0], c[1:]) for c in commands)], GONE, 5)
-    assert (list(together.reply), (together.content or GONE)[:4]) == (replies, content[:4])
+    assert (list(together.reply), astuple(together.content or GONE)[:4]) == (
+        replies,
+        astuple(content)[:4],
+    )
     steps = [KeyStep(b"k", name, tuple(args)) for name, *args in commands]
     told, changes = several.run(
         steps, {b"k": GONE}, lambda s, held: apply(s.function, s.args, held, 5)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.fronts.resp import Command, Requests, pack
+from kvnode.fronts.resp import Command, Requests, Strict, pack
 from tests.harness.fronts.redis_server import pack_command
 
 
@@ -105,6 +105,32 @@ def test_every_command_that_a_client_packs_arrives(commands: list[Command]) -> N
     requests = Requests()
     assert requests.feed(b"".join(map(pack_command, commands))) == commands
     assert requests.problem is None
+
+
+keys = st.lists(st.sampled_from([b"k", b"\r\n", b"$1", b"*2", b"GET", b"\xff"]), max_size=3).map(
+    b"".join
+)
+
+
+@given(st.lists(keys, min_size=1, max_size=4), st.integers(0, 90), st.integers(0, 3), keys)
+@example([b"k", b"k"], 0, 0, b"")
+@example([b"k"], 17, 0, b"k")
+def test_gets_are_read_as_the_strict_parser_reads_them(sent, at, dropped, added) -> None:
+    whole = b"".join(pack_command([b"GET", key]) for key in sent)
+    data, strict = whole[:at] + added + whole[at + dropped :], Strict()
+    commands, found = strict.feed(data), Requests().keys_of_gets(data)
+
+    assert Requests().feed(data) == commands
+    if found is not None or (data == whole and all(key.isalpha() for key in sent)):
+        assert [[b"GET", key] for key in found] == commands and strict.idle
+
+
+@pytest.mark.parametrize("begun", [b"*2\r\n$4\r\nECHO\r\n$20\r\n", b"ECHO "])
+def test_a_get_inside_another_command_is_none(begun) -> None:
+    requests = Requests()
+    requests.feed(begun)
+
+    assert requests.keys_of_gets(pack_command([b"GET", b"k"])) is None
 
 
 def test_an_announced_giant_costs_no_memory() -> None:

@@ -38,7 +38,7 @@ def turn(doors: Doors, now: float = 0) -> None:
     """A turn of a node in which every key has a value of 1,000 bytes, and every function answers 1."""
     for name, messages in list(doors.receive(now, 0)):
         steps = [
-            [b"v" * 1000 if s.function == b"GET" else 1 for s in ask.steps]
+            [b"v" * 1000 if s.function == b"GET" else 1 for s in ask.with_steps().steps]
             if isinstance(ask, Transact)
             else None
             for ask in messages
@@ -158,6 +158,41 @@ def test_what_follows_a_lone_command_waits_for_it(visited, overloaded: bool) -> 
 
     assert read_all(doors, client) == [7, b"PONG", b"v" * 1000]
     assert doors.totals["total_commands_processed"] == 3
+
+
+def asked_by(doors: Doors, client: socket.socket, *lines: bytes):
+    """Send commands at once. Returns under which name the doors ask the node for them, and what."""
+    client.sendall(b"".join(pack_command(line.split()) for line in lines))
+    asked = []
+    eventually(lambda: asked.extend(doors.receive(0, 0)) or asked, "the doors ask")
+    ((name, (message,)),) = asked
+    return name, message
+
+
+def test_a_pipeline_of_gets_is_one_list_and_is_read_in_parts_if_that_fails(visited) -> None:
+    doors, client = visited
+    name, ask = asked_by(doors, client, b"GET a", b"GET b", b"GET a")
+    assert (name, ask.steps, ask.gets) == (SHARED, (), [b"a", b"b", b"a"])
+    doors.hear(name, [Written(ask.rid, 1, 0, 0, 0, 0, {}, reply=pack_reply((b"1", None, b"1")))])
+    name, ask = asked_by(doors, client, b"GET c", b"GET d")
+    doors.hear(name, [Failed(ask.rid, 1, Error.UNAVAILABLE, "no owner")])
+    client.shutdown(socket.SHUT_WR)
+
+    assert read_all(doors, client) == [b"1", None, b"1", b"v" * 1000, b"v" * 1000]
+    counted = "total_commands_processed", "keyspace_hits", "keyspace_misses"
+    assert [doors.totals[name] for name in counted] == [5, 4, 1]
+
+
+@pytest.mark.parametrize(
+    "state", ["SELECT 1", "MULTI", "KV.MODE eventual", "CLIENT REPLY OFF", "CLIENT REPLY SKIP"]
+)
+def test_gets_are_no_list_where_the_connection_gives_them_another_meaning(state) -> None:
+    connection = RedisConnection(1)
+    connection.receive(pack_command(state.encode().split()))
+    connection.take()
+
+    assert connection.receive_alone(pack_command([b"GET", b"k"]) * 2) == 2
+    assert connection.lone is None
 
 
 def test_a_client_that_does_not_read_is_named_and_disconnected() -> None:

@@ -16,9 +16,10 @@ it the reply. Without that, every second line of a command would hand an error o
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
@@ -71,7 +72,7 @@ Reply: TypeAlias = (
 """What a client is told: every protocol can print each of these, and there are no others."""
 
 
-class Content(NamedTuple):
+class Content(Struct, frozen=True, array_like=True, gc=False):
     """What a register holds."""
 
     value: bytes | None
@@ -85,6 +86,9 @@ class Content(NamedTuple):
     """The ballot of the register. What a function puts here is ignored."""
     lease: int = 0
     """`STALE` and `LEASED` of `memcached.py`. A new value has neither."""
+
+    def _replace(self, **fields: Any) -> Content:
+        return replace(self, **fields)
 
 
 class Outcome(NamedTuple):

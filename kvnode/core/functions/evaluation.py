@@ -59,6 +59,7 @@ class ScriptResult(Struct, array_like=True, gc=False):
 
 
 _encode = msgspec.msgpack.Encoder().encode
+_digest = blake2b(digest_size=16)
 _decoder = msgspec.msgpack.Decoder(tuple[bytes | None, int, int, int])
 
 
@@ -66,12 +67,21 @@ def digest_of(content: Content) -> bytes:
     """Differs whenever anything does that a script can see. It is no version: a value that was never
     chosen may have the time of one that was.
     """
-    return b"" if content.value is None else blake2b(_encode(content[:4]), digest_size=16).digest()
+    if content.value is None:
+        return b""
+    hashed = _digest.copy()
+    hashed.update(_packed(content))
+    return hashed.digest()
+
+
+def _packed(content: Content) -> bytes:
+    return _encode((content.value, content.expires_at, content.flags, content.kind))
 
 
 def swapping(old: Content, new: Content, *, dated: bool = False) -> tuple[bytes, ...]:
     """The arguments of `kv:swap`. `dated`: the new content depends on the time of the old version."""
-    return digest_of(old), _encode(new[:4]), *[old.cas.to_bytes(8)] * dated
+    args = digest_of(old), _packed(new)
+    return (*args, old.cas.to_bytes(8)) if dated else args
 
 
 def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:

@@ -36,4 +36,5 @@ def newest_of(record: Record) -> Version:
 
 def meta_of(content: Content) -> int:
     """What a version keeps of a content beside value and expiry."""
-    return pack_meta(content.kind, content.flags, content.lease)
+    flagged = content.flags or content.lease
+    return pack_meta(content.kind, content.flags, content.lease) if flagged else content.kind

@@ -26,6 +26,7 @@ from kvnode.core.values.consensus import (
     HEAD_BYTES,
     LOCKED,
     NO_REGISTER,
+    NOT_ACCEPTED,
     VALUED,
     PackedBallot,
     pack_ballot,
@@ -55,7 +56,7 @@ class Acceptor:
     def __init__(
         self, local: Local, prepares: OpenPrepares, waiters: Waiters, wake: Callable[[bytes], None]
     ) -> None:
-        """`wake` is told of each key whose register has accepted a value while there are `waiters`."""
+        """`wake` is told of each key whose register has accepted a value while rounds wait."""
         self._waiters = waiters
         self._prepares = prepares
         self._wake = wake
@@ -83,6 +84,8 @@ class Acceptor:
         for place, (register, promise) in enumerate(zip(kept, promised, strict=True)):
             if register < VALUED:
                 vacant.append(keys[place])
+                if promise == named[place] == NOT_ACCEPTED and not odd:
+                    continue
             elif ballot >= promise and register[ACCEPTED] == named[place] and not register[0] & odd:
                 continue
             if place not in votes and (vote := self._promise(request, place, register, promise)):
@@ -129,7 +132,7 @@ class Acceptor:
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
         self._prepares.close(sender, accepted)
-        for key in accepted if self._waiters.count else ():
+        for key in accepted if self._waiters.count else self._prepares.waited_for(accepted):
             self._wake(key)
         return list(votes.values())
 
@@ -141,18 +144,18 @@ class Acceptor:
         """
         local, routes, standing = self._local, self._local.routes, self._local.standing
         keys, votes = request.keys, {}
-        partitions, found = routes.partitions(keys), self._outbox.registers_of(keys)
-        epochs, refusal = list(map(routes.since.__getitem__, partitions)), self._refusal(request)
-        ours = epochs == request.epochs and routes.held.issuperset(partitions)
-        if refusal or not ours or standing.voteless or standing.maybe_flipped or None in found:
-            for place, partition in enumerate(partitions):
+        found, epochs = self._outbox.registers_of(keys), routes.epochs_of(keys)
+        refusal, whole = self._refusal(request), all(found)
+        usual = epochs == request.epochs and routes.holds_all(keys) and (whole or None not in found)
+        if refusal or not usual or standing.voteless or standing.maybe_flipped:
+            for place, partition in enumerate(routes.partitions(keys)):
                 if epochs[place] != request.epochs[place]:
                     local.counters["stale_messages"] += 1
                     votes[place] = KeyVote(place, Verdict.STALE)
                 elif why := refusal or self._abstains(partition, damaged=found[place] is None):
                     votes[place] = KeyVote(place, Verdict.REFUSED, reason=why)
         kept = [register or NO_REGISTER for register in found]
-        return kept, local.promises.of(keys, kept, partitions), votes
+        return kept, local.promises.of(keys, kept, routes), votes
 
     def _refusal(self, request: PrepareRegisters | AcceptRegisters) -> str:
         """Why no key of a batch is acted on; empty if they may be."""

@@ -16,6 +16,7 @@ counted together. A key of which an owner has more to say gets a tally of its ow
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from math import frexp
 from zlib import crc32
 
 from msgspec import Struct
@@ -135,8 +136,8 @@ class RoundBatches:
 
     def _batch_for(self, one: Round, phase: Phase) -> RoundBatch:
         local = self._local
-        poll, left = local.routes.poll(one.partition), int(one.deadline - local.now)
-        group = phase, poll.members, poll.sides, left.bit_length(), one.thorough
+        poll, left = local.routes.poll(one.partition), one.deadline - local.now
+        group = phase, poll.members, poll.sides, frexp(left)[1], one.thorough
         batch = self._open.get(group)
         if (
             batch is None
@@ -175,10 +176,10 @@ class RoundBatches:
         message = (self._prepare if batch.phase == PREPARE else self._accept)(batch, rounds)
         if message is None:
             return
-        rid, since = self._rids.next(), local.routes.since
+        rid, keys = self._rids.next(), list(batch.rounds)
         self._sent[rid] = batch
-        epochs = [since[one.partition] for one in rounds]
-        head, keys, old = (rid, max(epochs)), list(batch.rounds), {}
+        epochs = local.routes.epochs_of(keys)
+        head, old = (rid, max(epochs)), {}
         for node in poll.waiting:
             deadline = local.until(node, max(0, batch.deadline - local.now))
             if local.protocol > 2 or node == local.me:
@@ -196,9 +197,9 @@ class RoundBatches:
         ballot = self._ballots.above(unpack_ballot(batch.highest))
         for one in rounds:
             one.ballot = ballot
-            if ballot.time > TIME_MAX:
-                self._proposer.fail(one, Error.CONFLICT, "the register is at the end of the clock")
         if ballot.time > TIME_MAX:
+            for one in rounds:
+                self._proposer.fail(one, Error.CONFLICT, "the register is at the end of the clock")
             return None
         self._local.counters["strong_rounds"] += len(rounds)
         accepted, ranks = [one.accepted for one in rounds], [one.began for one in rounds]

@@ -74,6 +74,4 @@ def stored(content: Content) -> tuple[bytes | None, int, int]:
 def version_of(ballot: Ballot, write: tuple[bytes | None, int, int]) -> Version:
     """The version that a write makes under a ballot."""
     value, expires_at, meta = write
-    return Version(
-        actor=ballot.by, time=ballot.time, past={}, value=value, expires_at=expires_at, meta=meta
-    )
+    return Version(ballot.by, ballot.time, {}, value, expires_at, 0, 0, meta)

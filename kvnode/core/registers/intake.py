@@ -42,7 +42,8 @@ class Intake:
             out += [] if local.standing.votes(partition) else [local.me]
             if not poll.suffice([node for node in poll.members if node not in out]):
                 return self._without_majority(client, ask, poll, out)
-        timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
+        timeout = ask.timeout_ms or local.settings.deadline_ms
+        timeout = timeout if timeout < config.BALLOT_LIFE_MS else config.BALLOT_LIFE_MS
         if isinstance(ask, Put) and ask.deadline:
             # Its sender goes on after that time, and this round must not undo its next write.
             timeout = min(timeout, ask.deadline - local.steady)

@@ -34,10 +34,9 @@ run `kvctl simulate --mode strong` with a thousand seeds after any change.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Collection
 from functools import partial
-from itertools import filterfalse
+from itertools import chain, filterfalse, groupby
 
 from msgspec.structs import replace
 
@@ -112,8 +111,6 @@ class Proposer:
         self.lanes = Lanes()
         self.filling: list[Round] = []
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
-        self._yielding: list[Round] = []
-        """Rounds that let another node's round finish, until the next tick."""
         self.prepared = PreparedBallots()
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
@@ -133,7 +130,8 @@ class Proposer:
             self.filling.append(one)
 
     def wake(self, key: bytes, *, settled: bool = False) -> None:
-        """The intent on a key may be gone. settled: whatever this node's own register says."""
+        """A key may be free of its intent, or of another node's round. settled: whatever its register says."""
+        self.filling += self.open_prepares.yielding.pop(key, ())
         for one in self.waiters.take(key) if self.waiters.count else ():
             one.needs_prepare = settled
             self.begin(one)
@@ -162,10 +160,9 @@ class Proposer:
         while self.filling or self.batches.filling:
             rounds = self.filling.copy()
             self.filling.clear()
-            keys, partitions = [one.ask.key for one in rounds], [one.partition for one in rounds]
-            if rounds:
+            if keys := [one.ask.key for one in rounds]:
                 kept = [register or NO_REGISTER for register in self._outbox.registers_of(keys)]
-                promised = self._local.promises.of(keys, kept, partitions)
+                promised = self._local.promises.of(keys, kept, self._local.routes)
                 list(map(self._start, rounds, kept, promised))
             self.batches.seal()
 
@@ -188,8 +185,7 @@ class Proposer:
             if prepared and usable and self._can_skip_prepare(one):
                 return self._use(one, prepared)
         if yields and one.yields < config.YIELDS_MAX:
-            one.yields += 1
-            return self._yielding.append(one)
+            return self.open_prepares.park(one)
         one.accepted, one.record, one.tries = own[ACCEPTED], record, one.tries + 1
         if after := one.after:
             self._local.clock.mint({}, above=after)  # so that the ballot is later, too
@@ -229,7 +225,7 @@ class Proposer:
             return self.prepare(one)
         if current and current[0].expires_at:
             current = as_of(local.expires_by, current, one.ballot)
-        if isinstance(ask, Get):
+        if not isinstance(ask, Put):
             # This majority accepted nothing, and no lower ballot can succeed any more.
             return self.batches.accept(one, current) if current else self.got(one, ())
         eventual = one.newest and is_eventual(current, one.newest)
@@ -319,8 +315,8 @@ class Proposer:
         for one in rounds:
             one.answer(local, one.written(local))
             self._over(one)
-        for started, count in Counter([one.started for one in rounds]).items():
-            local.latency.record(int((local.now - started) * 1000), count)
+        for started, alike in groupby([one.started for one in rounds]):
+            local.latency.record(int((local.now - started) * 1000), len(list(alike)))
 
     def hopeless(self, one: Round) -> None:
         """Give up a round for which too few owners are left."""
@@ -381,8 +377,8 @@ class Proposer:
         for one in self.lanes.overdue(now):
             text = "others wrote this key until its deadline passed"
             refuse(local, one.client, one.ask, Error.UNAVAILABLE, text)
-        while self._yielding:
-            self.prepare(self._yielding.pop(0))
+        while self.open_prepares.yielding:
+            self.filling += self.open_prepares.yielding.popitem()[1]
         self.batches.on_tick(now)
         self.reads.on_tick(now, self.lanes.writing)
         if self.waiters.count:
@@ -391,7 +387,8 @@ class Proposer:
     @property
     def rounds(self) -> list[Round]:
         """The rounds under way: they wait neither for their key's queue nor for an intent."""
-        return [*self.filling, *self._yielding, *self.reads.rounds.values(), *self.batches.rounds]
+        yielding = chain.from_iterable(self.open_prepares.yielding.values())
+        return [*self.filling, *yielding, *self.reads.rounds.values(), *self.batches.rounds]
 
     @property
     def load(self) -> int:
@@ -406,8 +403,8 @@ class Proposer:
     @property
     def busy(self) -> bool:
         """Whether anything here has a deadline."""
-        waiting = self.filling or self._yielding or self.reads.rounds or self.waiters.count
-        return bool(waiting) or self.batches.busy
+        waiting = self.filling or self.open_prepares.yielding or self.reads.rounds
+        return bool(waiting or self.waiters.count) or self.batches.busy
 
     @property
     def wake_at(self) -> Millis:

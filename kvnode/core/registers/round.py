@@ -23,7 +23,6 @@ from kvnode.core.values.consensus import (
     Phase,
     Poll,
     pack_ballot,
-    unpack_ballot,
 )
 from kvnode.protocol.consensus import KeyVote, RegisterRead
 from kvnode.protocol.messages import Answer, Error, Failed, Get, Got, Put, Story, Written
@@ -76,7 +75,7 @@ class Round(Struct, gc=False):
     began: Time = 0
     """Its rank (`waiting.py`). Of two nodes that write a key, the later request waits."""
     yields: int = 0
-    """For how many ticks it has let rounds of other nodes finish."""
+    """How often it has let rounds of other nodes finish."""
     ballot: Ballot = NO_BALLOT
     next: Ballot = NO_BALLOT
     """The ballot for this node's next write of the key, which the owners promise with this one."""
@@ -148,8 +147,8 @@ class Round(Struct, gc=False):
             return True
         if vacant(self.record):  # a new key with a time to live may be a lock, soon to be released
             return made.expires_at != 0
-        last = unpack_ballot(self.accepted) if self.record[0].actor == self.ballot.by else NO_BALLOT
-        return time_to_wall(self.ballot.time - last.time) < config.PREPARED_AGAIN_MS
+        last, (time, by) = self.record[0], self.ballot
+        return last.actor == by and time_to_wall(time - last.time) < config.PREPARED_AGAIN_MS
 
     def lose(self, now: Millis, node: NodeId, why: str) -> None:
         """An owner will not answer this phase."""
@@ -223,13 +222,13 @@ class Round(Struct, gc=False):
         assert isinstance(ask, Put)
         # If it was written over, or changed nothing, there is no version of it.
         own = self.proposed[0] if self.made else None
-        dot = (own.actor, own.time) if own else (ask.author, ask.number)
         return Written(
             ask.rid,
             local.routes.epoch,
             len(self.poll.agreed),
             self.poll.need,
-            *dot,
+            own.actor if own else ask.author,
+            own.time if own else ask.number,
             {},
             None if self.answers is None else self.story(local),
             self.reply[0] if self.reply else b"",

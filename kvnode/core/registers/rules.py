@@ -42,17 +42,17 @@ def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> str:
 
 def strong_problem(ask: Get | Put, limit: int) -> str:
     """What is wrong with a request in mode `strong`; empty if it can be served."""
-    if (ask.r if isinstance(ask, Get) else ask.w) not in (DEFAULT, MAJORITY):
+    if (ask.w if isinstance(ask, Put) else ask.r) not in (DEFAULT, MAJORITY):
         return "mode strong always asks a majority of the owners: leave r and w out"
-    if isinstance(ask, Get):
+    if not isinstance(ask, Put):
         return ""
     if ask.siblings:
         return "mode strong keeps no siblings"
-    if ask.function and (ask.value is not None or ask.expiry(0) or ask.condition != Condition.NONE):
+    if ask.function and (ask.value is not None or ask.expires_at or ask.ttl_ms or ask.condition):
         return "a function makes the value, and judges it, by itself"
     if ask.context and ask.condition != Condition.MATCH:
         return "in mode strong a context is a condition: give it as if_match (--if-match)"
-    if ask.condition == Condition.MATCH:
+    if ask.condition and ask.condition == Condition.MATCH:
         try:
             decode_context(context_key(ask.key), ask.context)
         except BadContext as error:

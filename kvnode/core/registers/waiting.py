@@ -6,15 +6,16 @@ is waited for `YIELD_MS` at most. Never: decides anything that safety rests on.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from itertools import repeat
 
 from kvnode import config
 from kvnode.core.registers.intents import intent_of
 from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
+from kvnode.protocol.consensus import WantRegister
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES, SWAP
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
 Settle = Callable[[bytes, Intent], None]
@@ -24,11 +25,11 @@ def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
     """The place of a request among those that want one key: the lowest goes first.
 
     A hold is as old as its transaction. What ends an intent lets all others go on, and waits for none.
-    A swap is as old as the first one of its scripts.
+    The write of a batch of scripts names its own rank.
     """
     if not isinstance(ask, Put) or not ask.function:
         return wall << 16
-    if ask.function == SWAP and ask.number:
+    if ask.number and not ask.author:
         return ask.number
     intent = intent_of(ask) if ask.function in INTENT_WRITES else None
     if intent is None:
@@ -111,13 +112,33 @@ class OpenPrepares:
     """Rounds of other nodes that have asked this node for a promise, and not brought their value yet.
 
     A proposer waits for those whose requests are older than its own. Otherwise the node that writes a
-    key most often would keep the others out until their deadlines.
+    key most often would keep the others out until their deadlines. One that waits tells the other owners
+    its rank, so that only the oldest goes on when the value comes.
     """
 
     def __init__(self, local: Local) -> None:
         self._local = local
         self._rounds: dict[NodeId, dict[bytes, tuple[Time, Millis]]] = {}
         """Node -> key -> when its request began, and when it asked last."""
+        self.yielding: dict[bytes, list[Round]] = {}
+        """This node's rounds that wait for one of those, until an Accept of their key or the next tick."""
+
+    def park(self, one: Round) -> None:
+        """Let a round wait."""
+        local = self._local
+        if not one.yields and local.protocol > 2:
+            for node in local.routes.other_owners(one.partition):
+                local.outbox.send(node, WantRegister(one.ask.key, one.began))
+        one.yields, one.needs_prepare = one.yields + 1, True
+        self.yielding.setdefault(one.ask.key, []).append(one)
+
+    def waited_for(self, keys: Container[bytes]) -> list[bytes]:
+        """Those of these keys for which a round waits."""
+        return [key for key in self.yielding if key in keys]
+
+    def on_want(self, sender: NodeId, want: WantRegister) -> None:
+        """Another node's round waits."""
+        self.note(sender, (want.key,), (want.rank,))
 
     def note(self, node: NodeId, keys: Iterable[bytes], ranks: Iterable[Time]) -> None:
         """Another node has asked for promises. Where it is outbid, it will ask again."""

@@ -79,6 +79,7 @@ class Registering:
         return (
             from_node(m.PrepareRegisters, self.acceptor.on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
+            from_node(m.WantRegister, self.proposer.open_prepares.on_want),
             from_node(m.Votes, questions.route(m.Votes)),
             *Protocol2Acceptor(self._local, self.acceptor).rows(),
             from_node(m.ReadRegister, self.acceptor.on_read_register),

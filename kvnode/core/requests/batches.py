@@ -221,7 +221,7 @@ class PutBatches:
     @property
     def wake_at(self) -> Millis:
         """When the next deadline passes."""
-        return min((batch.deadline for batch in self._sent.values()), default=NO_TIMER)
+        return min([batch.deadline for batch in self._sent.values()]) if self._sent else NO_TIMER
 
     @property
     def size(self) -> int:

@@ -6,6 +6,7 @@ look at. Never: sends anything.
 
 from __future__ import annotations
 
+from itertools import compress, count
 from operator import itemgetter
 
 from msgspec import Struct
@@ -29,8 +30,15 @@ from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import ABSENT, as_read
 
 accepted_in = itemgetter(ACCEPTED)
-_kind_in = itemgetter(slice(1))
+_kind_in = itemgetter(0)
 _record_in = itemgetter(slice(HEAD_BYTES, None))
+_ABSENT = bytes([PLAIN | DELETED])
+"""Stands for a register that is not there: a kind, with no ballot and no record."""
+_LOCKED = bytes(kind & LOCKED for kind in range(256))
+_EXPIRING = bytes(kind & ~AHEAD == PLAIN | EXPIRING for kind in range(256))
+_AHEAD = bytes(kind & AHEAD or kind == BARE for kind in range(256))
+_VACANT = bytes(kind & DELETED or kind == BARE for kind in range(256))
+"""Tables for `bytes.translate`: the kinds that become zero are not of this sort."""
 
 
 class OwnCopies(Struct, gc=False):
@@ -67,28 +75,28 @@ def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies
     """The registers of these keys. The digest of one is the ballot under which it has accepted."""
     found = local.outbox.registers_of(keys)
     damaged, busy = not all(found) and None in found, local.outbox.changes_registers(keys)
-    kept: list[bytes] = [register or b"" for register in found] if damaged else found  # type: ignore[assignment]
+    kept: list[bytes] = found if all(found) else [register or _ABSENT for register in found]  # type: ignore[assignment]
     copies = OwnCopies(list(map(accepted_in, kept)), list(map(_record_in, kept)) if asking else [])
     if local.promises.ballots:
         busy |= local.promises.ballots.keys() & keys
     if busy or damaged:
         copies.unfit = {p for p, key in enumerate(keys) if key in busy or found[p] is None}
-    if b"".join(map(_kind_in, kept)) != VALUED * len(kept):
-        wall = local.cluster_wall if asking else 0
-        for place, register in enumerate(kept):
-            kind = register[0] if register else PLAIN | DELETED
-            if kind & LOCKED or (kind & ~AHEAD == PLAIN | EXPIRING and expiry_of(register) <= wall):
-                copies.unfit.add(place)
-            if kind & AHEAD or kind == BARE:
-                copies.ahead.add(place)
-            if kind & DELETED or kind == BARE:
-                copies.vacant.append(place)
+    if (kinds := bytes(map(_kind_in, kept))).strip(VALUED):
+        wall, expiring = local.cluster_wall, _places(kinds, _EXPIRING) if asking else ()
+        copies.unfit.update(
+            _places(kinds, _LOCKED), [p for p in expiring if expiry_of(kept[p]) <= wall]
+        )
+        copies.ahead, copies.vacant = set(_places(kinds, _AHEAD)), _places(kinds, _VACANT)
     if local.promises.unverified:
         for place, partition in enumerate(local.routes.partitions(keys)):
             forgotten = local.promises.forgotten(partition)
             if forgotten.time and copies.digests[place] < pack_ballot(forgotten):
                 copies.ahead.add(place)
     return copies
+
+
+def _places(kinds: bytes, table: bytes) -> list[int]:
+    return list(compress(count(), kinds.translate(table).rstrip(b"\0")))
 
 
 def with_versions(local: Local, keys: list[bytes], places: list[int]) -> list[int]:

@@ -45,7 +45,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import poll_of, reads_in_one_trip
 from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
-from kvnode.protocol.ring import hash_slot, majority
+from kvnode.protocol.ring import majority
 from kvnode.protocol.types import DEFAULT, MAJORITY, QUORUM, STRONG, Address, Millis, NodeId
 
 ReadInFull = Callable[[Address, Get], None]
@@ -116,16 +116,10 @@ class Glances:
         """Begin these gets. Returns those that must be read in full, or that others own."""
         routes, others = self._local.routes, []
         for ask in gets:
-            partition = hash_slot(ask.key) >> routes.shift
-            peers = routes.peers[partition]
+            peers = routes.sole_peers or routes.settled_peers(ask.key)
             read = self._open.get((peers, ask.mode, ask.r))  # type: ignore[arg-type]
             # A full read tells a forced get whether other owners have a register.
-            if (
-                ask.story
-                or ask.force
-                or 0 < ask.timeout_ms <= HURRIED_MS
-                or partition in routes.pending
-            ):
+            if ask.story or ask.force or 0 < ask.timeout_ms <= HURRIED_MS:
                 others.append(ask)
             elif read is not None and len(read.gets) < read.room:
                 read.gets.append((client, ask))
@@ -141,11 +135,10 @@ class Glances:
         and one other are a majority of those.
         """
         routes = self._local.routes
-        partitions = set(routes.partitions(keys))
-        peers, *others = set(map(routes.peers.__getitem__, partitions))
-        if others or not peers or majority(len(peers) + 1) > 2:
-            return False
-        if len(keys) > config.GLANCE_KEYS_MAX or not routes.pending.keys().isdisjoint(partitions):
+        peers, *others = (
+            [routes.sole_peers] if routes.sole_peers else set(map(routes.settled_peers, keys))
+        )
+        if others or not peers or majority(len(peers) + 1) > 2 or keys[config.GLANCE_KEYS_MAX :]:
             return False
         read = self._open.get((peers, STRONG, DEFAULT))
         if read is None or read.room - len(read.gets) < len(keys):

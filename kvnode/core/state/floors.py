@@ -13,6 +13,8 @@ carry instead.
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 import msgspec
 
 from kvnode.core.state.outbox import Outbox
@@ -23,7 +25,7 @@ FLOOR = "floor:"
 """The name of the fact that keeps a partition's floor, before the partition's number."""
 REAPED = "reaped:"
 """The same for the time of the last deletion whose register was dropped."""
-_decode_ballot = msgspec.msgpack.Decoder(Ballot).decode
+_decode_ballot = lru_cache(1024)(msgspec.msgpack.Decoder(Ballot).decode)
 
 
 def floor_of(outbox: Outbox, partition: int) -> Ballot:

@@ -56,21 +56,24 @@ class Promises:
     # ---- what is promised ------------------------------------------------------------------
 
     def of(
-        self, keys: Sequence[bytes], registers: Sequence[bytes], partitions: Sequence[int]
+        self, keys: Sequence[bytes], registers: Sequence[bytes], routes: Routes
     ) -> list[PackedBallot]:
         """The lowest ballot that each of these registers takes. One without a value has promised the
         floor of its partition.
         """
         promised = [register[PROMISED] for register in registers]
         if self.ballots:
-            promised = list(map(max, promised, map(self.ballots.get, keys, promised)))
+            pairs = zip(promised, map(self.ballots.get, keys, promised), strict=True)
+            promised = [kept if kept > row else row for row, kept in pairs]  # `max` is slower
         if self.unverified or min(registers) < VALUED:
-            for place, partition in enumerate(partitions):
+            for place, register in enumerate(registers):
+                if register >= VALUED and not self.unverified:
+                    continue
+                partition = routes.partition(keys[place])
                 if partition in self.unverified:
                     promised[place] = max(promised[place], self._at_start)
-                if registers[place] < VALUED:
-                    floor = pack_ballot(floor_of(self._outbox, partition))
-                    promised[place] = max(promised[place], floor)
+                if register < VALUED and (floor := floor_of(self._outbox, partition)).time:
+                    promised[place] = max(promised[place], pack_ballot(floor))
         return promised
 
     def register(self, key: bytes, partition: int, kept: bytes) -> Register:

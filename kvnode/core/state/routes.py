@@ -26,8 +26,8 @@ class Routes:
 
     __slots__ = (
         "_fallbacks", "_me", "_polls", "asked", "epoch", "held", "is_member", "known", "leaving",
-        "members", "others", "owners", "peers", "pending", "ring", "shift", "since", "taking",
-        "uniform",
+        "members", "others", "owners", "peers", "pending", "ring", "shift", "since", "sole_peers",
+        "taking", "uniform",
     )  # fmt: skip
 
     def __init__(self, ring: Ring, me: NodeId) -> None:
@@ -78,6 +78,8 @@ class Routes:
                 self.asked[partition] = (*peers, step.gained)
         self.held = self.taking.union(p for p, peers in enumerate(self.peers) if peers is not None)
         """The partitions that this node `holds`."""
+        self.sole_peers = self.peers[0] if len(set(self.peers)) == 1 and not self.pending else None
+        """The other owners of every key, if all keys have the same ones, this node too, and none moves."""
         self._fallbacks: dict[Partition, tuple[NodeId, ...]] = {}
         self._polls: dict[object, Poll] = {}
         """By partition, and by the sets of its owners."""
@@ -107,6 +109,15 @@ class Routes:
     def holds(self, partition: int) -> bool:
         """Whether this node keeps what is written there: it is an owner, or will be one."""
         return partition in self.held
+
+    def holds_all(self, keys: Sequence[bytes]) -> bool:
+        """Whether it `holds` the partitions of all these keys."""
+        return self.sole_peers is not None or self.held.issuperset(self.partitions(keys))
+
+    def settled_peers(self, key: bytes) -> tuple[NodeId, ...] | None:
+        """The other owners of a key; None if this node is no owner, or if the key moves."""
+        partition = hash_slot(key) >> self.shift
+        return None if partition in self.pending else self.peers[partition]
 
     def poll(self, partition: int) -> Poll:
         """Whom a ballot asks: all holders, and while the partition moves a majority of each set must

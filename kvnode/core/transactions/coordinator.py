@@ -59,15 +59,15 @@ class Transactions:
 
     def on_transact(self, client: Address, ask: Transact) -> None:
         """Begin a transaction, or refuse it before it leaves a trace."""
-        local, keys = self._local, ask.keys
-        if problem := transaction_problem(keys, len(ask.steps)):
+        local, keys, steps = self._local, ask.keys, len(ask.steps or ask.gets)
+        if problem := transaction_problem(keys, steps):
             refusal = Error.INVALID, problem
         elif not local.routes.is_member:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif len(self.tasks) + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
         elif SCRIPT not in (functions := {step.function for step in ask.steps}):
-            longest = config.BALLOT_LIFE_MS + len(ask.steps)  # many keys take many ballots
+            longest = config.BALLOT_LIFE_MS + steps  # many keys take many ballots
             timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
             go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
             reads = keys and READS.issuperset(functions) and timeout > config.HURRIED_MS
@@ -88,11 +88,10 @@ class Transactions:
     ) -> None:
         """Answer from the records that the keys held at one moment. Without them, begin a task."""
         if records is not None:
-            reading = dict(zip(keys, records, strict=True))
-            result = replies_at_once(ask, reading, self._local.cluster_wall)
+            result = replies_at_once(ask, keys, records, self._local.cluster_wall)
             if result is not CHANGING:
                 return self._answer(client, ask.rid, result)
-        return self.tasks.start(self._transact(client, ask, keys, deadline))
+        return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline))
 
     def _transact(
         self, client: Address, ask: Transact, keys: list[bytes], deadline: Millis

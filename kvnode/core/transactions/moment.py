@@ -26,8 +26,10 @@ def moment_of(contents: Iterable[Content], wall: WallMillis) -> WallMillis | Non
         if not content.expires_at:
             continue
         if content.value is not None:
-            latest = min(latest, content.expires_at - 1)
+            latest = latest if latest < content.expires_at else content.expires_at - 1
         elif content.expires_at <= wall + config.SKEW_MS:
             # A later one was ended by a wrong clock, and must not keep transactions waiting.
             earliest = max(earliest, content.expires_at)
+    if earliest <= wall <= latest:
+        return wall
     return min(max(wall, earliest), latest) if earliest <= latest else None

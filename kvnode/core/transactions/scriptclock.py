@@ -38,7 +38,9 @@ class ScriptClock:
     def reserve(self, count: int, wall: WallMillis, versions: Iterable[Time]) -> int:
         """The first of so many microseconds in a row, for scripts on keys with these versions."""
         limit = (wall + config.SCRIPT_TIME_AHEAD_MS) * 1000
-        floors = [floor for floor in (self._last, *map(micros_of, versions)) if floor < limit]
-        first = max([wall * 1000 - 1, *floors]) + 1
+        first = self._last + 1 if wall * 1000 <= self._last < limit else wall * 1000
+        for time in versions:
+            if time >> 16 >= wall and first <= (floor := micros_of(time)) < limit:
+                first = floor + 1
         self._last = first + count - 1
         return first

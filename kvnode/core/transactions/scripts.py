@@ -15,12 +15,11 @@ its rank, so other nodes let the next one through: a hot key costs a batch one P
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TypeAlias
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
@@ -33,11 +32,20 @@ from kvnode.core.transactions.locking import Finish, lock, reply_of
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.core.transactions.tasks import Steps, Tasks
-from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.store import Unreadable
+from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, VALUED
+from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
 from kvnode.protocol.transactions import SWAP, Transact
-from kvnode.protocol.types import DEFAULT, STRONG, Address, Millis, Time, WallMillis, decode_record
+from kvnode.protocol.types import (
+    DEFAULT,
+    STRONG,
+    Address,
+    Millis,
+    Time,
+    WallMillis,
+    decode_record,
+    decode_stored_record,
+)
 
 Batch: TypeAlias = list[tuple[Address, Transact]]
 Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | Failed
@@ -59,12 +67,14 @@ class Scripts:
         self._tasks = tasks
         self._finishing = finishing
         self._answer = answer
-        self._queues: dict[frozenset[bytes], deque[tuple[Address, Transact]]] = {}
+        self._queues: dict[frozenset[bytes], Batch] = {}
         """Keys of a batch under way -> who waits for it. Invariant: `waiting` counts them all."""
         self.waiting = 0
         self._lua_ready_until: Millis = 0
         self._contended: set[bytes] = set()
-        """Keys with a queue here whose last batch has written, and of which one has met another writer."""
+        """Keys on which a batch has met another writer, and whose last batch has written."""
+        self._contended_until: Millis = 0
+        """When all of those are forgotten."""
         self._clock = ScriptClock()
 
     @property
@@ -85,47 +95,55 @@ class Scripts:
     def begin(self, client: Address, ask: Transact, keys: list[bytes]) -> None:
         """Run a transaction, or let it wait for the batch that is under way on its keys."""
         shared = frozenset(keys)
+        self._local.counters["scripts"] += 1
         if ask.watched or not keys:
-            self._tasks.start(self._run([(client, ask)], keys, guesses=False))
-        elif shared in self._queues:
-            self._queues[shared].append((client, ask))
-            self.waiting += 1
-        else:
-            self._queues[shared] = deque()
-            self._tasks.start(self._drain([(client, ask)], keys, shared))
+            return self._tasks.start(self._with_lock([(client, ask)], keys))
+        self.waiting += 1
+        if shared in self._queues:
+            return self._queues[shared].append((client, ask))
+        self._queues[shared] = [(client, ask)]
+        return self._tasks.start(self._drain(keys, shared))
 
-    def _drain(self, batch: Batch, keys: list[bytes], shared: frozenset[bytes]) -> Steps[None]:
-        queue = self._queues[shared]
-        while batch:
-            yield from self._run(batch, keys, guesses=len(keys) == 1)
-            batch, room = [], config.SCRIPT_BATCH_MAX
-            while queue and room > 0:
-                batch.append(queue.popleft())
-                room -= len(batch[-1][1].steps)
-            self.waiting -= len(batch)
+    def _drain(self, keys: list[bytes], shared: frozenset[bytes]) -> Steps[None]:
+        """Carry out one batch after the other, and answer their clients."""
+        local, queue, key = self._local, self._queues[shared], keys[0]
+        while queue:
+            timeout, swaps = self._timeout(queue), config.SCRIPT_SWAPS_MAX if len(keys) == 1 else 0
+            rank = local.cluster_wall << 16 | local.rng.getrandbits(16)
+            if local.now >= self._contended_until:
+                self._contended, self._contended_until = set(), local.now + config.CONTENDED_MS
+            if swaps and key in self._contended:  # a guess would be wrong: have the ballot first
+                yield [self._put(key, SWAP, (b"no digest", b""), timeout, rank)]
+            batch = self._take_batch(queue)
+            while swaps:
+                result = yield from self._without_lock(batch, key, timeout, rank)
+                if result is not RACED:
+                    self._tell(batch, result)
+                    break
+                self._contended.add(key)
+                swaps -= 1
+            else:
+                yield from self._with_lock(batch, keys)
         del self._queues[shared]
-        self._contended -= shared
 
-    def _run(self, batch: Batch, keys: list[bytes], *, guesses: bool) -> Steps[None]:
-        """Carry out a batch, and answer its clients."""
-        local, first = self._local, batch[0][1]
-        timeout = min(first.timeout_ms or local.settings.deadline_ms, config.BALLOT_LIFE_MS)
-        local.counters["scripts"] += len(batch)
-        result: Reply | Failed = RACED
+    def _timeout(self, batch: Batch) -> int:
+        timeout = batch[0][1].timeout_ms or self._local.settings.deadline_ms
+        return timeout if timeout < config.BALLOT_LIFE_MS else config.BALLOT_LIFE_MS
+
+    def _take_batch(self, queue: Batch) -> Batch:
+        batch, room = [], config.SCRIPT_BATCH_MAX
+        while queue and room > 0:
+            batch.append(queue.pop(0))
+            room -= len(batch[-1][1].steps)
+        self.waiting -= len(batch)
+        return batch
+
+    def _with_lock(self, batch: Batch, keys: list[bytes]) -> Steps[None]:
+        """Carry out a batch under locks of its keys, if it has any, and answer its clients."""
+        local, first, timeout = self._local, batch[0][1], self._timeout(batch)
         if not keys:
             evaluated = yield from self._evaluate(batch, {})
-            result = evaluated if isinstance(evaluated, Failed) else evaluated[0]
-        elif guesses:
-            rank = local.cluster_wall << 16 | local.rng.getrandbits(16)
-            if keys[0] in self._contended:  # a guess would be wrong: have the ballot first
-                yield [self._swap(keys[0], (b"no digest", b""), timeout, rank)]
-            for _ in range(config.SCRIPT_SWAPS_MAX):
-                result = yield from self._without_lock(batch, keys[0], timeout, rank)
-                if result is not RACED:
-                    break
-                self._contended.add(keys[0])
-        if result is not RACED:
-            return self._tell(batch, result)
+            return self._tell(batch, evaluated if isinstance(evaluated, Failed) else evaluated[0])
         if local.now >= self._lua_ready_until:
             patience = local.now + config.SCRIPT_WAIT_S * 1000
             if isinstance((yield from self._evaluate([], {})), Failed) or local.now > patience:
@@ -140,46 +158,49 @@ class Scripts:
         self, batch: Batch, key: bytes, timeout: int, rank: Time
     ) -> Steps[Reply | Failed]:
         """Ends with the packed replies, with a failure, or with `RACED` if nothing was written."""
-        local = self._local
-        own = self._own_copy(key) if local.routes.holds(local.routes.partition(key)) else None
+        own = self._own_copy(key)
         seen = own or (yield from self._get(key, timeout))
-        if isinstance(seen, Failed):
+        if not isinstance(seen, Content):
             return seen
         evaluated = yield from self._evaluate(batch, {key: seen})
-        if own and not isinstance(evaluated, Failed) and not evaluated[1]:
+        if own and isinstance(evaluated, tuple) and not evaluated[1]:
+            if key in self._contended:  # other nodes wait for the Accept of its ballot
+                self._contended.remove(key)
+                yield [self._put(key, b"EXISTS", (), timeout, rank)]
             guessed, seen = seen, (yield from self._get(key, timeout))
             if isinstance(seen, Failed):
                 return seen
             if digest_of(seen) != digest_of(guessed):
                 evaluated = yield from self._evaluate(batch, {key: seen})
-        if isinstance(evaluated, Failed):
+        if not isinstance(evaluated, tuple):
             return evaluated
         replies, changes, after = evaluated
         if not changes:
             self._contended.discard(key)
             return replies
-        swap = self._swap(key, swapping(seen, changes[key], dated=bool(after)), timeout, rank)
-        (answer,) = yield [replace(swap, after=after)]
+        swap = self._put(key, SWAP, swapping(seen, changes[key], dated=after > 0), timeout, rank)
+        (answer,) = yield [replace(swap, after=after) if after else swap]
         if type(answer) is Written and answer.reply == _SWAPPED:
             return replies
         return reply_of(answer) or RACED
 
-    def _swap(self, key: bytes, args: tuple[bytes, ...], timeout: int, rank: Time) -> Put:
+    def _put(self, key: bytes, name: bytes, args: tuple[bytes, ...], ms: int, rank: Time) -> Put:
         rid = self._tasks.rids.next()
-        return Put(rid, key, None, DEFAULT, STRONG, timeout, number=rank, function=SWAP, args=args)
+        return Put(rid, key, None, DEFAULT, STRONG, ms, number=rank, function=name, args=args)
 
     def _own_copy(self, key: bytes) -> Content | None:
-        """What this node has accepted last; None if that is locked or damaged."""
+        """What this node has accepted last; None if that is locked or damaged, or if it is no owner."""
+        local = self._local
         try:
-            record = decode_register(self._local.outbox.register(key)).value
+            kept = local.outbox.register(key) if local.routes.holds_all((key,)) else HOLE
         except Unreadable:
             return None
-        if not record:
+        if kept < VALUED:
             return GONE
-        version = decode_record(record)[0]
-        if version.intent is not None:
+        if kept >= HOLE or kept[0] & LOCKED:
             return None
-        ended = 0 < version.expires_at <= self._local.cluster_wall
+        version = decode_stored_record(kept[HEAD_BYTES:])[0]
+        ended = 0 < version.expires_at <= local.cluster_wall
         return Content(None, cas=version.time) if ended else content_of(version)
 
     def _get(self, key: bytes, timeout: int) -> Steps[Content | Failed]:
@@ -195,16 +216,18 @@ class Scripts:
         """Have the Lua process run a batch. wall: its time, which one key or none always has."""
         if wall is None:
             wall = moment_of(contents.values(), self._local.cluster_wall) or 0
-        steps = [[(s.key, s.function, s.args, s.more) for s in ask.steps] for _, ask in batch]
+        steps, count = [], 0
+        for _, ask in batch:
+            steps.append(list(map(astuple, ask.steps)))
+            count += len(ask.steps)
         limit = self._local.settings.max_pair_bytes
-        job = ScriptJob(self._tasks.rids.next(), steps, dict(contents), wall, limit)
-        versions = [content.cas for content in contents.values()]
-        job.micros = self._clock.reserve(sum(map(len, steps)), wall, versions)
+        job = ScriptJob(self._tasks.rids.next(), steps, {**contents}, wall, limit)
+        job.micros = self._clock.reserve(count, wall, [held.cas for held in contents.values()])
         (result,) = yield [job]
         if not isinstance(result, ScriptResult) or len(result.replies) != len(batch):
             return NO_LUA
         changes = {key: result.changes[key] for key in contents if key in result.changes}
-        after = time_of(result.latest) if self._local.protocol >= 3 else 0
+        after = time_of(result.latest) if result.latest and self._local.protocol >= 3 else 0
         return tuple(result.replies), changes, after
 
     def _tell(self, batch: Batch, result: Reply | Failed) -> None:

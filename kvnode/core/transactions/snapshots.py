@@ -27,6 +27,7 @@ from kvnode.protocol.types import (
     STRONG,
     Millis,
     Record,
+    Version,
     WallMillis,
     decode_record,
     decode_stored_record,
@@ -35,6 +36,7 @@ from kvnode.protocol.types import (
 
 Reading = dict[bytes, bytes]
 """Key -> its record."""
+_ABSENT = Version(0, 0, {}, None)
 CHANGING = Failed(0, 0, Error.OVERLOADED, "other clients kept writing these keys")
 
 
@@ -136,8 +138,14 @@ class Snapshots:
         return replace(page, rows=rows, registers=tuple(sorted(registers)))
 
 
-def replies_at_once(ask: Transact, reading: Reading, wall: WallMillis) -> Reply | Failed:
+def replies_at_once(
+    ask: Transact, keys: list[bytes], records: list[bytes], wall: WallMillis
+) -> Reply | Failed:
     """`at_one_moment` for registers that are known to have held these records at one moment."""
+    if keys == ask.gets and not (ask.steps or ask.watched):
+        versions = [decode_stored_record(record)[0] if record else _ABSENT for record in records]
+        return tuple([_value(version) if version.meta else version.value for version in versions])
+    ask, reading = ask.with_steps(), dict(zip(keys, records, strict=True))
     if any(version_of(_content(reading[key])) != seen for key, seen in ask.watched.items()):
         return None
     if {(step.function, step.args) for step in ask.steps} == {(b"GET", ())}:
@@ -158,6 +166,11 @@ def _replies(steps: Sequence[KeyStep], reading: Reading, wall: WallMillis) -> tu
         now = min(wall, content.expires_at - 1) if content.expires_at else wall
         replies.append(apply(step.function, step.args, content, now).reply)
     return tuple(replies)
+
+
+def _value(version: Version) -> Reply:
+    """The reply to a GET, which does not look at the time."""
+    return apply(b"GET", (), content_of(version), 0).reply
 
 
 def _content(record: bytes) -> Content:

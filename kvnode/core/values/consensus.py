@@ -15,7 +15,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Collection, Sequence
-from operator import itemgetter, le
+from functools import lru_cache
+from operator import itemgetter
 from typing import Final, Literal
 
 import msgspec
@@ -71,13 +72,18 @@ PackedBallot = bytes
 NO_ENTRY = NOT_ACCEPTED = bytes(16)
 NO_REGISTER = _HEAD.pack(BARE, NOT_ACCEPTED, NOT_ACCEPTED, NO_ENTRY, 0, 0)
 """`EMPTY`, encoded."""
+BALLOTS_CACHED = 256
+"""The keys of a batch share a ballot, which is packed and unpacked once for all."""
+_ballots_in = itemgetter(slice(PROMISED.stop))
 
 
+@lru_cache(BALLOTS_CACHED)
 def pack_ballot(ballot: Ballot) -> PackedBallot:
     """A ballot as bytes that compare as it does."""
     return _BALLOT.pack(*ballot)
 
 
+@lru_cache(BALLOTS_CACHED)
 def unpack_ballot(packed: PackedBallot) -> Ballot:
     """The ballot in these bytes."""
     return Ballot(*_BALLOT.unpack(packed))
@@ -93,7 +99,9 @@ def pack_register(
     else:
         live = len(version.value) or 1
         if version.expires_at:
-            kind, expiry = kind | EXPIRING, max(1, min(version.expires_at, config.FOREVER_MS))
+            kind, expiry = kind | EXPIRING, version.expires_at
+            if not 0 < expiry <= config.FOREVER_MS:
+                expiry = max(1, min(expiry, config.FOREVER_MS))
     if version.intent is not None:
         kind |= LOCKED
     return _HEAD.pack(kind, accepted, promised, entry, live, expiry) + value
@@ -128,12 +136,14 @@ def with_promise(kept: bytes, ballot: PackedBallot) -> bytes:
 
 def highest_promise(registers: Sequence[bytes]) -> Ballot | None:
     """The highest ballot in the registers of an Accept; None if one has no value, or a wrong head."""
-    if min(map(len, registers)) <= HEAD_BYTES or min(registers) < VALUED:
+    if min(map(len, registers)) <= HEAD_BYTES:
         return None
-    accepted = list(map(itemgetter(ACCEPTED), registers))
-    promised = list(map(itemgetter(PROMISED), registers))
-    ordered = min(accepted) > NOT_ACCEPTED and all(map(le, accepted, promised))
-    return unpack_ballot(max(promised)) if ordered and max(registers)[0] < 2 * PLAIN else None
+    highest = NOT_ACCEPTED
+    for head in set(map(_ballots_in, registers)):
+        if not (PLAIN <= head[0] < 2 * PLAIN and NOT_ACCEPTED < head[ACCEPTED] <= head[PROMISED]):
+            return None
+        highest = max(highest, head[PROMISED])
+    return unpack_ballot(highest)
 
 
 def expiry_of(kept: bytes) -> WallMillis:
@@ -255,14 +265,7 @@ class Poll(Struct, gc=False):
 
     def anew(self) -> Poll:
         """The same question, not yet answered by anybody."""
-        return Poll(
-            members=self.members,
-            need=self.need,
-            agreed=set(),
-            outbid=set(),
-            lost=set(),
-            sides=self.sides,
-        )
+        return Poll(self.members, self.need, set(), set(), set(), self.sides)
 
 
 def poll_of(

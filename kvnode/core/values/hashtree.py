@@ -126,7 +126,7 @@ class HashTree:
         """The hash of each slot, two words each. Invariant: the XOR of its leaves."""
         self.second = 1
         """The present second, on the scale that callers of `changed` use. It only grows."""
-        self._written = array("Q", bytes(8 * SLOTS))
+        self._written = [0] * SLOTS
         """Slot -> the second in which it changed last; 0 if it has not changed in this boot."""
 
     # ---- writing ---------------------------------------------------------------------------

@@ -25,10 +25,11 @@ from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis
 MARK_BYTES = 16
 MARKS_KEPT = 256
 """The keys of a batch share a ballot, and so a mark."""
-LIVE, NOT_LIVE = slice(49, 53), bytes(4)
+NOT_LIVE = bytes(4)
 Terms = tuple[int, int, bytes]
 """The two words of a register's entry in the tree, and the size of its value, big-endian."""
 _terms: Callable[[bytes], Terms] = struct.Struct("=33xQQ4s").unpack_from
+_live_bytes: Callable[[bytes], tuple[int]] = struct.Struct(">49xI").unpack_from
 _mark_hash = blake2b(digest_size=MARK_BYTES, person=b"kvctl-register")
 """Copied for each mark, because making a new hash object takes as long as hashing."""
 
@@ -58,7 +59,7 @@ def weigh(register: bytes) -> Weight:
         return HOLE
     if register < VALUED:
         return NONE
-    live = int.from_bytes(_terms(register)[2])
+    live = _live_bytes(register)[0]
     return Weight(mark_of(register[ACCEPTED]), live, expiry_of(register))
 
 
@@ -74,7 +75,7 @@ def terms_of(keys: Sequence[bytes], registers: Sequence[bytes]) -> list[Terms]:
     """What each register adds to the tree and to the counters. The proposer has hashed that once for
     all owners, and for the write that will replace it.
     """
-    if min(registers) >= VALUED and max(registers) < HOLE_BYTE:
+    if all(registers) and max(registers) < HOLE_BYTE:
         terms = list(map(_terms, registers))
         if all(map(itemgetter(0), terms)):
             return terms
@@ -92,7 +93,7 @@ def _terms_of_one(key: bytes, register: bytes) -> Terms:
 
 def counted_in(key: bytes, register: bytes) -> int:
     """`counted` for an encoded register."""
-    live = int.from_bytes(register[LIVE]) if register < HOLE_BYTE else 0
+    live = _live_bytes(register)[0] if register and register < HOLE_BYTE else 0
     return live and len(key) + live
 
 

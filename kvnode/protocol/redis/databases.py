@@ -70,7 +70,9 @@ def scan_range(db: int, after: bytes, prefix: bytes) -> tuple[bytes, bytes, byte
 
 def are_usual(keys: Sequence[bytes]) -> bool:
     """Whether none of these keys has or needs a header, or is too long."""
-    return not keys or (max(keys) < MARK and max(map(len, keys)) <= config.KEY_BYTES_MAX)
+    joined = b"".join(keys)
+    short = len(joined) <= config.KEY_BYTES_MAX or max(map(len, keys)) <= config.KEY_BYTES_MAX
+    return short and (MARK[0] not in joined or max(keys) < MARK)
 
 
 def key_problem(db: int, key: bytes) -> str:

@@ -13,7 +13,7 @@ the keys that were written again during its flush.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
@@ -80,17 +80,19 @@ class HotCache:
                 return None if held is GONE else held
         return None
 
-    def registers(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The register of each key; None where it is not here."""
-        found: list[bytes | None] = [None] * len(keys)
+    def registers(self, keys: Sequence[bytes], *above: dict[bytes, bytes]) -> list[bytes | None]:
+        """The register of each key; None where it is not here. above: memtables, the oldest first."""
+        found: Iterable[bytes | None] = [None] * len(keys)
         for generation in self._generations:
             if generation.registers:
-                found = list(map(generation.registers.get, keys, found))
-                if all(found):  # a search for None costs several times as much
-                    self.hits += len(found)
-                    return found
-        self.hits += len(found) - found.count(None)
-        return found
+                found = map(generation.registers.get, keys, found)
+        for layer in above:
+            if layer:
+                found = map(layer.get, keys, found)
+        registers = list(found)
+        # A search for None costs several times as much as `all`.
+        self.hits += len(keys) if all(registers) else len(keys) - registers.count(None)
+        return registers
 
     def put_register(self, key: bytes, register: bytes) -> None:
         """Keep a register that was looked for here in vain."""
@@ -115,6 +117,7 @@ class HotCache:
         self._room -= size
         if young.bytes > self._bytes_max // 2:
             self._generations.insert(0, Generation({}, {}, 0))
+            self._merge()
         if self._room < 0:
             self._evict()
 
@@ -130,12 +133,27 @@ class HotCache:
             self.take(key)
         for key in flushed.rewritten_registers:
             self.take_register(key)
-        return self._evict()
+        dropped = self._evict()
+        self._merge()
+        return dropped
+
+    def _merge(self) -> None:
+        """Join closed generations that have no more than half of the bound together. So there are few
+        to look into, however small the flushes are.
+        """
+        generations = self._generations
+        for place in range(len(generations) - 2, 0, -1):
+            small, large = sorted(generations[place : place + 2], key=lambda each: each.bytes)
+            if small.bytes + large.bytes <= self._bytes_max // 2:
+                large.records |= small.records
+                large.registers |= small.registers
+                large.bytes += small.bytes
+                generations[place : place + 2] = [large]
 
     def _evict(self) -> list[Emptied]:
         dropped: list[Emptied] = []
         generations = self._generations
-        while generations[1:] and (self._room < 0 or generations[config.CACHE_GENERATIONS + 1 :]):
+        while generations[1:] and self._room < 0:
             oldest = generations.pop()
             self._room += oldest.bytes
             dropped += oldest.records, oldest.registers

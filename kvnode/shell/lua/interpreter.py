@@ -45,6 +45,7 @@ SHEBANG_FLAGS = {
     b"allow-cross-slot-keys",
 }
 ERROR_BYTES_MAX = 4_096
+ARGUMENTS_MAX = 1_000
 BUSY = Problem("TRYAGAIN other scripts kept the Lua process of this node busy. Nothing was done")
 
 Begins = Callable[[ScriptJob, int], bool]
@@ -123,7 +124,7 @@ class Interpreter:
             b"math": self._library(Rand48(secrets.randbits(31)).functions()),
         }
         sandbox = files("kvnode.shell.lua").joinpath("sandbox.lua").read_bytes()
-        self._compile, self._run, self._cjson.null = lua.execute(
+        self._compile, self._run, self._run_spread, self._cjson.null = lua.execute(
             sandbox,
             self._call,
             self._call_packed,
@@ -146,19 +147,21 @@ class Interpreter:
 
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
-        held, changed, packed, first = job.contents, Changes(), [], 0
+        held, changed, packed, first = {**job.contents}, {}, [], 0
         self._oversized, self._latest = [], 0
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
-            held, first = held | changes, first + len(steps)
-            changed |= changes
+            first += len(steps)
+            held |= changes
+            changed.update(changes)
         return ScriptResult(job.rid, packed, changed, self._oversized, self._latest)
 
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
     ) -> tuple[Reply, Changes]:
-        replies, changed = list[Reply](), Changes()
+        replies: list[Reply] = []
+        changed: Changes = {}
         for number, step in steps:
             reply: Reply
             if not begins(job, number):
@@ -192,8 +195,9 @@ class Interpreter:
         source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
         if len(usable := usable_keys(names)) != len(keys):
             return SYNTAX, {}
-        stored = dict(zip(usable, keys, strict=True))
-        copies = {name: held[key] for name, key in stored.items()}
+        stored, copies = {}, {}
+        for place, name in enumerate(usable):
+            stored[name], copies[name] = keys[place], held[keys[place]]
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
         own.micros = (job.micros or own.micros) + number
         self._version = 2
@@ -203,8 +207,7 @@ class Interpreter:
             if mode == COMPILES:
                 return sha_of(source), {}
             own.read_only = no_writes or mode != WRITES
-            table = self._lua.table_from
-            returned, value, line = self._run(function, table(names), table(args[3 + len(names) :]))
+            returned, value, line = self._run_with(function, len(names), args[3:])
             if not returned and value.startswith(NO_MEMORY):
                 return OVER_MEMORY, {}
             reply = (
@@ -215,6 +218,15 @@ class Interpreter:
         self._oversized += own.oversized
         self._latest = own.micros if own.timed else self._latest
         return reply, {stored[name]: content for name, content in own.changes.items()}
+
+    def _run_with(self, function: Any, keys: int, words: tuple[bytes, ...]) -> Any:
+        """Run a script with so many of these words as KEYS, and the rest as ARGV. Lua makes a table
+        of arguments much faster than Python does, but has room for only so many.
+        """
+        if len(words) < ARGUMENTS_MAX:
+            return self._run_spread(function, keys, *words)
+        table = self._lua.table_from
+        return self._run(function, table(words[:keys]), table(words[keys:]))
 
     def _load(self, source: bytes) -> tuple[Any, bool]:
         code, no_writes = _shebang(source)
@@ -229,7 +241,7 @@ class Interpreter:
 
     def _call(self, *args: Any) -> tuple[Any, bytes | None]:
         """`redis.call`."""
-        command: list[Any] = list(map(text_of, args))
+        command: list[Any] = [word if type(word) is bytes else text_of(word) for word in args]
         if not command or None in command:
             return None, BAD_ARGUMENT if command else NO_COMMAND
         reply = self._keys.call(command)

@@ -45,6 +45,7 @@ TOO_BIG = "ERR the keys and arguments of the script need too much memory. It has
 OUT_OF_MEMORY = 12
 """The exit status of a process that has reached `SCRIPT_PROCESS_BYTES`."""
 
+_LENGTH = Struct(">Q")
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(ScriptResult)
 
@@ -52,13 +53,13 @@ _decoder = msgspec.msgpack.Decoder(ScriptResult)
 def framed(message: ScriptJob | ScriptResult) -> bytes:
     """A message behind its length."""
     packed = _encode(message)
-    return len(packed).to_bytes(8) + packed
+    return _LENGTH.pack(len(packed)) + packed
 
 
 def take_frames(unread: bytearray) -> list[bytearray]:
     """Remove the complete messages from what was read, and return them."""
-    frames, at = [], 0
-    while (end := at + 8 + int.from_bytes(unread[at : at + 8])) <= len(unread):
+    frames, at, size = [], 0, len(unread)
+    while at + 8 <= size and (end := at + 8 + _LENGTH.unpack_from(unread, at)[0]) <= size:
         frames.append(unread[at + 8 : end])
         at = end
     del unread[:at]

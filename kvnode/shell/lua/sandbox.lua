@@ -47,13 +47,12 @@ local function library(functions, fields)
 end
 
 local function attempt(...)
-  local words = {...}
-  local count = #words
+  local count = select("#", ...)
   local returned, value, problem
   if count < 1000 then
     returned, value, problem = pcall(py_call, ...)
   else  -- a function of C has room for 8,000 values
-    returned, value, problem = pcall(py_call_packed, words, count)
+    returned, value, problem = pcall(py_call_packed, {...}, count)
   end
   if not returned then return nil, "ERR not enough memory for this command" end
   return value, problem
@@ -182,4 +181,8 @@ local function run(chunk, keys, argv)
   return false, value[1], value[2] or false
 end
 
-return compile, run, null
+local function run_spread(chunk, count, ...)
+  return run(chunk, {unpack({...}, 1, count)}, {select(count + 1, ...)})
+end
+
+return compile, run, run_spread, null

@@ -290,16 +290,15 @@ class Layers:
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
-        found = self.cache.registers(keys)
-        for layer in (self.frozen.registers, self.memtable.registers):
-            if layer:
-                found = list(map(layer.get, keys, found))
-        if not all(found):
-            for place in [place for place, kept in enumerate(found) if kept is None]:
-                try:
-                    found[place] = self.register(keys[place])
-                except Unreadable:
-                    continue
+        found = self.cache.registers(keys, self.frozen.registers, self.memtable.registers)
+        if all(found):
+            return found
+        for place in [place for place, kept in enumerate(found) if kept is None]:
+            key = keys[place]
+            try:
+                found[place] = self.register(key) if self.register_filter[leaf_of(key)] else b""
+            except Unreadable:
+                continue
         return found
 
     def _flushed_register(self, key: bytes) -> bytes:
@@ -403,15 +402,16 @@ class Layers:
         olds = self._replace_registers(keys, leaves, news)
         memtable.registers.update(registers)
         memtable.bytes += sum(map(len, news)) - sum(map(len, olds))
-        self.register_rows += olds.count(b"") - news.count(b"")
-        flips = []
+        if not (all(olds) and all(news)):
+            self.register_rows += olds.count(b"") - news.count(b"")
+        flips, from_bytes = [], int.from_bytes
         for leaf, key, (was_first, was_second, was), (first, second, size) in zip(
             leaves, keys, terms_of(keys, olds), terms_of(keys, news), strict=True
         ):
             if first != was_first:
                 flips.append((leaf, first ^ was_first, second ^ was_second))
             if size != was:
-                before, live = int.from_bytes(was), int.from_bytes(size)
+                before, live = from_bytes(was), from_bytes(size)
                 more = (not before) - (not live)
                 self.keys += more
                 self.value_bytes += more * len(key) + live - before

@@ -1,0 +1,130 @@
+"""The state of one front door, and of one connection to it.
+
+Promises: a connection's bytes are counted at its door. Never: reads or writes a socket (`doors.py` does).
+"""
+
+from __future__ import annotations
+
+import selectors
+import socket
+from collections.abc import Callable
+
+from kvnode import config
+from kvnode.fronts.about import Visitor
+from kvnode.fronts.connection import Connection
+from kvnode.fronts.desk import Desk, Lookups
+from kvnode.protocol.messages import DoorView
+from kvnode.protocol.types import ClientId, Millis
+
+IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
+"""The same numbers as ZeroMQ's POLLIN and POLLOUT."""
+
+
+def address_text(host: str, port: int) -> str:
+    """`HOST:PORT`, with an IPv6 host in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+class Door:
+    """Where clients of one protocol come in."""
+
+    def __init__(
+        self,
+        protocol: str,
+        listener: socket.socket,
+        speaks: Callable[[int], Connection],
+        address: str,
+    ) -> None:
+        """`speaks` makes the protocol machine of a connection from its number."""
+        self.protocol = protocol
+        self.listener = listener
+        self.address = address
+        """Where its clients reach it."""
+        self.speaks = speaks
+        self.connections = 0
+        self.accepted = self.rejected = 0
+        """Connections since the boot."""
+        self.received_bytes = self.sent_bytes = 0
+        self.lookups = Lookups()
+        self.commands = 0
+        """Commands since the boot."""
+        self.per_s = 0.0
+        """Commands a second, lately."""
+        self._counted = 0
+        """The commands when they were counted last."""
+
+    def count(self, passed: Millis) -> None:
+        """So much time has passed since this was called last."""
+        self.per_s = (self.commands - self._counted) * 1_000 / passed
+        self._counted = self.commands
+
+    @property
+    def view(self) -> DoorView:
+        """This door, for reports."""
+        return DoorView(
+            protocol=self.protocol,
+            address=self.address,
+            connections=self.connections,
+            commands=self.commands,
+            per_s=round(self.per_s, 1),
+        )
+
+
+class Guest:
+    """One connection."""
+
+    __slots__ = (
+        "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
+        "since", "socket",
+    )  # fmt: skip
+
+    def __init__(
+        self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis
+    ) -> None:
+        self.since = now
+        self.socket = connection
+        self.name = name
+        self.desk = desk
+        self.door = door
+        self.out = bytearray()
+        """Replies that the client has not taken yet."""
+        self.backlog = bytearray()
+        """What it has sent while it had too many of them, and is not parsed yet."""
+        self.paused = False
+        """Whether its commands were held back when it was served last."""
+        self.moved_at = now
+        """When it last took or sent anything."""
+        self.events = IN
+        """What its socket is watched for; 0 while it is not, and once it is closed."""
+        self.ended = False
+        """Whether the client has closed its side."""
+        self.closes = False
+        """Whether the connection ends once the replies have left."""
+
+    @property
+    def changes(self) -> bool:
+        """Whether the loop may have to wait for something else than before. Mostly it only listens."""
+        if self.out or self.backlog or self.paused or self.events != IN:
+            return True
+        return self.desk.connection.full or self.desk.connection.refused
+
+    @property
+    def behind(self) -> bool:
+        """Whether it has more replies to take than a client that reads has."""
+        return len(self.out) > config.UNSENT_BYTES_MAX
+
+    def visitor(self, now: Millis) -> Visitor:
+        """This connection, for CLIENT LIST."""
+        try:
+            ends = self.socket.getpeername()[:2], self.socket.getsockname()[:2]
+        except OSError:
+            ends = ("gone", 0), ("gone", 0)
+        return Visitor(
+            connection=self.desk.connection,
+            address=address_text(*ends[0]),
+            own_address=address_text(*ends[1]),
+            descriptor=self.socket.fileno(),
+            age_ms=int(now - self.since),
+            idle_ms=int(max(0, now - self.moved_at)),
+            unsent_bytes=len(self.out),
+        )
