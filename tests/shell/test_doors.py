@@ -164,7 +164,7 @@ def asked_by(doors: Doors, client: socket.socket, *lines: bytes):
     """Send commands at once. Returns under which name the doors ask the node for them, and what."""
     client.sendall(b"".join(pack_command(line.split()) for line in lines))
     asked = []
-    eventually(lambda: asked.extend(doors.receive(0, 0)) or asked, "the doors ask")
+    assert eventually(lambda: asked.extend(doors.receive(0, 0)) or asked)
     ((name, (message,)),) = asked
     return name, message
 

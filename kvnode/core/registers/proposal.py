@@ -58,7 +58,9 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
     elif ask.function:
         text = "another attempt has carried this out, and only that one had the answer"
         return Error.INDETERMINATE, text, "kvctl status"
-    one.made = current[0].writes.endswith(writeids.of_name(ask.author, ask.number))
+    found, entries = current[0], [writeids.of_name(ask.author, ask.number)]
+    entries += [writeids.of_ballot(choice.under)] if choice.under else []
+    one.made = found.writes.endswith(tuple(entries)) or choice.under == (found.time, found.actor)
     return current
 
 

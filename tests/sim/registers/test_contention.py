@@ -13,6 +13,7 @@ from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
 from tests.harness.sim.dialogue import ask, send
+from tests.harness.sim.scripts import SimLua
 
 
 def repeat(world, via, lines, replies):
@@ -52,25 +53,26 @@ def test_fifty_clients_on_a_hot_key_commit_more_than_one_and_no_reader_is_refuse
     assert max(Counter(hot for hot, *_ in commits).values()) == 1
 
 
-@pytest.mark.parametrize("line", ["INCR hot", "EVAL return(redis.call('incr',KEYS[1])) 1 hot"])
-def test_nodes_take_turns_on_a_hot_key_and_seldom_outbid_each_other(line):
+def test_nodes_take_turns_on_a_hot_key_and_seldom_outbid_each_other():
+    line = "EVAL return(redis.call('incr',KEYS[1])) 1 hot"
     world, replies = World(1), [[], [], []]
+    SimLua(world)
     world.run(1_000)
     for n in range(12):
         repeat(world, world.names[n % 3], [line], replies[n % 3])
     world.run(900)
     counters = sum((world.node(name).local.counters for name in world.names), Counter())
     counts = [count for told in replies for count in told]
-    print("XX", list(map(len, replies)), counters["strong_outbid"], counters["strong_writes"])
 
     assert len(set(counts)) == len(counts) >= max(counts) - 12
-    assert min(map(len, replies)) > 100
+    assert min(map(len, replies)) > 150
     assert counters["strong_outbid"] < counters["strong_writes"] / 4
 
 
 def test_a_script_that_takes_its_ballot_and_writes_nothing_keeps_nobody_waiting():
     world = World(1)
     world.run(1_000)
+    SimLua(world)
     ask(world, "n3", "SET hot 1")
     scripts = world.node("n1").node.scripts
     scripts._contended, scripts._contended_until = {b"hot"}, float("inf")

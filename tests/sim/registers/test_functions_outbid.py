@@ -64,3 +64,14 @@ def test_a_function_whose_id_another_clock_may_have_dropped_is_not_made_again() 
     sent = promised(hand, outbid(hand, sent, by=theirs), theirs)
     assert not to(N2, sent)
     assert one(CLIENT, sent, Failed).maybe_applied
+
+
+def test_a_write_that_finds_itself_made_tells_its_version() -> None:
+    """With another one, its client's next compare-and-set would fail though nobody has written."""
+    hand = Hand()
+    hand.wait(1)
+    sent = promised(hand, hand.hear(CLIENT, put(mode=STRONG)), None)
+    (ours,) = decode_record(one(N2, sent, Accept).record)
+    sent = promised(hand, outbid(hand, sent, by=version(6, 50)), ours)
+    written = one(CLIENT, hand.say(N2, Accepted(one(N2, sent, Accept).rid)), Written)
+    assert (written.actor, written.time) == (ours.actor, ours.time)
