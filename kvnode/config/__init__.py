@@ -13,6 +13,7 @@ socket.
     healing.py      hints, exchanges of hash trees, scrubbing
     liveness.py     heartbeats, suspicion, and disks that others remember
     topology.py     how the next ring is chosen, and partitions move to their new owners
+    transfer.py     row files, their intake, and the pace of both
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
@@ -39,5 +40,6 @@ from kvnode.config.scripts import *
 from kvnode.config.settings import *
 from kvnode.config.storage import *
 from kvnode.config.topology import *
+from kvnode.config.transfer import *
 from kvnode.config.versions import *
 from kvnode.config.wire import *

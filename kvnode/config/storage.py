@@ -62,6 +62,15 @@ FORGET_ROWS = 500
 FORGET_PAUSE_S = 0.001
 """Pause between two such slices."""
 
+# ---- the table ---------------------------------------------------------------------------------
+
+LARGE_ROW_BYTES, LARGE_PIECE_BYTES = 1_900, 1_000
+"""A row from the first size on is kept apart from its key, in pieces of the second, which fill pages
+well. SQLite would give it a page of overflow, and read that whenever it compares the key."""
+
+MIGRATION_ROWS, MIGRATION_BYTES, MIGRATION_LOG_S = 20_000, 64 * 1024 * 1024, 2.0
+"""What a migration reads between two commits, and how often it logs its progress."""
+
 # ---- a full disk -------------------------------------------------------------------------------
 
 HEADROOM_SHARE = 4
@@ -124,7 +133,10 @@ SWEEP_ROW_BYTES = 1_024
 """A row counts once more for each so many bytes."""
 
 SWEEP_PAGE = 64
-"""Rows that are read at once."""
+"""Entries of the index of due rows that are read at once."""
+
+SWEEP_MEMORY_ROWS = 16
+"""So many rows in memory that are not due count as one."""
 
 SWEEP_MS_MIN = 1_000
 """Least time between the beginnings of two passes."""

@@ -103,9 +103,6 @@ OUTSIDERS_MAX = 1_024
 
 # ---- copying partitions to their new owners ----------------------------------------------------
 
-TRANSFERS_ACTIVE_MAX = 2
-"""Partitions that a node takes over at once. One that itself waits for something does not count."""
-
 TRANSFER_KEYS_MAX = 48
 """Keys in one batch of a copy. The source looks up one leaf after the other, and other requests
 wait for it."""
@@ -125,24 +122,8 @@ TRANSFER_RATE_MIN, TRANSFER_RATE_MAX = 256 * 1024.0, 1e9
 """Copying never gets slower than the first number of bytes a second, unless the operator allows
 less. The second number stands for no bound."""
 
-TRANSFER_BURST_S = 0.1
-"""Seconds of its rate that copying may save up and use at once."""
-
-TRANSFER_WINDOW_MS = 1_000.0
-"""The time over which bytes a second are counted."""
-
 TRANSFER_REST = 2.0
 """How long a partition rests after each batch, as a multiple of the time that the batch took."""
-
-TRANSFER_STEP_MS = 3_000
-"""A batch that has not come after this time is asked for again."""
-
-TRANSFER_REFUSED_MS = 1_000
-"""A batch that its source could not give is asked for again after this time."""
-
-TRANSFER_RETRY_MS = 250
-"""Everything else that a move waits for is looked for again after this time, and so is an exchange
-that was given up."""
 
 # ---- copies that nobody needs any more ---------------------------------------------------------
 

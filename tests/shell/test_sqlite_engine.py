@@ -254,7 +254,9 @@ def test_no_part_of_a_flush_passes_over_all_keys_without_a_rest() -> None:
 
     def bursts() -> list[float]:
         times = [time.thread_time()]
-        for _ in Steps(1, 256, lambda: times.append(time.thread_time())).of(memtable, HashTree()):
+        for _ in Steps(1, 256, lambda: times.append(time.thread_time()), 0).of(
+            memtable, HashTree()
+        ):
             times.append(time.thread_time())
         return [after - before for before, after in pairwise(times)]
 
@@ -279,7 +281,7 @@ def test_a_flush_rests_for_as_long_as_reads_come(
 
         monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
         monkeypatch.setattr(config, "FLUSH_ROWS", 5)
-        monkeypatch.setattr(engine._flusher._stopping, "wait", rest)
+        monkeypatch.setattr(engine._flusher.stopping, "wait", rest)
         engine.submit(1, {b"k": held(bytes(9_000)), **{b"%d" % n: held(b"v") for n in range(100)}})
         settle(engine, 1)
 

@@ -458,22 +458,18 @@ def test_the_callers_aside_stays_the_callers(engine: Engine) -> None:
     assert [len(aside.hints) for aside in asides] == [1] * 4
 
 
-def test_a_sweep_meets_every_row_once_and_reads_no_more_than_it_asks_for(engine: Engine) -> None:
+def test_a_sweep_meets_every_due_row(engine: Engine) -> None:
     """Some rows are in the table and some in memory, and a long run of them was dropped."""
     keys = [b"%04d" % number for number in range(400)]
     promise = encode_register(Register(Ballot(5, 1), NO_BALLOT, b""))
     for turn, at in enumerate(range(0, 400, 40), 1):
         some = keys[at : at + 40]
-        writes = dict.fromkeys(some, held(b"v" * 200))
+        writes = dict.fromkeys(some, held(None))
         engine.submit(turn, writes, Aside({}, {}, dict.fromkeys(some, promise)))
         wait(engine, turn)
     dropped = keys[20:300]
     engine.submit(11, dict.fromkeys(dropped, GONE), Aside({}, {}, dict.fromkeys(dropped, b"")))
 
-    for read, row in ((engine.records_after, held(b"v" * 200)), (engine.registers_after, promise)):
-        met = page = read(b"", 16)
-        while len(page) == 16:
-            page = read(page[-1][0], 16)
-            met = met + page
-        assert len(page) < 16
-        assert [entry for entry in met if entry[1]] == [(k, row) for k in keys if k not in dropped]
+    for registers, read in ((False, engine.get), (True, engine.register)):
+        due = engine.due_keys(10**6, 0, registers=registers)
+        assert sorted(k for k in due if isinstance(k, bytes) and read(k)) == keys[:20] + keys[300:]

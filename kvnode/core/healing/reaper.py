@@ -88,7 +88,9 @@ class Reaper:
         self._next_sample: Millis = 0.0
         self._unsettled = unsettled
         self._hints_since = hints_since
-        self._sweep = Sweep(local, page=local.store.records_after, size=_size_of, visit=self.visit)
+        self._sweep = Sweep(
+            local, registers=False, read=local.store.get, size=_size_of, visit=self.visit
+        )
 
     def settled(self, partition: Partition) -> WallMillis:
         """A time before which every write of a partition is on all its owners, and in no hint.

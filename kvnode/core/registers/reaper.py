@@ -134,7 +134,9 @@ class RegisterReaper:
         self._unsettled = unsettled
         self._outbox = local.outbox
         self._rids = local.questions.asker()
-        self._sweep = Sweep(local, page=local.store.registers_after, size=len, visit=self._pass)
+        self._sweep = Sweep(
+            local, registers=True, read=local.store.register, size=len, visit=self._pass
+        )
         self._soon = DueSoon()
         self._expiring: dict[bytes, Millis] = {}
         """Key whose deletion was proposed -> when that round is over at the latest."""

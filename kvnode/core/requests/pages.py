@@ -59,9 +59,19 @@ def _strays(local: Local, ask: ScanReplica) -> ReplicaScanned:
     outbox = local.outbox
     rows = outbox.scan(ask.after, ask.prefix, 1)[0] if outbox.any_registers else ()
     # Registers before the next record have none beside them. Mostly that skips nearly all.
-    page = outbox.registers(max(ask.after, rows[0].key[:-1]), ask.prefix, ask.limit) if rows else []
-    end = page[-1][0] if len(page) == ask.limit else b""
-    strays = tuple(key for key, _ in page if has_stray(local, key))
+    page = (
+        outbox.scan_registers(max(ask.after, rows[0].key[:-1]), ask.prefix, ask.limit)
+        if rows
+        else ()
+    )
+    keys, size, end = [], 0, b""
+    for key, register in page:
+        keys.append(key)
+        size += len(register or b"")
+        if len(keys) == ask.limit or size > config.SCAN_PAGE_BYTES_MAX:
+            end = key
+            break
+    strays = tuple(key for key in keys if has_stray(local, key))
     return ReplicaScanned(rid=ask.rid, rows=(), more=bool(end), end=end, strays=strays)
 
 
@@ -85,22 +95,21 @@ def page_of(outbox: Outbox, after: bytes, prefix: bytes, limit: int) -> Page:
     volatile = outbox.volatile
     if not outbox.any_registers:
         return Page(rows, (), rows[-1].key if more else b"", volatile)
-    found = outbox.registers(after, prefix, limit)
     kept: list[tuple[bytes, RegisterRow | None]] = []
     damaged: list[bytes] = []
-    size = 0
-    for key, register in found:
+    size, cut = 0, False
+    for key, register in outbox.scan_registers(after, prefix, limit):
         if register is None or is_hole(register):
             damaged.append(key)
             kept.append((key, None))
             continue
         known = decode_register(register)
         size += len(known.value)
-        if kept and size > config.SCAN_PAGE_BYTES_MAX:
+        if cut := bool(kept) and size > config.SCAN_PAGE_BYTES_MAX:
             break
         row = RegisterRow(key, known.accepted, known.value)
         kept.append((key, row if known.accepted != NO_BALLOT else None))
-    more_registers = len(kept) < len(found) or len(found) == limit
+    more_registers = cut or len(kept) == limit
     ends = [rows[-1].key] if more else []
     ends += [kept[-1][0]] if more_registers else []
     end = min(ends, default=b"")

@@ -12,6 +12,7 @@ promises.py    the promises that are in memory only, and the durable ceiling abo
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
 floors.py      below which ballot a partition takes nothing for a register that is not there
+intake.py      stores row files, for transfers and restores
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key
 deadlines.py   the deadlines of requests

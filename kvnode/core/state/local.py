@@ -19,6 +19,7 @@ from random import Random
 
 from kvnode.config import Settings
 from kvnode.core.state.events import EventLog
+from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.promises import Promises
@@ -38,7 +39,7 @@ class Local:
 
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart",
-        "counters", "deaf", "disk_id", "durability", "events", "generation", "latency",
+        "counters", "deaf", "disk_id", "durability", "events", "generation", "intake", "latency",
         "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "promises", "protocol", "questions",
         "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
         "waiting_since",
@@ -72,6 +73,7 @@ class Local:
         self.rng = rng
         self.settings = settings
         self.outbox = Outbox(store, me)
+        self.intake = FileIntake(store, self.outbox)
         self.routes = Routes(ring, me)
         self.promises = Promises(self.outbox, self.routes)
         self.peers = Peers(settings.avoid_ms)

@@ -34,6 +34,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
+from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeVar
 
@@ -292,6 +293,12 @@ class Outbox:
 
         Raises `Unreadable` where not even the keys can be told.
         """
+        return list(self.scan_registers(after, prefix, limit))
+
+    def scan_registers(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> Iterable[tuple[bytes, bytes | None]]:
+        """The same, read as the caller takes them."""
         fresh: dict[bytes, bytes] = {}
         for _, _, registers in self._committing:
             fresh |= registers
@@ -299,12 +306,14 @@ class Outbox:
             fresh |= self._aside.registers
         fresh = {k: r for k, r in fresh.items() if k > after and k.startswith(prefix)}
         gone = sum(not register for register in fresh.values())
-        merged = dict(self._store.registers(after, prefix, limit + gone)) | fresh
-        page = [(key, merged[key]) for key in sorted(merged) if merged[key] != b""][:limit]
-        for key, register in page:
-            if is_hole(register):
-                self.on_hole(key)
-        return page
+        rows = self._store.scan_registers(after, prefix, limit + gone)
+        if fresh:
+            newer = sorted(row for row in fresh.items() if row[1])
+            rows = merge((row for row in rows if row[0] not in fresh), newer)
+        for row in islice(rows, limit):
+            if is_hole(row[1]):
+                self.on_hole(row[0])
+            yield row
 
     def _set_aside(self) -> Aside:
         if self._aside is None:

@@ -1,21 +1,19 @@
-"""The sweep: a pass over all rows of one kind, which finds those that are due to expire or to go.
+"""The sweep: a pass over the rows of one kind that are due to expire or to go.
 
 Promises: a row that is due is visited within one pass. A pass is the faster the more such rows are
-written, so garbage levels off at any rate of writes. Never: remembers a key, or reads while
-nothing is due.
+written, so garbage levels off at any rate of writes. Never: reads a row of the table that is not due,
+or anything while none is.
 
     a commit ─ note(due) ─┐
-                          ├─► the earliest due time ─ has come ─► a pass in key order, page by page
+                          ├─► the earliest due time ─ has come ─► a pass over `Store.due_keys`
     the last pass ────────┘
 
-Theory. Let m rows with a due time be written a second, and let L rows be alive or not due yet. Each
-waits at most one pass of P seconds, so the store has R <= L + m P rows. Each such write pays for
-two rows of the pass, so P <= R / 2m. Hence R <= 2 L, whatever m is.
+Each written row that has a due time pays for two rows of a pass, so passes outrun the writes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
 from kvnode import config
@@ -35,21 +33,26 @@ class Sweep(Generic[Row]):
         self,
         local: Local,
         *,
-        page: Callable[[bytes, int], list[tuple[bytes, Row | None]]],
+        registers: bool,
+        read: Callable[[bytes], Row | None],
         size: Callable[[Row], int],
         visit: Callable[[bytes, Row], WallMillis | None],
     ) -> None:
-        """`page` reads up to so many rows after a key. `visit` acts on a row if that is due, and
+        """`read` gives the row of a key in the store. `visit` acts on a row if that is due, and
         returns its due time; or None, to be given the same row again at the next tick.
         """
         self._local = local
-        self._page = page
+        self._registers = registers
+        self._read = read
+        self._intakes = 0
         self._size = size
         self._visit = visit
         self._due: WallMillis = 0
         """The earliest due time seen since the last pass began. After a boot anything may be due."""
-        self._after: bytes | None = None
-        """The last key of the pass under way; None between passes."""
+        self._pass: Iterator[bytes | WallMillis] | None = None
+        """What is left of the pass under way; None between passes."""
+        self._again = b""
+        """The key that has to wait for the next tick."""
         self._next_pass: Millis = 0.0
         self._ticked: Millis = 0.0
         self._credit = 0.0
@@ -72,31 +75,38 @@ class Sweep(Generic[Row]):
     def on_tick(self, now: Millis) -> None:
         """Begin a pass if anything is due, and go on with it as far as the credit reaches."""
         passed, self._ticked = min(now - self._ticked, config.POLL_MS_MAX), now
-        if self._after is None and now >= self._next_pass and self.is_due(self._due):
-            self._after, self._due, self._next_pass = b"", NOT_DUE, now + config.SWEEP_MS_MIN
+        local = self._local
+        if self._intakes != local.intake.finished:
+            self._intakes, self._due = local.intake.finished, 0
+        if self._pass is None and now >= self._next_pass and self.is_due(self._due):
+            wall, grace_ms = max(local.wall, local.cluster_wall), local.settings.grace_ms
+            self._pass = local.store.due_keys(wall, grace_ms, registers=self._registers)
+            self._due, self._next_pass = NOT_DUE, now + config.SWEEP_MS_MIN
         self._credit += max(self._earned, passed * config.SWEEP_ROWS_PER_S / 1_000)
         self._earned = 0
-        while self._after is not None and self._credit > 0 and self._step(self._after):
+        while self._pass is not None and self._credit > 0 and self._step(self._pass):
             pass
         self._credit = min(self._credit, 0)
 
-    def _step(self, after: bytes) -> bool:
-        """Visit the next page. False if no more is to be done in this tick."""
+    def _step(self, keys: Iterator[bytes | WallMillis]) -> bool:
+        """Visit the next key. False if no more is to be done in this tick."""
+        again, self._again = self._again, b""
+        self._credit -= 1
         try:
-            page = self._page(after, config.SWEEP_PAGE)
+            key = again or next(keys, None)
+            row = self._read(key) if isinstance(key, bytes) else None
         except Unreadable:
-            page = []  # the scrubber reaches the other rows by way of their leaves
-        visit, size = self._visit, self._size
-        for key, row in page:
-            due = NOT_DUE if row is None else visit(key, row)
-            if due is None:
+            return True  # the scrubber mends a row, and reaches those behind a damaged index
+        if key is None:
+            self._pass = None
+        elif not isinstance(key, bytes):
+            self._due = min(self._due, key)
+        elif row:
+            if (due := self._visit(key, row)) is None:
+                self._again = key
                 return False
-            self._after = key
-            self._credit -= 1 if row is None else 1 + size(row) // config.SWEEP_ROW_BYTES
-            if due < self._due:
-                self._due = due
-        if len(page) < config.SWEEP_PAGE:
-            self._after = None
+            self._credit -= self._size(row) // config.SWEEP_ROW_BYTES
+            self._due = min(self._due, due)
         return True
 
     def check_invariants(self) -> None:

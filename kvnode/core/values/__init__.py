@@ -8,6 +8,8 @@ message, no time.
     consensus.py   a register, its ballots, and how a proposer counts votes
     marks.py       what a register is to the hash tree
     store.py       the port that every storage engine serves
+    rowfile.py     rows in bulk, as they travel; `bulk.py` has what core and engine exchange for that
+    due.py         from when a row needs a reaper
     contents.py    a store in dicts: what the memory engine and the simulated disk have in common
     cursors.py     numbers that name a key, for the SCAN of Redis
     order.py       the keys of a dict in byte order, for scans

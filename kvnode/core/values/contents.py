@@ -12,11 +12,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from kvnode.core.values.bulk import (
+    EngineJob,
+    FileRequest,
+    HandedBack,
+    IncomingFile,
+    MadeFile,
+)
+from kvnode.core.values.due import due_in_memory, record_due, register_due
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
 from kvnode.core.values.order import KeyOrder, KeySpan
+from kvnode.core.values.rowfile import SpanRow, build_file, check_file
 from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
+from kvnode.protocol.types import WallMillis
 
 SORT_ALL = 1 << 62
 """A scan may sort all new keys at once: there is no turn that has to stay short."""
@@ -31,6 +41,8 @@ class Contents:
         self.damaged_registers: set[bytes] = set()
         """Keys whose register fails its checksum."""
         self.fullness = ROOMY
+        self.room = 1 << 62
+        """Bytes that would still fit."""
         self.clear()
 
     def clear(self) -> None:
@@ -107,25 +119,54 @@ class Contents:
         keys = self._register_order.page(after, prefix, limit)
         return [(key, self._register_or_none(key)) for key in keys]
 
-    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
-        """The next `limit` records in byte order; None for a damaged one."""
-        keys = self._order.page(after, b"", limit)
-        return [(key, None if key in self.damaged else self.records[key]) for key in keys]
+    def scan_registers(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> Iterable[tuple[bytes, bytes | None]]:
+        """The same: nothing has to be read."""
+        return self.registers(after, prefix, limit)
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
         """The first `limit` keys of registers in a span."""
         return self._register_order.between(span, limit)
 
-    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
-        """The next `limit` registers in byte order; None for a damaged one."""
-        return self.registers(after, b"", limit)
+    def due_keys(
+        self, wall: WallMillis, grace_ms: int, *, registers: bool
+    ) -> Iterator[bytes | WallMillis]:
+        """The keys that are due, and the times of the others."""
+        if registers:
+            return due_in_memory(self.kept_registers, register_due, wall, grace_ms)
+        return due_in_memory(self.records, record_due, wall, grace_ms)
+
+    def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
+        """A row file, made at once."""
+        return EngineJob(build_file(request, self._span_rows(request), lambda: True))
+
+    def _span_rows(self, request: FileRequest) -> Iterator[SpanRow]:
+        cursor = request.runs[0][0], request.after
+        for start, end in request.runs:
+            for leaf in sorted(
+                {*_leaves_in(self._leaves, start, end), *self.register_leaves(start, end)}
+            ):
+                records = dict(self.leaf(leaf) if request.records else ())
+                registers = dict(self.registers_in(leaf) if request.registers else ())
+                for key in sorted(records.keys() | registers.keys()):
+                    if (leaf, key) > cursor:
+                        held = records.get(key, GONE)
+                        yield leaf, key, held.blob if held else None, registers.get(key, b"")
+
+    def take_in(
+        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+    ) -> EngineJob[HandedBack]:
+        """Check row files, and hand back all their rows."""
+        return EngineJob([check_file(file, lambda: None) for file in files])
+
+    def space(self) -> tuple[int, int]:
+        """The live bytes, and how many more would fit."""
+        return self.live_bytes, self.room
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
-        leaves = self._register_leaves
-        if len(leaves) < end - start:  # the shorter of two walks
-            return iter(sorted(leaf for leaf in leaves if start <= leaf < end))
-        return filter(leaves.get, range(start, end))
+        return _leaves_in(self._register_leaves, start, end)
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf of the tree, in byte order; None for a damaged one."""
@@ -199,3 +240,9 @@ class Contents:
             for key in self._register_leaves.get(leaf, ())
         ]
         return self.tree.replace(leaf, entries)
+
+
+def _leaves_in(leaves: dict[int, set[bytes]], start: int, end: int) -> Iterator[int]:
+    if len(leaves) < end - start:  # the shorter of two walks
+        return iter(sorted(leaf for leaf in leaves if start <= leaf < end))
+    return filter(leaves.get, range(start, end))

@@ -11,6 +11,13 @@ from typing import Protocol, TypeAlias
 
 from msgspec import Struct
 
+from kvnode.core.values.bulk import (
+    EngineJob,
+    FileRequest,
+    HandedBack,
+    IncomingFile,
+    MadeFile,
+)
 from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.versions import ABSENT, Held
@@ -150,11 +157,19 @@ class Store(Protocol):
         """
         ...
 
-    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
-        """The next `limit` rows of records in byte order; fewer only at the end.
+    def scan_registers(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> Iterable[tuple[bytes, bytes | None]]:
+        """The same, read as the caller takes them, which must be within the same turn."""
+        ...
 
-        A row is None if it is damaged, or was dropped lately: `scan` passes over those, however
-        long that takes. Raises `Unreadable` if not even the keys can be read.
+    def due_keys(
+        self, wall: WallMillis, grace_ms: int, *, registers: bool
+    ) -> Iterator[bytes | WallMillis]:
+        """The keys of all records, or registers, that are due by `wall` (`due.py`), and maybe others.
+
+        Between them come times, so that each step is short; the least is when the next row is due.
+        It may be read over many turns, and need not show what they write. Raises `Unreadable`.
         """
         ...
 
@@ -164,8 +179,20 @@ class Store(Protocol):
         """
         ...
 
-    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
-        """The same for registers."""
+    def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
+        """Begin a row file. Each key is as it is now, or later, and may not be durable yet."""
+        ...
+
+    def take_in(
+        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+    ) -> EngineJob[HandedBack]:
+        """Begin to check row files, once the last such job is done. With `direct`, keys that have no
+        row may be added: durably, and between two turns. All other rows are handed back.
+        """
+        ...
+
+    def space(self) -> tuple[int, int]:
+        """About how many bytes the rows take on disk, and how many more would fit."""
         ...
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:

@@ -46,8 +46,14 @@ SCHEMAS = {
         "ROWID",
         "CREATE TABLE IF NOT EXISTS registers (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT "
         "ROWID",
+        "CREATE TABLE IF NOT EXISTS pieces (id INTEGER PRIMARY KEY, piece BLOB NOT NULL)",
+        "CREATE TABLE IF NOT EXISTS due (register INTEGER, key BLOB, dead INTEGER, at INTEGER,"
+        " PRIMARY KEY (register, key)) WITHOUT ROWID",
+        "CREATE INDEX IF NOT EXISTS due_times ON due (register, dead, at)",
     ),
 }
+READ_AT_START = ("meta", "facts", "hints", "leaves")
+"""The parts of the table whose structure a start checks. The scrubber reads the others."""
 META = "CREATE TABLE IF NOT EXISTS meta (key TEXT PRIMARY KEY, value BLOB)"
 LOG_PAGE_BYTES = 4096
 """A commit writes whole pages, and mostly it has little to write: small pages cost the least."""
@@ -197,9 +203,11 @@ class Directory:
             for name, row in kept:
                 # A damaged name must be noticed here: in a new directory it would just be missing.
                 decode_meta(name, row)
-        verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-        if verdict != "ok":
-            raise StoreFailed(f"{file} is corrupt ({verdict}). {WAY_OUT}")
+        names = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
+        for part in ["1"] if file.name == LOG else sorted(names.intersection(READ_AT_START)):
+            verdict = connection.execute(f"PRAGMA quick_check({part})").fetchone()[0]
+            if verdict != "ok":
+                raise StoreFailed(f"{file} is corrupt ({verdict[:200]}). {WAY_OUT}")
 
     # ---- whose it is -----------------------------------------------------------------------
 

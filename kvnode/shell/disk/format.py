@@ -9,6 +9,7 @@ key, or a batch under another number. Never: uses pickle.
     fact row    crc32 | fact
     register    crc32 | register
     leaves      crc32 | a page of the hash tree, or msgpack [what stands between its empty leaves]
+    filter      crc32 | zlib of a bit for each leaf that may have a register
     meta        0 | crc32 | text; in format 1, and for `format` itself, the text alone
 
 In a log row an empty record means that the key was dropped, or the hint delivered. The aside is one
@@ -30,9 +31,10 @@ from struct import Struct
 import msgspec
 
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.core.values.hashtree import NOTHING, PAGE_BYTES
+from kvnode.core.values.hashtree import LEAVES, NOTHING, PAGE_BYTES
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
+from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId, decode_record
 
 UNSEALED, FORMAT = 1, 4
@@ -76,6 +78,15 @@ def decode_row(key: bytes, row: bytes, boot: int) -> Held:
     return _record(flags, payload, actor if its_boot == boot else NO_ACTOR)
 
 
+def record_in(key: bytes, row: bytes) -> bytes:
+    """The encoded record in a table row, without its actor and boot. Raises `Damaged`."""
+    head, payload = _opened(key, row, _HEAD.size)
+    try:
+        return zlib.decompress(payload) if head[0] == ZLIB else payload
+    except zlib.error as error:
+        raise Damaged("the row is no record") from error
+
+
 def encode_hint(of: HintKey, hint: Hint, compress_min: int) -> bytes:
     """The row of a hint. The actor is left out: only a later boot reads it."""
     flags, payload = _squeezed(hint.held.blob, compress_min)
@@ -95,11 +106,20 @@ def _hint_name(of: HintKey) -> bytes:
 
 
 def _squeezed(blob: bytes, compress_min: int) -> tuple[int, bytes]:
-    if len(blob) >= compress_min:
+    if len(blob) >= compress_min and not _looks_random(blob):
         smaller = zlib.compress(blob, 1)
         if len(smaller) <= len(blob) - len(blob) // 8:
             return ZLIB, smaller
     return PLAIN, blob
+
+
+def _looks_random(blob: bytes) -> bool:
+    """Whether a sample from all over a record has as many different bytes as noise has, about 100 of
+    128, and its middle does not come again. On such data zlib is slowest, and gains nothing.
+    """
+    step, middle = len(blob) // 128, len(blob) // 2
+    varied = step > 1 and len(set(blob[: 128 * step : step])) > 90
+    return varied and blob.count(blob[middle : middle + 16]) == 1
 
 
 def _record(flags: int, payload: bytes, actor: int) -> Held:
@@ -195,6 +215,24 @@ def decode_page(slot: int, row: bytes) -> bytes:
     if len(page) not in (0, PAGE_BYTES):
         raise Damaged("the page has the wrong size")
     return page
+
+
+FILTER_SLOT = SLOTS
+"""The row after the last page of leaves says which leaves may have a register."""
+
+
+def encode_filter(flags: bytes) -> bytes:
+    """The row of one flag for each leaf. Each eighth of the leaves is one bit of every byte."""
+    size = LEAVES // 8
+    bits = sum(int.from_bytes(flags[bit * size : (bit + 1) * size]) << bit for bit in range(8))
+    return _sealed(b"filter", b"", zlib.compress(bits.to_bytes(size), 1))
+
+
+def decode_filter(row: bytes) -> bytearray:
+    """The flags in such a row. Raises `Damaged`."""
+    packed = zlib.decompress(_opened(b"filter", row, 0)[1])
+    tables = (bytes(byte >> bit & 1 for byte in range(256)) for bit in range(8))
+    return bytearray().join(map(packed.translate, tables))
 
 
 SEAL = b"\0"

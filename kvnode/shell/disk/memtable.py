@@ -30,6 +30,7 @@ class Memtable:
     __slots__ = (
         "bytes", "crowded", "facts", "hints", "leaves", "mended", "order", "pages", "records",
         "register_order", "registers", "replaced", "replaced_registers", "rewritten", "rewritten_registers",
+        "undue",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -60,6 +61,8 @@ class Memtable:
         """The same as `replaced`, for registers."""
         self.rewritten_registers: list[bytes] = []
         """The same as `rewritten`, for registers."""
+        self.undue: set[tuple[bool, bytes]] = set()
+        """Outdated entries in the index of due rows: whether of a register, and the key."""
         self.order = KeyOrder(config.SCAN_SORT_MAX)
         self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         self.bytes = 0

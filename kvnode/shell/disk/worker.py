@@ -35,6 +35,7 @@ from kvnode import config
 from kvnode.shell.store import DiskFull, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
+DAMAGED = "the file is damaged; start the node with an empty directory: its peers hold the data"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 FULL_FSYNC = "PRAGMA fullfsync=ON"
 """On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""
@@ -189,7 +190,9 @@ class Worker:
         return StoreFailed(self.failure)
 
     def _say(self, why: str) -> str:
-        return f"a write to {self._path} failed ({why}): {REMEDY}"
+        return (
+            f"a write to {self._path} failed ({why}): {DAMAGED if 'malformed' in why else REMEDY}"
+        )
 
     def close(self, seconds: float) -> bool:
         """Finish what was queued and close the file. False if it did not end in time.

@@ -6,7 +6,8 @@ Never: writes, or takes damage for absence.
     f name             a fact              m name             a number of the table's own
     h owner 0 key      a hint              p leaf kind key    the place of a record or a register
     k key              a record            r key              a register
-    l slot             saved leaves
+    l slot             saved leaves        d kind dead time key   an entry in the index of due rows
+    e kind key         that entry's name
 
 The rows are those of `kvnode/shell/disk/format.py`. RocksDB compresses them in blocks, and the
 checksum of a block covers the names in it.
@@ -14,18 +15,20 @@ checksum of a block covers the names in it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
+from itertools import groupby, islice
 
+from kvnode import config
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import SLOTS
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NodeId, WallMillis
 from kvnode.shell.disk.directory import refusing_damage
 from kvnode.shell.disk.format import (
+    FILTER_SLOT,
     Damaged,
     decode_fact,
     decode_hint,
@@ -35,9 +38,10 @@ from kvnode.shell.disk.format import (
     encode_meta,
 )
 from kvnode.shell.rocks.database import Change, Database
-from kvnode.shell.sqlite.table import Table
+from kvnode.shell.sqlite.table import StoredRow, Table
 
 FACT, HINT, RECORD, PAGE, META, PLACE, REGISTER = b"f", b"h", b"k", b"l", b"m", b"p", b"r"
+DUE, DUE_OF = b"d", b"e"
 NUMBER_BYTES = 3
 """The length of a leaf or a slot in a name."""
 
@@ -45,6 +49,11 @@ NUMBER_BYTES = 3
 def numbered(kind: bytes, number: int) -> bytes:
     """The name of a slot's page, or how the names of a leaf's places begin."""
     return kind + number.to_bytes(NUMBER_BYTES)
+
+
+def due_name(kind: bytes, dead: bool, at: WallMillis, key: bytes) -> bytes:
+    """The name of an entry in the index of due rows."""
+    return DUE + kind + bytes([dead]) + at.to_bytes(8) + key
 
 
 def meta_rows(numbers: dict[str, int]) -> list[Change]:
@@ -71,20 +80,55 @@ class RocksTable(Table):
             row = self._database.get(RECORD + key)
         except Damaged as error:
             raise self._unreadable(key) from error
-        return None if row is None else self.decode(key, row)
+        return None if row is None or key in self.hidden else self.decode(key, row)
 
     def register(self, key: bytes) -> bytes:
         try:
             row = self._database.get(REGISTER + key)
-            return b"" if row is None else decode_register_row(key, row)
+            return b"" if row is None or key in self.hidden else decode_register_row(key, row)
         except Damaged as error:
             raise self._unreadable(key) from error
 
-    def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        return self._range(RECORD + prefix, RECORD + after + b"\0", limit)
+    def _rows_from(
+        self, after: bytes, prefix: bytes, registers: bool
+    ) -> Generator[tuple[bytes, bytes]]:
+        kind = REGISTER if registers else RECORD
+        for name, row in self._database.under(kind + prefix, kind + after + b"\0"):
+            yield name[1:], row
 
-    def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        return self._range(REGISTER + prefix, REGISTER + after + b"\0", limit)
+    def _saved(self, slot: int) -> bytes | None:
+        return self._database.get(numbered(PAGE, slot))
+
+    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+        get, head = self._database.get, 1 + NUMBER_BYTES
+        places = self._database.under(PLACE, numbered(PLACE, start))
+        for leaf, group in groupby(places, lambda place: int.from_bytes(place[0][1:head])):
+            if leaf >= end:
+                return
+            names = {name[head:] for name, _ in group}
+            for key in sorted({name[1:] for name in names}):
+                if (leaf, key) > (start, after):
+                    record, register = (
+                        get(kind + key) if kind + key in names else None
+                        for kind in (RECORD, REGISTER)
+                    )
+                    if record is not None or register is not None:  # else it was dropped just now
+                        yield leaf, key, record, register
+
+    def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
+        get = self._database.get
+        return [
+            key
+            for key in leaves
+            if get(RECORD + key) is not None or get(REGISTER + key) is not None
+        ]
+
+    def due(
+        self, registers: bool, dead: bool, after: tuple[WallMillis, bytes]
+    ) -> list[tuple[WallMillis, bytes]]:
+        last = due_name(REGISTER if registers else RECORD, dead, *after)
+        page = self._range(last[:3], last + b"\0", config.SWEEP_PAGE)
+        return [(int.from_bytes(name[2:10]), name[10:]) for name, _ in page]
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
         names = KeySpan(REGISTER + span.low, REGISTER + span.high, span.reverse)
@@ -142,10 +186,11 @@ class RocksTable(Table):
         for name, row in self._database.under(PAGE):
             slot = int.from_bytes(name[1:])
             empty.discard(slot)
-            yield slot, decode_page(slot, row)
+            if slot != FILTER_SLOT:
+                yield slot, decode_page(slot, row)
         yield from ((slot, b"") for slot in empty)
 
-    def leaves(self) -> Iterator[int]:
+    def leaves(self, start: int, end: int) -> Iterator[int]:
         raise AssertionError("only slots without a page are added up, and `pages` names all")
 
     def hints(self) -> dict[HintKey, Hint | None]:

@@ -5,5 +5,7 @@ layers.py      reads and writes over all layers. Read this first: it explains ho
 replay.py      brings the layers from the table to the end of the log, at a start
 flusher.py     a thread that copies full memtables into the table; `steps.py` are its statements
 table.py       reads the table
+duekeys.py     finds the keys that are due to expire or to be reaped
+migration.py   gives a table of an older format its index of due rows
 indexing.py    builds the index of a table that has none
 """

@@ -24,17 +24,29 @@ import msgspec
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.values.bulk import (
+    EngineJob,
+    FileRequest,
+    HandedBack,
+    IncomingFile,
+    MadeFile,
+)
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
+from kvnode.protocol.types import WallMillis
+from kvnode.shell.bulk.export import Exporter
+from kvnode.shell.bulk.ingest import Ingest
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
+from kvnode.shell.sqlite.duekeys import due_keys
 from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
+from kvnode.shell.sqlite.migration import migrate
 from kvnode.shell.sqlite.replay import Replay
 from kvnode.shell.sqlite.table import Table, TableReader
 from kvnode.shell.store import EngineStats, StoreFailed
@@ -74,6 +86,8 @@ class SqliteEngine:
         self._flushes = 0
         self._rows_indexed = 0
         self._closed = False
+        self._exporter = Exporter(self._open_table)
+        self._ingest: Ingest | None = None
         self._votes: deque[int] = deque()
         """Turns with facts or registers that are not durable yet; used at durability `none`."""
         with contextlib.ExitStack() as undo:
@@ -108,7 +122,9 @@ class SqliteEngine:
     def _open_layers(self, path: Path) -> Layers:
         """Begin with what the table holds, then apply the newer batches of the log."""
         try:
-            layers = Layers(self._open_table(), self._settings.cache_bytes)
+            table = self._open_table()
+            migrate(table, self._flusher)
+            layers = Layers(table, self._settings.cache_bytes)
             replay = Replay(layers)
             self._log.replay(layers.table.meta("mark"), layers.table.meta("logged"), replay.apply)
         except UNUSABLE as error:
@@ -164,8 +180,9 @@ class SqliteEngine:
         layers, before = self._layers, keys[0][:-1]
         if keys[0][-1]:
             before += bytes([keys[0][-1] - 1]) + b"\xff" * config.STORED_KEY_BYTES_MAX
-        following = *layers.records_after(before, 1), *layers.registers_after(before, 1)
-        if any(key <= keys[-1] for key, _ in following):
+        following = [row.key for row in layers.scan(before, b"", 1)]
+        following += [key for key, _ in layers.scan_registers(before, b"", 1)]
+        if any(key <= keys[-1] for key in following):
             return False
         layers.note_absent(keys)
         return True
@@ -211,19 +228,23 @@ class SqliteEngine:
 
         Raises `Unreadable` when not even the keys can be told.
         """
-        return self._layers.registers(after, prefix, limit)
+        return list(self._layers.scan_registers(after, prefix, limit))
 
-    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
-        """The next `limit` rows of records; None for a damaged or dropped one. Raises `Unreadable`."""
-        return self._layers.records_after(after, limit)
+    def scan_registers(
+        self, after: bytes, prefix: bytes, limit: int
+    ) -> Iterable[tuple[bytes, bytes | None]]:
+        """The same, read as the caller takes them."""
+        return self._layers.scan_registers(after, prefix, limit)
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
         """The first `limit` keys of registers in a span."""
         return self._layers.register_keys_between(span, limit)
 
-    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
-        """The same for registers."""
-        return self._layers.registers_after(after, limit)
+    def due_keys(
+        self, wall: WallMillis, grace_ms: int, *, registers: bool
+    ) -> Iterator[bytes | WallMillis]:
+        """The keys that are due, and when the next one is. Raises `Unreadable`."""
+        return due_keys(self._layers, wall, grace_ms, registers=registers)
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
@@ -238,6 +259,55 @@ class SqliteEngine:
         if name == CUT:
             return str(self._directory.cut).encode() if self._directory.cut else b""
         return self._layers.fact(name)
+
+    # ---- row files -------------------------------------------------------------------------
+
+    def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
+        """Have the exporter make a row file. Raises `StoreFailed`."""
+        if self._exporter.died:
+            raise StoreFailed("the thread that makes row files has stopped, for a bug in kvnode")
+        return self._exporter.make_file(request, (self._layers.frozen, self._layers.memtable))
+
+    def take_in(
+        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+    ) -> EngineJob[HandedBack]:
+        """Have the flusher take in row files, once no flush is under way."""
+        assert self._ingest is None
+        self._ingest = Ingest(files, self._layers, self._open_table, direct=direct, gentle=gentle)
+        self._wake.ring()
+        return self._ingest.job
+
+    def _tend_ingest(self, ingest: Ingest) -> None:
+        """Begin an intake or end it, between two flushes."""
+        if ingest.done:
+            ingest.publish()
+            self._ingest = None
+            if self._flusher.fill > 1:
+                self._freeze()
+        elif not ingest.begun and self._layers.memtable.mended:
+            self._freeze()  # the intake adds to the saved leaves, so they have to be right
+            self._wake.ring()
+        elif not ingest.begun:
+            ingest.begun = True
+            self._flusher.call(ingest.run)
+
+    @property
+    def _table_busy(self) -> bool:
+        """Whether a flush or an intake is under way, so that no memtable may be frozen."""
+        return self._layers.frozen is not EMPTY or (self._ingest is not None and self._ingest.begun)
+
+    def space(self) -> tuple[int, int]:
+        """About how many bytes the rows take on disk, and how many more would fit."""
+        layers, table = self._layers, self._directory.table
+        stored = self._directory.disk_bytes() if table.is_dir() else table.stat().st_size
+        # The files may be mostly free pages, and the live bytes may compress well.
+        live = layers.value_bytes * 5 // 4 + layers.keys * config.ENTRY_OVERHEAD_BYTES
+        room = (
+            self._space.free + self._space.reusable - self._space.headroom - self._bytes_to_come()
+        )
+        return max(0, min(live, stored + self._log.appended_bytes - self._flushed_bytes)), max(
+            0, room
+        )
 
     # ---- writing ---------------------------------------------------------------------------
 
@@ -259,7 +329,7 @@ class SqliteEngine:
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
             (self._log.appended_bytes - self._frozen_bytes) / self._log_bytes_max,
         )
-        if fill > 1 and layers.frozen is EMPTY:
+        if fill > 1 and not self._table_busy:
             self._freeze()
         if self.durability == "none":
             if aside is not None and (aside.facts or aside.registers):
@@ -297,7 +367,7 @@ class SqliteEngine:
         gone = self._frozen_value_bytes - layers.value_bytes
         many = max(config.RECLAIM_BYTES_MIN, config.RECLAIM_SHARE * self._frozen_value_bytes)
         due = (self.fullness or gone > many) and now >= self._frozen_at + config.RECLAIM_S
-        if due and layers.frozen is EMPTY and (layers.memtable.leaves or layers.memtable.hints):
+        if due and not self._table_busy and (layers.memtable.leaves or layers.memtable.hints):
             self._freeze()
 
     def _start_flush(self) -> None:
@@ -312,6 +382,7 @@ class SqliteEngine:
             mark=self._frozen_mark,
             logged=self._log.durable_batch,
             number=number,
+            register_filter=layers.register_filter,
             reindex=layers.table.misplaced,
         )
         self._flusher.flush(flush)
@@ -334,6 +405,8 @@ class SqliteEngine:
                 self._start_flush()
         elif self._layers.frozen is not EMPTY:
             self._thaw()
+        if self._ingest is not None and self._layers.frozen is EMPTY:
+            self._tend_ingest(self._ingest)
         if self.durability != "none":
             return self._log.durable_turn
         votes = self._votes
@@ -358,7 +431,7 @@ class SqliteEngine:
     def behind(self) -> bool:
         """Whether flushes or commits are so late that the node should stop reading."""
         bound = config.MEMTABLE_FACTOR_MAX * self._settings.memtable_bytes
-        flush_is_behind = self._layers.frozen is not EMPTY and self._layers.memtable.bytes > bound
+        flush_is_behind = self._layers.memtable.bytes > bound and self._table_busy
         return flush_is_behind or self._log.queued_bytes > config.LOG_QUEUE_BYTES_MAX
 
     def mend_leaf(self, leaf: int) -> bool:
@@ -408,7 +481,7 @@ class SqliteEngine:
         self._layers.close()
         flusher_ended = self._flusher.stop(config.STOP_S_MAX)
         log_ended = self._log.close(config.STOP_S_MAX)
-        if flusher_ended and log_ended:
+        if self._exporter.stop(config.STOP_S_MAX) and flusher_ended and log_ended:
             self._directory.release()
             self._wake.close()
         # Otherwise a thread hangs in the disk and may still write. The lock and the descriptor stay

@@ -21,6 +21,8 @@ from __future__ import annotations
 
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Event, Thread
@@ -28,15 +30,21 @@ from threading import Event, Thread
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.values.bulk import (
+    CheckedRows,
+)
 from kvnode.core.values.hashtree import HashTree
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
-from kvnode.shell.disk.format import decode_meta, encode_meta
+from kvnode.shell.disk.format import FILTER_SLOT, decode_meta, encode_filter, encode_meta
 from kvnode.shell.disk.memtable import Emptied, Memtable
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
-from kvnode.shell.sqlite.steps import Statement, Steps
+from kvnode.shell.sqlite.steps import DueEntries, Rest, Statement, Steps, due_steps, fact_steps
 from kvnode.shell.store import DiskFull, StoreFailed
 from kvnode.shell.wake import Wake
+
+COUNTERS = ("keys", "value_bytes", "registers")
+"""The meta values that agree with the rows after each transaction."""
 
 
 class Flush(Struct, frozen=True, eq=False):
@@ -52,8 +60,28 @@ class Flush(Struct, frozen=True, eq=False):
     """A log batch by which all of it was durable. A log that ends earlier has lost something."""
     number: int
     """A number that is never used again. Once it can be read in the table, the whole flush can."""
+    register_filter: bytearray
+    """The live flags of the leaves that may have a register. They are saved before any row."""
     reindex: bool = False
     """Whether the index was found damaged: the next start builds it again."""
+
+
+class NewRows(Struct, frozen=True):
+    """Rows of an intake whose keys the table does not know."""
+
+    rows: CheckedRows
+    leaves: dict[bytes, int]
+    """Key -> its leaf."""
+    pages: dict[int, bytes]
+    """Slot -> its saved leaves with these rows."""
+    register_filter: bytearray
+
+    @property
+    def size(self) -> int:
+        """About the bytes that they will take."""
+        values = sum(len(held.blob) for held in self.rows.records.values())
+        values += sum(map(len, self.rows.registers.values()))
+        return values + 4 * sum(map(len, self.leaves)) + 64 * len(self.leaves)
 
 
 class FlushThread(Thread, ABC):
@@ -63,8 +91,10 @@ class FlushThread(Thread, ABC):
         super().__init__(name="flusher", daemon=True)
         self._space = space
         self._wake = wake
-        self._jobs: SimpleQueue[Flush | list[Emptied] | None] = SimpleQueue()
-        self._stopping = Event()
+        self._jobs: SimpleQueue[Flush | list[Emptied] | Callable[[FlushThread], None] | None] = (
+            SimpleQueue()
+        )
+        self.stopping = Event()
         self.finished: SimpleQueue[Flush] = SimpleQueue()
         self.failure = ""
         """Why nothing more can be flushed; empty while all is well."""
@@ -72,6 +102,8 @@ class FlushThread(Thread, ABC):
         """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
         self.served = False
         """Whether the loop has read or written a key since the last rest. The loop sets it."""
+        self._saved_filter = b""
+        self._flushing = False
         self._rested = 0.0
         """This thread's CPU time at its last rest."""
 
@@ -81,13 +113,17 @@ class FlushThread(Thread, ABC):
         """Copy this memtable to the table. It is put into `finished` when it is there."""
         self._jobs.put(job)
 
+    def call(self, work: Callable[[FlushThread], None]) -> None:
+        """Do this on the thread, after all earlier jobs, and then wake the loop."""
+        self._jobs.put(work)
+
     def forget(self, parts: list[Emptied]) -> None:
         """Free the memory of dicts that nobody reads any more."""
         self._jobs.put(parts)
 
     def stop(self, seconds: float) -> bool:
         """Leave a flush where it is and close the file. False if that did not happen in time."""
-        self._stopping.set()
+        self.stopping.set()
         self._jobs.put(None)
         if self.is_alive():
             self.join(seconds)
@@ -99,13 +135,18 @@ class FlushThread(Thread, ABC):
     def run(self) -> None:
         """Do the jobs until told to stop."""
         try:
-            while (job := self._jobs.get()) is not None and not self._stopping.is_set():
+            while (job := self._jobs.get()) is not None and not self.stopping.is_set():
+                self._flushing, self._rested = not callable(job), time.thread_time()
                 if isinstance(job, Flush):
                     self._write(job)
+                elif callable(job):
+                    job(self)
+                    self._wake.ring()
                 else:
                     for part in job:
                         self._empty(part)
                     self._reclaim()
+                del job  # or its rows would stay in memory until the next one
         except StoreFailed as error:
             self.failure = str(error)
         except BaseException as error:  # a bug of ours: the loop must hear of it
@@ -120,14 +161,31 @@ class FlushThread(Thread, ABC):
     def _write(self, job: Flush) -> None:
         """Do a flush, and put it into `finished` once it is durable. Raises `StoreFailed`."""
 
+    @abstractmethod
+    def insert(self, new: NewRows, rest: Rest) -> bool:
+        """Add all these rows durably; or none, and return False. Raises `StoreFailed`."""
+
+    @abstractmethod
+    def index_due(
+        self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]
+    ) -> None:
+        """Commit a step of `migration.py`, before the thread starts. Raises `StoreFailed`."""
+
+    def _filter_row(self, flags: bytearray) -> bytes:
+        """The row of the register filter; empty if it is as it was saved last."""
+        if flags == self._saved_filter:
+            return b""
+        self._saved_filter = bytes(flags)
+        return encode_filter(self._saved_filter)
+
     def _rest(self) -> None:
         """Leave the time to requests, if some come and this thread has had a burst of work."""
         used = time.thread_time() - self._rested
         if used >= config.FLUSH_BURST_S:
             self._rested += used
-            if self.served and self.fill < 1:
+            if self.served and self._flushing and self.fill < 1:
                 self.served = False
-                self._stopping.wait(used * config.FLUSH_REST_FACTOR * (1 - self.fill))
+                self.stopping.wait(used * config.FLUSH_REST_FACTOR * (1 - self.fill))
 
     def _reclaim(self) -> None:
         """Give back the space of what a flush has deleted, until the next job comes."""
@@ -137,10 +195,14 @@ class FlushThread(Thread, ABC):
         return True
 
     def _empty(self, part: Emptied) -> None:
-        while part and not self._stopping.wait(config.FORGET_PAUSE_S):
+        while part and not self.stopping.wait(config.FORGET_PAUSE_S):
             for _ in range(min(config.FORGET_ROWS, len(part))):
                 part.popitem()
         part.clear()  # an empty dict keeps its table
+
+
+class GivenUp(DiskFull):
+    """An intake is to be rolled back, as one without room is."""
 
 
 class Flusher(FlushThread):
@@ -153,9 +215,9 @@ class Flusher(FlushThread):
         super().__init__(wake, space)
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
-        self._steps = Steps(boot, compress_min, self._rest)
-        self._keys = self._count("keys")
-        self._value_bytes = self._count("value_bytes")
+        (last_piece,) = self._worker.ask("SELECT max(id) FROM pieces") or (0,)
+        self._steps = Steps(boot, compress_min, self._rest, last_piece or 0)
+        self._counts = {name: self._count(name) for name in COUNTERS}
         self._shrinks = bool(self._pragma("auto_vacuum"))
         """False for a table that was made without `auto_vacuum`: it only reuses its free pages."""
         self._vacuuming = False
@@ -174,13 +236,15 @@ class Flusher(FlushThread):
     def _write(self, job: Flush) -> None:
         counts = {"logged": job.logged}
         steps: list[Statement] = []
-        for step in self._steps.of(job.memtable, job.tree):
+        for step in chain(
+            self._filter_steps(job.register_filter), self._steps.of(job.memtable, job.tree)
+        ):
             steps.append(step)
             self._rest()
             # The WAL needs room for a whole transaction.
             tight = self._space.free < config.FLUSH_STATEMENTS**2 * config.FLUSH_BYTES
             if tight or len(steps) == config.FLUSH_STATEMENTS:
-                if not self._transact(steps, counts) or self._stopping.is_set():
+                if not self._transact(steps, counts) or self.stopping.is_set():
                     return
                 steps = []
         marks = {"mark": job.mark, "flush": job.number, "flushing": 0}
@@ -190,35 +254,83 @@ class Flusher(FlushThread):
             self.finished.put(job)
             self._wake.ring()
 
+    def _filter_steps(self, flags: bytearray) -> Iterator[Statement]:
+        if row := self._filter_row(flags):
+            yield Statement("INSERT OR REPLACE INTO leaves VALUES (?, ?)", (FILTER_SLOT, row))
+
+    def insert(self, new: NewRows, rest: Rest) -> bool:
+        # Each row may change a page of its table, of the places and of two indexes, in the WAL.
+        pages = min(4 * len(new.leaves), self._pragma("page_count")) + len(new.pages) // 4
+        if (
+            3 * new.size + pages * PAGE_BYTES[TABLE]
+            > self._space.free_bytes() - self._space.headroom
+        ):
+            return False
+        steps = chain(
+            self._filter_steps(new.register_filter),
+            self._steps.of_new(new.rows, new.leaves, new.pages),
+        )
+        if self._commit(self._all_new(steps, rest), {}):
+            self._saved_filter = b""
+            return False
+        rest()
+        self._checkpoint()
+        return True
+
+    def _all_new(self, steps: Iterable[Statement], rest: Rest) -> Iterator[Statement]:
+        """The steps of an intake, as they are run. Raises `GivenUp`."""
+        for step in steps:
+            yield step
+            # A row that is there already has lost its entry in the index.
+            adds = step.sql.startswith("INSERT OR IGNORE")
+            if self.stopping.is_set() or (
+                adds and self._worker.ask("SELECT changes()") != (len(step.args) // 2,)
+            ):
+                raise GivenUp
+            rest()
+
+    def index_due(
+        self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]
+    ) -> None:
+        self._counts["registers"] = marks["registers"]
+        if error := self._commit(
+            chain(due_steps(registers, entries), fact_steps(dict([fact]))), marks
+        ):
+            raise error
+        self._checkpoint()
+
     def _transact(
         self, steps: list[Statement], counts: dict[str, int], marks: dict[str, int] | None = None
     ) -> bool:
         """Commit statements, with marks that hold once all have. False if told to stop before."""
-        keys = self._keys + sum(step.keys for step in steps)
-        value_bytes = self._value_bytes + sum(step.value_bytes for step in steps)
-        meta = counts | (marks or {}) | {"keys": keys, "value_bytes": value_bytes}
+        meta = counts | (marks or {})
         wait = SpaceWait(self._space, for_log=False)
         while error := self._commit(steps, meta):
             if len(steps) > 1:
                 singly = all(self._transact([step], counts) for step in steps)
                 return singly and self._transact([], counts, marks)
-            if self._stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
+            if self.stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
                 return False
             self._checkpoint()
-        self._keys, self._value_bytes = keys, value_bytes
         while error := self._checkpoint():
-            if self._stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
+            if self.stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
                 return False
         return True
 
-    def _commit(self, steps: list[Statement], meta: dict[str, int]) -> DiskFull | None:
+    def _commit(self, steps: Iterable[Statement], meta: dict[str, int]) -> DiskFull | None:
         """One transaction. Returns the error if it found no room, and was rolled back."""
+        counts = dict(self._counts)
         try:
             self._worker.ask("BEGIN")
             for step in steps:
-                self._worker.ask(step.sql, step.args)
+                for part in (*step.before, step):
+                    self._worker.ask(part.sql, part.args)
+                for name in COUNTERS:
+                    counts[name] += getattr(step, name)
                 self._rest()
-            for name, number in meta.items():
+            for name, number in (
+                meta | dict(sorted(counts.items() - self._counts.items()))
+            ).items():
                 row = encode_meta(name, str(number).encode())
                 self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
             self._worker.ask("COMMIT")
@@ -227,6 +339,7 @@ class Flusher(FlushThread):
             self._worker.ask("SAVEPOINT any_state")
             self._worker.ask("ROLLBACK")
             return error
+        self._counts = counts
         return None
 
     def _checkpoint(self) -> DiskFull | None:

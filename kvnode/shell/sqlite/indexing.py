@@ -26,6 +26,7 @@ from kvnode.shell.disk.format import (
     encode_page,
 )
 from kvnode.shell.disk.worker import FULL_FSYNC
+from kvnode.shell.sqlite.table import whole_row
 
 INDEXED = b"2"
 """Version of the index. Version 1 did not cover registers."""
@@ -73,12 +74,12 @@ def _save_leaves(table: sqlite3.Connection) -> int:
         rows += 1
         # The index names it, so whoever reads the leaf is told of the damage.
         with contextlib.suppress(Damaged):
-            tree.change(key, ABSENT, decode_row(key, row, ANY_BOOT).digest)
+            tree.change(key, ABSENT, decode_row(key, whole_row(table, row), ANY_BOOT).digest)
     keys = value_bytes = 0
     for key, row in table.execute("SELECT key, value FROM registers"):
         rows += 1
         with contextlib.suppress(Damaged):
-            weight = weigh(decode_register_row(key, row))
+            weight = weigh(decode_register_row(key, whole_row(table, row)))
             tree.change(key, ABSENT, weight.mark)
             keys += bool(weight.live_bytes)
             value_bytes += counted(key, weight)

@@ -46,11 +46,14 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Any
 
 from kvnode import config
+from kvnode.core.values.bulk import (
+    CheckedRows,
+)
 from kvnode.core.values.hashtree import (
-    LEAVES,
     NOTHING,
     SLOT_LEAVES,
     HashTree,
@@ -89,14 +92,11 @@ class Layers:
         damaged."""
         self._facts, self.lost_facts = self.table.facts()
         """Facts by name, and the names of damaged facts that nothing has been noted under since."""
-        self.register_filter = bytearray(LEAVES)
+        self.register_filter = table.register_filter()
         """Leaf -> whether a register was ever kept in it. Where none was, a look at the table is
         saved."""
-        self.register_rows = 0
+        self.register_rows = table.meta("registers")
         """How many registers there are, tombstones and bare promises included."""
-        for key in self.table.register_keys():
-            self.register_rows += 1
-            self.register_filter[leaf_of(key)] = True
         self._registers_kept = True in self.register_filter
         self.records_kept = self._has_records()
         """False means that there never was a record, as in a store that only Redis clients use."""
@@ -105,7 +105,7 @@ class Layers:
 
     def _has_records(self) -> bool:
         with contextlib.suppress(Unreadable):
-            return bool(self.table.rows(b"", b"", 1))
+            return bool(self.table.rows(b"", b"", 1)[0])
         return True
 
     def read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
@@ -174,43 +174,27 @@ class Layers:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
         `Unreadable`.
         """
-        left = step = limit
+        pages = self._pages(after, prefix, limit, registers=False)
+        return islice((row for page in pages for row in self._newest(*page)), limit)
+
+    def _pages(
+        self, after: bytes, prefix: bytes, limit: int, *, registers: bool
+    ) -> Iterator[tuple[list[bytes], dict[bytes, bytes]]]:
+        """The keys of any layer page by page, dropped ones included, and the table's rows for them."""
         while True:
-            found, rows = self._record_keys(after, prefix, step)
-            for row in self._newest(found, rows):
-                yield row
-                left -= 1
-                if not left:
-                    return
-            if len(found) < step:
+            rows, end = self.table.rows(after, prefix, limit, registers=registers)
+            keys = set(rows)
+            for layer in (self.frozen, self.memtable):
+                fresh = (layer.register_order if registers else layer.order).page(
+                    after, prefix, limit
+                )
+                keys.update(fresh)
+                if fresh and len(fresh) == limit:
+                    end = min(end or fresh[-1], fresh[-1])
+            yield sorted(filter(end.__ge__, keys) if end else keys), rows
+            if not end:
                 return
-            # Some keys were dropped, and the table still has them. Continue behind them.
-            after, step = found[-1], config.SCAN_PAGE_MAX
-
-    def _record_keys(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> tuple[list[bytes], dict[bytes, bytes]]:
-        """The next keys of any layer, dropped ones included, and the table's rows for them."""
-        rows = dict(self.table.rows(after, prefix, limit))
-        keys = set(rows)
-        for layer in (self.frozen, self.memtable):
-            if layer.records:
-                keys.update(layer.order.page(after, prefix, limit))
-        # The first `limit` keys of all sources together are among the first `limit` keys of each.
-        return sorted(keys)[:limit], rows
-
-    def records_after(self, after: bytes, limit: int) -> list[tuple[bytes, Held | None]]:
-        """The next `limit` rows of records; None for a damaged or dropped one. Raises `Unreadable`."""
-        keys, rows = self._record_keys(after, b"", limit)
-        page: list[tuple[bytes, Held | None]] = []
-        for key in keys:
-            try:
-                held = self._held.get(key) or self.frozen.records.get(key)
-                held = held or self.table.decode(key, rows[key])
-            except Unreadable:
-                held = GONE
-            page.append((key, None if held is GONE else held))
-        return page
+            after, limit = end, config.SCAN_PAGE_MAX
 
     def _newest(self, keys: list[bytes], rows: dict[bytes, bytes]) -> Iterator[Stored]:
         newest, frozen = self._held, self.frozen.records
@@ -309,22 +293,12 @@ class Layers:
             raise Unreadable(key)
         return found
 
-    def registers(
+    def scan_registers(
         self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
-        """Up to `limit` registers above `after` whose key starts with `prefix`; None for a damaged
-        one.
-
-        Raises `Unreadable` when not even the keys can be told.
-        """
-        page: list[tuple[bytes, bytes | None]] = []
-        step = limit
-        while found := self._register_page(after, prefix, step):
-            page += [row for row in found if row[1] != b""]
-            if len(page) >= limit or len(found) < step:
-                break
-            after, step = found[-1][0], config.SCAN_PAGE_MAX
-        return page[:limit]
+    ) -> Iterator[tuple[bytes, bytes | None]]:
+        """`scan` for registers; None for a damaged one. Raises `Unreadable` for damaged keys."""
+        pages = self._pages(after, prefix, limit, registers=True) if self._registers_kept else ()
+        return islice((row for page in pages for row in self._newest_registers(*page)), limit)
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
         """The first `limit` keys of registers in a span, of any layer."""
@@ -333,29 +307,18 @@ class Layers:
             keys.update(layer.register_order.between(span, limit))
         return sorted(keys, reverse=span.reverse)[:limit]
 
-    def registers_after(self, after: bytes, limit: int) -> list[tuple[bytes, bytes | None]]:
-        """The same as `records_after`, for registers."""
-        return [(key, kept or None) for key, kept in self._register_page(after, b"", limit)]
-
-    def _register_page(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
-        """The next registers of any layer: empty for a dropped one, None for a damaged one."""
-        if not self._registers_kept:
-            return []
-        rows = dict(self.table.register_rows(after, prefix, limit))
-        fresh = {
-            key: layer.registers[key]
-            for layer in (self.frozen, self.memtable)
-            for key in layer.register_order.page(after, prefix, limit)
-        }
-        page = []
-        for key in sorted(rows.keys() | fresh.keys())[:limit]:
-            register = fresh[key] if key in fresh else self.table.decode_register(key, rows[key])
-            if register is None:
+    def _newest_registers(
+        self, keys: list[bytes], rows: dict[bytes, bytes]
+    ) -> Iterator[tuple[bytes, bytes | None]]:
+        for key in keys:
+            register = self.memtable.registers.get(key, self.frozen.registers.get(key))
+            if (
+                register is None
+                and (register := self.table.decode_register(key, rows[key])) is None
+            ):
                 self.cache.take_register(key)  # as in `registers_in`
-            page.append((key, register))
-        return page
+            if register != b"":
+                yield key, register
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
@@ -556,6 +519,18 @@ class Layers:
             (key, weigh(register).mark) for key, register in registers if register is not None
         ]
         return entries, len(entries) < len(records) + len(registers)
+
+    def note_added(self, rows: CheckedRows) -> None:
+        """An intake has put these rows into the table: forget that their keys were absent."""
+        self.records_kept |= bool(rows.records)
+        self._registers_kept |= bool(rows.registers)
+        self.register_rows += len(rows.registers)
+        self._absent.clear()
+        self.memtable.undue.clear()
+        keys = list(rows.registers)
+        for key, cached in zip(keys, self.cache.registers(keys), strict=True):
+            if cached is not None:
+                self.cache.take_register(key)
 
     # ---- flushes ---------------------------------------------------------------------------
 

@@ -35,8 +35,9 @@ class Replay:
                 lost.discard(slot)
                 if page:
                     layers.tree.load(slot, page)
-        # Where many slots lack their leaves the table is small, or its first flush was cut.
-        leaves = [e for e in self._table.leaves() if e // SLOT_LEAVES in lost] if lost else []
+        firsts = sorted(slot * SLOT_LEAVES for slot in lost if slot - 1 not in lost)
+        ends = sorted((slot + 1) * SLOT_LEAVES for slot in lost if slot + 1 not in lost)
+        leaves = list(chain.from_iterable(map(self._table.leaves, firsts, ends)))
         layers.memtable.mended.update(leaf // SLOT_LEAVES for leaf in leaves)
         self._add_up(leaves)
 

@@ -16,18 +16,26 @@ touches. No other leaf can be wrong, and the next flush saves these.
 
 from __future__ import annotations
 
+import itertools
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, compress, islice, repeat
-from operator import getitem
+from itertools import chain, compress, islice
+from operator import attrgetter, getitem, itemgetter
 from typing import Any, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.values.bulk import (
+    CheckedRows,
+)
+from kvnode.core.values.consensus import AHEAD, PLAIN
+from kvnode.core.values.due import DueTime, record_due, register_due
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
 from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE, HintKey
+from kvnode.core.values.versions import Held
 from kvnode.shell.disk.format import (
     encode_fact,
     encode_hint,
@@ -37,12 +45,20 @@ from kvnode.shell.disk.format import (
     encode_row,
 )
 from kvnode.shell.disk.memtable import Memtable
+from kvnode.shell.sqlite.table import PIECES
 
 NEITHER = (
     ") AND NOT EXISTS (SELECT 1 FROM kv WHERE kv.key = places.key)"
     " AND NOT EXISTS (SELECT 1 FROM registers WHERE registers.key = places.key)"
 )
 
+LARGE = 1_024
+"""Only a row that adds so much to the counters is kept in pieces. So a flush knows which of the rows
+that it replaces may have some. This is part of the format."""
+LASTING = frozenset({PLAIN, PLAIN | AHEAD})
+"""The kinds of registers without a due time."""
+DueEntries = dict[bytes, DueTime | None]
+"""Key -> its new entry in the index of due rows; None removes one."""
 Sortable = TypeVar("Sortable", bytes, HintKey, tuple[int, bytes])
 Columns = tuple[list[Any], list[Any], list[Any]]
 T = TypeVar("T")
@@ -57,12 +73,16 @@ class Statement(Struct, frozen=True):
     args: tuple[object, ...]
     keys: int = 0
     value_bytes: int = 0
+    registers: int = 0
+    before: tuple[Statement, ...] = ()
+    """Statements that have to precede it in the same transaction."""
 
 
 class Steps:
     """Turns one memtable after another into statements. Only the flusher's thread calls it."""
 
-    def __init__(self, boot: int, compress_min: int, rest: Rest) -> None:
+    def __init__(self, boot: int, compress_min: int, rest: Rest, last_piece: int) -> None:
+        self._ids = itertools.count((last_piece // PIECES + 1) * PIECES, PIECES)
         self._rest = rest
         self._boot = boot
         self._compress_min = compress_min
@@ -73,13 +93,31 @@ class Steps:
             "INSERT OR REPLACE INTO meta VALUES ('flushing', ?)", (encode_meta("flushing", b"1"),)
         )
         yield from self._hints(memtable)
-        yield from _facts(memtable)
+        yield from fact_steps(memtable.facts)
+        for registers in (False, True):
+            yield from due_steps(
+                registers, {k: None for of, k in memtable.undue if of == registers}
+            )
         gone: list[bytes] = []
         yield from _new_places(memtable, self._rest)
-        yield from self._rows(memtable, gone)
-        yield from _registers(memtable, gone, self._rest)
+        yield from self._rows(memtable.records, memtable.replaced, gone)
+        yield from self._registers(memtable.registers, memtable.replaced_registers, gone)
         yield from _dropped_places(gone, self._rest)
         yield from _pages(memtable, tree, slots_of(memtable, self._rest))
+
+    def of_new(
+        self, rows: CheckedRows, leaves: dict[bytes, int], pages: dict[int, bytes]
+    ) -> Iterator[Statement]:
+        """The statements of an intake, which have to be one transaction."""
+        for keys in slices(sorted(leaves, key=leaves.__getitem__), self._rest):
+            yield from _inserts(
+                "INSERT OR IGNORE INTO places", ([leaves[key] for key in keys], keys)
+            )
+        yield from self._rows(rows.records, {}, [], "IGNORE")
+        yield from self._registers(rows.registers, {}, [], "IGNORE")
+        for slots in slices(pages, self._rest):
+            saved = [encode_page(slot, pages[slot]) for slot in slots]
+            yield from _inserts("INSERT OR REPLACE INTO leaves", (slots, saved))
 
     def _hints(self, memtable: Memtable) -> Iterator[Statement]:
         for some in in_order(memtable.hints, self._rest):
@@ -90,57 +128,130 @@ class Steps:
             delivered = [of for of in some if of not in kept]
             yield from _deletes("DELETE FROM hints WHERE ", "(owner=? AND key=?)", delivered)
 
-    def _rows(self, memtable: Memtable, gone: list[bytes]) -> Iterator[Statement]:
+    def _rows(
+        self,
+        records: dict[bytes, Held],
+        replaced: dict[bytes, int],
+        gone: list[bytes],
+        conflict: str = "REPLACE",
+    ) -> Iterator[Statement]:
         """Write and delete rows, and collect the deleted keys in `gone`."""
-        for keys in in_order(memtable.records, self._rest):
-            helds = list(map(memtable.records.__getitem__, keys))
+        for keys in in_order(records, self._rest):
+            helds = list(map(records.__getitem__, keys))
             rows = [
                 b"" if held is GONE else encode_row(key, held, self._boot, self._compress_min)
                 for key, held in zip(keys, helds, strict=True)
             ]
             counts = list(map(counted, keys, helds))
-            yield from _changes("kv", (keys, rows, counts), memtable.replaced, gone)
+            if not all(counts) or any(map(attrgetter("expires_at"), helds)):
+                yield from due_steps(False, _entries(keys, rows, map(record_due, helds)))
+            yield from self._changes("kv", (keys, rows, counts), replaced, gone, conflict)
+
+    def _registers(
+        self,
+        kept: dict[bytes, bytes],
+        replaced: dict[bytes, int],
+        gone: list[bytes],
+        conflict: str = "REPLACE",
+    ) -> Iterator[Statement]:
+        """The same for registers."""
+        for keys in in_order(kept, self._rest):
+            registers = list(map(kept.__getitem__, keys))
+            rows = list(encode_register_rows(keys, registers))
+            if dropped := not all(registers):
+                rows = [register and row for register, row in zip(registers, rows, strict=True)]
+            if dropped or not LASTING.issuperset(map(itemgetter(0), registers)):
+                yield from due_steps(True, _entries(keys, rows, map(register_due, registers)))
+            counts = list(map(counted_in, keys, registers))
+            yield from self._changes("registers", (keys, rows, counts), replaced, gone, conflict)
+
+    def _changes(
+        self,
+        table: str,
+        columns: Columns,
+        replaced: dict[bytes, int],
+        gone: list[bytes],
+        conflict: str,
+    ) -> Iterator[Statement]:
+        """Statements for some keys, their rows (empty to delete one), and what each adds to the counters."""
+        keys, rows, counts = columns
+        if not all(rows):
+            dropped = [key for key, row in zip(keys, rows, strict=True) if not row]
+            gone += dropped
+            (step,) = _deletes(f"DELETE FROM {table} WHERE ", "key=?", [(key,) for key in dropped])  # noqa: S608 -- one of two names
+            yield _replacing(step, table, dropped, [], replaced)
+            keys, rows, counts = (list(compress(column, rows)) for column in columns)
+        end = 0
+        for step in _inserts(f"INSERT OR {conflict} INTO {table}", (keys, rows)):
+            start, end = end, end + len(step.args) // 2
+            new = counts[start:end]
+            whole = self._in_pieces(step, new) if max(new) >= LARGE else step
+            yield _replacing(whole, table, keys[start:end], new, replaced)
+
+    def _in_pieces(self, insert: Statement, counts: list[int]) -> Statement:
+        """An insert of keys and rows, with the large rows kept apart."""
+        args: list[Any] = list(insert.args)
+        ids: list[int] = []
+        pieces: list[bytes] = []
+        for place, row in enumerate(args[1::2]):
+            if counts[place] >= LARGE and len(row) >= config.LARGE_ROW_BYTES:
+                size = config.LARGE_PIECE_BYTES
+                starts = range(0, len(row), size if len(row) <= PIECES * size else len(row))
+                args[2 * place + 1] = first = next(self._ids)
+                ids += range(first, first + len(starts))
+                pieces += [row[start : start + starts.step] for start in starts]
+        before = tuple(_inserts("INSERT INTO pieces", (ids, pieces)))
+        return Statement(insert.sql, tuple(args), before=before)
 
 
-def _facts(memtable: Memtable) -> Iterator[Statement]:
-    for name, fact in memtable.facts.items():
+def _replacing(
+    step: Statement, table: str, keys: list[bytes], new: list[int], replaced: dict[bytes, int]
+) -> Statement:
+    """A statement that replaces the rows of these keys: with its counters, and without the old pieces."""
+    old = [size for size in map(replaced.get, keys) if size is not None] if replaced else []
+    before = step.before
+    if old and max(old) >= LARGE:
+        large = tuple(key for key in keys if replaced.get(key, 0) >= LARGE)
+        sql = (
+            f"DELETE FROM pieces WHERE id IN (SELECT id FROM {table} CROSS JOIN pieces"  # noqa: S608 -- one of two names
+            f" ON id >= value AND id < value + {PIECES}"
+            f" WHERE key IN ({','.join('?' * len(large))}) AND typeof(value) = 'integer')"
+        )
+        before = (Statement(sql, large), *before)
+    more = len(new) - len(old)
+    return replace(
+        step,
+        keys=more + old.count(0) - new.count(0),
+        value_bytes=sum(new) - sum(old),
+        registers=more if table == "registers" else 0,
+        before=before,
+    )
+
+
+def _entries(keys: list[bytes], rows: list[bytes], dues: Iterable[DueTime | None]) -> DueEntries:
+    return {key: due for key, row, due in zip(keys, rows, dues, strict=True) if due or not row}
+
+
+def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
+    """Change the index of due records, or of due registers."""
+    for keys in slices(entries, lambda: None):
+        if timed := [(registers, *due, key) for key in keys if (due := entries[key])]:
+            head = "INSERT OR REPLACE INTO due (register, dead, at, key)"
+            yield from _inserts(head, list(zip(*timed, strict=True)))
+        if lasting := [key for key in keys if not entries[key]]:
+            sql = f"DELETE FROM due WHERE register=? AND key IN ({','.join('?' * len(lasting))})"  # noqa: S608 -- only marks
+            yield Statement(sql, (registers, *lasting))
+
+
+def fact_steps(facts: dict[str, bytes]) -> Iterator[Statement]:
+    """Keep facts, and delete the empty ones."""
+    for name, fact in facts.items():
         if fact:
             yield Statement(
                 "INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, encode_fact(name, fact))
             )
         else:
             yield Statement("DELETE FROM facts WHERE name=?", (name,))
-
-
-def _registers(memtable: Memtable, gone: list[bytes], rest: Rest) -> Iterator[Statement]:
-    """Write and delete registers, and collect the deleted keys in `gone`."""
-    for keys in in_order(memtable.registers, rest):
-        registers = list(map(memtable.registers.__getitem__, keys))
-        rows = list(encode_register_rows(keys, registers))
-        if b"" in registers:
-            rows = [kept and row for kept, row in zip(registers, rows, strict=True)]
-        counts = list(map(counted_in, keys, registers))
-        yield from _changes("registers", (keys, rows, counts), memtable.replaced_registers, gone)
-
-
-def _changes(
-    table: str, columns: Columns, replaced: dict[bytes, int], gone: list[bytes]
-) -> Iterator[Statement]:
-    """Statements for some keys, their rows (empty to delete one), and what each adds to the counters."""
-    keys, rows, counts = columns
-    olds = list(map(replaced.get, keys, repeat(0)))
-    if b"" in rows:
-        dropped = [(key,) for key, row in zip(keys, rows, strict=True) if not row]
-        gone += [key for (key,) in dropped]
-        freed = [old for old, row in zip(olds, rows, strict=True) if old and not row]
-        for step in _deletes(f"DELETE FROM {table} WHERE ", "key=?", dropped):  # noqa: S608 -- one of two names
-            yield Statement(step.sql, step.args, -len(freed), -sum(freed))
-        keys, rows, counts, olds = (list(compress(column, rows)) for column in (*columns, olds))
-    start = 0
-    for step in _inserts(f"INSERT OR REPLACE INTO {table}", (keys, rows)):
-        end = start + len(step.args) // 2
-        new, old, start = counts[start:end], olds[start:end], end
-        yield Statement(step.sql, step.args, old.count(0) - new.count(0), sum(new) - sum(old))
 
 
 def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]:

@@ -10,21 +10,25 @@ import contextlib
 import sqlite3
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Container, Generator, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Any, TypeVar
 
 from kvnode import config
-from kvnode.core.values.hashtree import leaf_of
+from kvnode.core.values.hashtree import LEAVES, leaf_of
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NodeId, WallMillis
 from kvnode.shell.disk.directory import open_to_read
 from kvnode.shell.disk.format import (
+    FILTER_SLOT,
     Damaged,
     decode_fact,
+    decode_filter,
     decode_hint,
     decode_meta,
     decode_page,
@@ -38,6 +42,16 @@ ORPHAN = (
     " AND NOT EXISTS (SELECT 1 FROM registers WHERE registers.key = places.key)"
 )
 
+SPAN = (
+    "SELECT leaf, places.key, kv.value, registers.value FROM places"
+    " LEFT JOIN kv ON kv.key = places.key LEFT JOIN registers ON registers.key = places.key"
+    " WHERE (leaf, places.key) > (?, ?) AND leaf < ? ORDER BY leaf, places.key"
+)
+DUE = "SELECT at, key FROM due WHERE register=? AND dead=? AND (at, key) > (?, ?) ORDER BY at, key LIMIT ?"
+PIECES = 16
+"""In place of a large row stands a number. The row is in `pieces`, under up to so many ids from there on."""
+StoredRow = tuple[int, bytes, bytes | None, bytes | None]
+"""Leaf, key, and the rows of its record and its register, if any."""
 ROWS_AT_ONCE = 512
 """How many rows one statement looks up, where many are needed."""
 
@@ -54,6 +68,8 @@ class Table(ABC):
         self.unreadable_hints = 0
         self.misplaced = False
         """Whether the index has an entry under the wrong leaf. Then some key is in no leaf."""
+        self.hidden: Container[bytes] = ()
+        """Keys that an intake is adding. They read as absent; ask after the row was read."""
 
     def decode(self, key: bytes, row: bytes) -> Held:
         """The record in a row. Raises `Unreadable`."""
@@ -78,11 +94,65 @@ class Table(ABC):
     def get(self, key: bytes) -> Held | None:
         """The record in the table; None where there is none. Raises `Unreadable`."""
 
-    @abstractmethod
-    def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Up to `limit` rows above `after` whose key starts with `prefix`, in byte order, not
-        decoded. Raises `Unreadable`.
+    def rows(
+        self, after: bytes, prefix: bytes, limit: int, *, registers: bool = False
+    ) -> tuple[dict[bytes, bytes], bytes]:
+        """The next rows above `after` whose key starts with `prefix`, not decoded: up to `limit`, or to
+        the bytes of a page. And the key after which more may come; empty at the end. Raises `Unreadable`.
         """
+        page, room = {}, config.SCAN_PAGE_BYTES_MAX
+        try:
+            with contextlib.closing(self._rows_from(after, prefix, registers)) as rows:
+                for key, row in rows:
+                    if key not in self.hidden:
+                        page[key] = row
+                        room -= len(row)
+                        if room < 0 or len(page) == limit:
+                            return page, key
+        except (sqlite3.Error, Damaged) as error:
+            raise self._unreadable() from error
+        return page, b""
+
+    def page(self, slot: int) -> bytes | None:
+        """The saved leaves of a slot: empty if there are none, None if they are damaged."""
+        row = self._saved(slot)
+        try:
+            return b"" if row is None else decode_page(slot, row)
+        except Damaged:
+            return None
+
+    def register_filter(self) -> bytearray:
+        """A flag for each leaf that may have a register: as saved, or else from their keys."""
+        with contextlib.suppress(Damaged):
+            return decode_filter(self._saved(FILTER_SLOT) or b"")
+        flags = bytearray(LEAVES)
+        for key in self.register_keys():
+            flags[leaf_of(key)] = True
+        return flags
+
+    @abstractmethod
+    def _rows_from(
+        self, after: bytes, prefix: bytes, registers: bool
+    ) -> Generator[tuple[bytes, bytes]]:
+        """The rows for `rows`, read one by one."""
+
+    @abstractmethod
+    def _saved(self, slot: int) -> bytes | None:
+        """The row of a slot's leaves, if there is one."""
+
+    @abstractmethod
+    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+        """What the index names from a key of leaf `start` to before leaf `end`, in order."""
+
+    @abstractmethod
+    def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
+        """Those of these keys, each given with its leaf, that the index names."""
+
+    @abstractmethod
+    def due(
+        self, registers: bool, dead: bool, after: tuple[WallMillis, bytes]
+    ) -> list[tuple[WallMillis, bytes]]:
+        """The next times and keys in the index of due rows. Raises `Unreadable`."""
 
     @abstractmethod
     def register(self, key: bytes) -> bytes:
@@ -91,10 +161,6 @@ class Table(ABC):
     @abstractmethod
     def register_keys(self) -> Iterator[bytes]:
         """Every key with a register. Raises `Unreadable` or `sqlite3.Error`."""
-
-    @abstractmethod
-    def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """The same as `rows`, for registers."""
 
     @abstractmethod
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
@@ -127,8 +193,8 @@ class Table(ABC):
         """
 
     @abstractmethod
-    def leaves(self) -> Iterator[int]:
-        """The leaves of which the table has, or had, a key."""
+    def leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves in a range of which the table has, or had, a key."""
 
     @abstractmethod
     def hints(self) -> dict[HintKey, Hint | None]:
@@ -153,6 +219,7 @@ class TableReader(Table):
     def __init__(self, path: Path, boot: int) -> None:
         super().__init__(boot)
         self._connection = open_to_read(path)
+        self._whole = partial(whole_row, self._connection)
         self._connection.execute("PRAGMA wal_autocheckpoint=0")
         self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
 
@@ -161,41 +228,82 @@ class TableReader(Table):
             row = self._connection.execute("SELECT value FROM kv WHERE key=?", (key,)).fetchone()
         except sqlite3.Error as error:
             raise self._unreadable(key) from error
-        return None if row is None else self.decode(key, row[0])
+        if row is None or key in self.hidden:
+            return None
+        return self.decode(key, row[0] if type(row[0]) is bytes else self._whole(row[0]))
 
-    def rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        return self._page("kv", after, prefix, limit)
-
-    def _page(
-        self, table: str, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes]]:
+    def _rows_from(
+        self, after: bytes, prefix: bytes, registers: bool
+    ) -> Generator[tuple[bytes, bytes]]:
         bound = "key > ?" if after >= prefix else "key >= ?"
-        args: list[bytes | int] = [max(after, prefix)]
+        args = [max(after, prefix)]
         end = upper_bound(prefix)
         if end is not None:
             bound += " AND key < ?"
             args.append(end)
-        sql = f"SELECT key, value FROM {table} WHERE {bound} ORDER BY key LIMIT ?"  # noqa: S608 -- fixed words only
+        table = "registers" if registers else "kv"
+        sql = f"SELECT key, value FROM {table} WHERE {bound} ORDER BY key"  # noqa: S608 -- fixed words only
+        with contextlib.closing(self._connection.execute(sql, args)) as rows:
+            for key, row in rows:
+                if type(key) is not bytes:
+                    raise Damaged("a key is no bytes")
+                yield key, row if type(row) is bytes else self._whole(row)
+
+    def _saved(self, slot: int) -> bytes | None:
+        row = self._connection.execute("SELECT hashes FROM leaves WHERE slot=?", (slot,)).fetchone()
+        return None if row is None else row[0]
+
+    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+        """From here on this reader sees one state of the table, so that pieces fit their keys."""
+        if not self._connection.in_transaction:
+            self._connection.execute("BEGIN")
+        whole = self._whole
+        for leaf, key, record, register in self._connection.execute(SPAN, (start, after, end)):
+            if type(key) is not bytes or leaf != leaf_of(key):
+                raise Damaged("the index has a key under the wrong leaf")
+            yield (
+                leaf,
+                key,
+                None if record is None else whole(record),
+                None if register is None else whole(register),
+            )
+
+    def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
+        found = []
+        for keys in _pieces(sorted(leaves, key=leaves.__getitem__)):
+            pairs = ",".join(["(?,?)"] * len(keys))
+            sql = f"SELECT key FROM (VALUES {pairs}) CROSS JOIN places ON leaf=column1 AND key=column2"  # noqa: S608 -- only marks
+            args = [part for key in keys for part in (leaves[key], key)]
+            found += [key for (key,) in self._connection.execute(sql, args)]
+        return found
+
+    def due(
+        self, registers: bool, dead: bool, after: tuple[WallMillis, bytes]
+    ) -> list[tuple[WallMillis, bytes]]:
         try:
-            return self._connection.execute(sql, (*args, limit)).fetchall()
+            page = self._connection.execute(
+                DUE, (registers, dead, *after, config.SWEEP_PAGE)
+            ).fetchall()
         except sqlite3.Error as error:
             raise self._unreadable() from error
+        return [row for row in page if tuple(map(type, row)) == (int, bytes) and row > after]
 
     def register(self, key: bytes) -> bytes:
         try:
             row = self._connection.execute(
                 "SELECT value FROM registers WHERE key=?", (key,)
             ).fetchone()
-            return b"" if row is None else decode_register_row(key, row[0])
+            if row is None or key in self.hidden:
+                return b""
+            return decode_register_row(
+                key, row[0] if type(row[0]) is bytes else self._whole(row[0])
+            )
         except (sqlite3.Error, Damaged) as error:
             raise self._unreadable(key) from error
 
     def register_keys(self) -> Iterator[bytes]:
         for (key,) in self._connection.execute("SELECT key FROM registers"):
             yield key
-
-    def register_rows(self, after: bytes, prefix: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        return self._page("registers", after, prefix, limit)
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
         sql = "SELECT key FROM registers WHERE key >= ? AND key < ? ORDER BY key "
@@ -218,7 +326,7 @@ class TableReader(Table):
             ).fetchall()
         except sqlite3.Error as error:
             raise self._unreadable() from error
-        keys = [key for (key,) in found if leaf_of(key) == leaf]
+        keys = [key for (key,) in found if type(key) is bytes and leaf_of(key) == leaf]
         self.misplaced = self.misplaced or len(keys) < len(found)
         return keys
 
@@ -234,9 +342,9 @@ class TableReader(Table):
         for names in _pieces(sorted(keys)):
             for key, row in self._rows_of("kv", names):
                 with contextlib.suppress(Unreadable):
-                    found[keys[key]].append((key, self.decode(key, row).digest))
+                    found[keys[key]].append((key, self.decode(key, self._whole(row)).digest))
             for key, row in self._rows_of("registers", names):
-                register = self.decode_register(key, row)
+                register = self.decode_register(key, self._whole(row))
                 if register is not None:
                     found[keys[key]].append((key, weigh(register).mark))
         return found
@@ -251,7 +359,10 @@ class TableReader(Table):
             found |= dict.fromkeys(some)
             for key, row in rows:
                 try:
-                    found[key] = self.decode(key, row)
+                    if key not in self.hidden:
+                        found[key] = self.decode(
+                            key, row if type(row) is bytes else self._whole(row)
+                        )
                 except Unreadable:
                     del found[key]
         return found
@@ -275,7 +386,9 @@ class TableReader(Table):
     # ---- at boot ---------------------------------------------------------------------------
 
     def pages(self) -> Iterator[tuple[int, bytes | None]]:
-        for slot, row in self._connection.execute("SELECT slot, hashes FROM leaves"):
+        for slot, row in self._connection.execute(
+            "SELECT slot, hashes FROM leaves WHERE slot != ?", (FILTER_SLOT,)
+        ):
             try:
                 page = decode_page(slot, row)
             except Damaged:
@@ -283,8 +396,9 @@ class TableReader(Table):
                 continue
             yield slot, page
 
-    def leaves(self) -> Iterator[int]:
-        for (leaf,) in self._connection.execute("SELECT DISTINCT leaf FROM places"):
+    def leaves(self, start: int, end: int) -> Iterator[int]:
+        sql = "SELECT DISTINCT leaf FROM places WHERE leaf >= ? AND leaf < ?"
+        for (leaf,) in self._connection.execute(sql, (start, end)):
             yield leaf
 
     def hints(self) -> dict[HintKey, Hint | None]:
@@ -313,6 +427,17 @@ class TableReader(Table):
 
     def close(self) -> None:
         self._connection.close()
+
+
+def whole_row(connection: sqlite3.Connection, value: object) -> bytes:
+    """The row that a value stands for. What is damaged becomes one that fails its checksum."""
+    if type(value) is not int:
+        return value if type(value) is bytes else b""
+    sql = "SELECT piece FROM pieces WHERE id >= ?1 AND id < ?1 + ?2"
+    try:
+        return b"".join(chain.from_iterable(connection.execute(sql, (value, PIECES))))
+    except (sqlite3.Error, TypeError):
+        return b""
 
 
 def _pieces(those: Sequence[T]) -> Iterator[Sequence[T]]:

@@ -13,13 +13,21 @@ Never: tears a turn, changes the order of two, or keeps an actor: that knowledge
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from random import Random
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from kvnode.core.values.bulk import (
+    CheckedRows,
+    EngineJob,
+    FileRequest,
+    HandedBack,
+    IncomingFile,
+    MadeFile,
+)
 from kvnode.core.values.contents import Contents
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of, merge_held
@@ -28,6 +36,7 @@ from kvnode.sim.world.clock import Tenths, tenths
 from kvnode.sim.world.timeline import Timeline, Trace
 from kvnode.sim.world.tree import RememberingTree
 
+T = TypeVar("T")
 Writes = dict[bytes, Held]
 DISK_ID_BITS = 63
 _versions_in = lru_cache(maxsize=1_024)(decode_record)
@@ -82,6 +91,8 @@ class SimDisk(Contents):
         self.failed = False
         """Whether a commit failed. Then nothing more can be acknowledged in this boot."""
         self.commit = self.COMMIT
+        self.job_commits = 8
+        """A row file, or an intake, takes as long as so many commits."""
         self.on_commit: Callable[[], None] = _ignore
         """Called when a commit has returned, whether it worked or not."""
 
@@ -117,6 +128,46 @@ class SimDisk(Contents):
         if not self._committing:
             self._begin()
         return None
+
+    def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
+        """Begin a row file. It has the rows as they are after a while."""
+        job: EngineJob[MadeFile] = EngineJob()
+        self._later(job, lambda: Contents.make_file(self, request).result)
+        return job
+
+    def take_in(
+        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+    ) -> EngineJob[HandedBack]:
+        """Begin an intake. After a while it puts the rows of new keys on the platter."""
+        job: EngineJob[HandedBack] = EngineJob()
+        checked = super().take_in(files, direct=direct, gentle=gentle).result or []
+        self._later(
+            job, lambda: [rows and self._add_new(rows) for rows in checked] if direct else checked
+        )
+        return job
+
+    def _add_new(self, rows: CheckedRows) -> CheckedRows:
+        """Keep the rows of keys that have none, and return the others."""
+        known = {*self.records, *self.kept_registers, *self.damaged, *self.damaged_registers}
+        for _, writes, aside in self._pending:
+            known.update(writes, aside.registers if aside else ())
+        back = rows.take(known)
+        self.apply(rows.records, Aside({}, {}, rows.registers))
+        self._persist(rows.records, Aside({}, {}, rows.registers))
+        self.written += len(rows.records)
+        return back
+
+    def _later(self, job: EngineJob[T], work: Callable[[], T | None]) -> None:
+        """Do a job after the time of some commits, unless the boot ends before."""
+        opened = self._opened
+
+        def finish() -> None:
+            if self._timeline.now < self._stalled_until:
+                self._timeline.at(self._stalled_until, finish)
+            elif opened == self._opened and not self.failed:
+                job.result = work()
+
+        self._timeline.after(self._rng.randint(*self.commit) * self.job_commits, finish)
 
     def _persist(self, writes: Writes, aside: Aside | None) -> None:
         """Put a turn on the platter."""

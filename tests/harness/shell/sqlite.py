@@ -291,7 +291,9 @@ def assert_saved_leaves_are_exact(path: Path) -> None:
         assert isinstance(row, bytes)
         places.add((leaf_of(key), key))
         tree.change(key, b"", weigh(decode_register_row(key, row)).mark)
-    for slot, row in edit(path / "table.db", "SELECT slot, hashes FROM leaves"):
+    for slot, row in edit(
+        path / "table.db", "SELECT slot, hashes FROM leaves WHERE slot < ?", SLOTS
+    ):
         assert isinstance(slot, int)
         assert isinstance(row, bytes)
         saved, should = decode_page(slot, row), tree.page(slot)

@@ -1,0 +1,79 @@
+"""Due times: from when a row needs a reaper, as a store's index keeps that.
+
+Promises: a time follows from the row alone, and is not later than the reaper's own. Never: includes
+the grace of a tombstone: that is a setting, and may change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import TypeVar
+
+from kvnode import config
+from kvnode.core.values.consensus import (
+    ACCEPTED,
+    DELETED,
+    EXPIRING,
+    LOCKED,
+    PROMISED,
+    VALUED,
+    expiry_of,
+)
+from kvnode.core.values.store import HOLE
+from kvnode.core.values.versions import Held
+from kvnode.protocol.types import WallMillis, time_to_wall
+
+Row = TypeVar("Row")
+DueTime = tuple[bool, WallMillis]
+"""Whether a row is a tombstone, so that the grace is to be added; and its time."""
+
+
+def record_due(held: Held) -> DueTime | None:
+    """When a value of a record expires, or when its last one died; None if it stays."""
+    if held.live_bytes or not held.blob:
+        return (False, _bounded(held.expires_at)) if held.expires_at else None
+    died = [
+        max(time_to_wall(v.time), v.expires_at if v.value is None else 0) for v in held.record()
+    ]
+    return True, _bounded(max(died, default=0))
+
+
+def register_due(kept: bytes) -> DueTime | None:
+    """When a bare promise or a lock is stale, a value expires, or a register was deleted."""
+    if not kept or kept >= HOLE:
+        return None
+    if kept < VALUED:
+        return False, _wall_of(kept[PROMISED]) + config.BALLOTS_DEAD_MS
+    if kept[0] & LOCKED:
+        return False, _wall_of(kept[ACCEPTED]) + config.BALLOTS_DEAD_MS
+    if kept[0] & DELETED:
+        return True, _wall_of(kept[ACCEPTED])
+    return (False, _bounded(expiry_of(kept))) if kept[0] & EXPIRING else None
+
+
+def _wall_of(ballot: bytes) -> WallMillis:
+    return time_to_wall(int.from_bytes(ballot[:8]))
+
+
+def _bounded(wall: int) -> WallMillis:
+    return max(0, min(wall, config.FOREVER_MS))
+
+
+def due_in_memory(
+    rows: Mapping[bytes, Row],
+    due_of: Callable[[Row], DueTime | None],
+    wall: WallMillis,
+    grace_ms: int,
+) -> Iterator[bytes | WallMillis]:
+    """`Store.due_keys` for rows in a dict, which may change meanwhile."""
+    keys = list(rows)
+    for start in range(0, len(keys), config.SWEEP_MEMORY_ROWS):
+        later = config.FOREVER_MS
+        for key in keys[start : start + config.SWEEP_MEMORY_ROWS]:
+            if (row := rows.get(key)) and (due := due_of(row)):
+                at = due[1] + due[0] * grace_ms
+                if at <= wall:
+                    yield key
+                elif at < later:
+                    later = at
+        yield later

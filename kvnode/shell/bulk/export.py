@@ -1,0 +1,147 @@
+"""The exporter: a thread that reads spans of the ring into row files.
+
+Promises: each key is as it was at the request, or later; each row has passed its checksum, and the
+keys of the others are named. Never: writes, or looks into a memtable outside the loop.
+"""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_left
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from heapq import merge
+from operator import itemgetter
+from queue import SimpleQueue
+from threading import Event, Thread
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
+from kvnode.core.values.rowfile import SpanRow, build_file
+from kvnode.shell.bulk.resting import Resting
+from kvnode.shell.disk.format import Damaged, decode_register_row, record_in
+from kvnode.shell.disk.memtable import Memtable
+from kvnode.shell.sqlite.layers import UNUSABLE
+from kvnode.shell.sqlite.table import Table
+
+
+class Unflushed:
+    """What the memtables hold of some leaves. An empty row was dropped."""
+
+    def __init__(self, memtables: tuple[Memtable, ...], start: int, end: int) -> None:
+        """`memtables`: the oldest first."""
+        self.records: dict[bytes, bytes] = {}
+        self.registers: dict[bytes, bytes] = {}
+        self.places: set[tuple[int, bytes]] = set()
+        span = range(start, end)
+        for memtable in memtables:
+            leaves = memtable.leaves
+            few = len(leaves) < len(span)
+            for leaf in filter(span.__contains__, leaves) if few else leaves.keys() & span:
+                for key in memtable.keys_in(leaf):
+                    self.places.add((leaf, key))
+                    if (held := memtable.records.get(key)) is not None:
+                        self.records[key] = held.blob
+                    if (register := memtable.registers.get(key)) is not None:
+                        self.registers[key] = register
+
+
+class Exporter(Thread):
+    """Makes one file after another. It starts with the first."""
+
+    def __init__(self, open_table: Callable[[], Table]) -> None:
+        super().__init__(name="exporter", daemon=True)
+        self._open_table = open_table
+        self._jobs: SimpleQueue[tuple[FileRequest, Unflushed, EngineJob[MadeFile]] | None] = (
+            SimpleQueue()
+        )
+        self._stopping = Event()
+
+    def make_file(
+        self, request: FileRequest, memtables: tuple[Memtable, ...]
+    ) -> EngineJob[MadeFile]:
+        """Begin a file. Called by the loop."""
+        start = request.runs[0][0]
+        if any(len(memtable.leaves) > config.FILE_LEAVES_MAX for memtable in memtables):
+            end = min(request.end, start + config.FILE_LEAVES_MAX)
+            runs = [(first, min(last, end)) for first, last in request.runs if first < end]
+            request = replace(request, runs=runs, end=end)
+        job: EngineJob[MadeFile] = EngineJob()
+        self._jobs.put((request, Unflushed(memtables, start, request.end), job))
+        if self.ident is None:
+            self.start()
+        return job
+
+    @property
+    def died(self) -> bool:
+        """Whether a bug has ended the thread."""
+        return self.ident is not None and not self.is_alive()
+
+    def stop(self, seconds: float) -> bool:
+        """End the thread. False if that did not happen in time."""
+        self._stopping.set()
+        self._jobs.put(None)
+        if self.is_alive():
+            self.join(seconds)
+        return not self.is_alive()
+
+    def run(self) -> None:
+        """Make files until told to stop."""
+        while (work := self._jobs.get()) is not None and not self._stopping.is_set():
+            request, unflushed, job = work
+            try:
+                job.result = self._read(request, unflushed)
+            except UNUSABLE:
+                job.result = MadeFile(data=b"")
+
+    def _read(self, request: FileRequest, unflushed: Unflushed) -> MadeFile:
+        rest = Resting(self._stopping, gentle=request.gentle)
+        until = time.monotonic() + config.FILE_S_MAX
+
+        def go_on() -> bool:
+            rest()
+            return time.monotonic() < until
+
+        with closing(self._open_table()) as table:
+            return build_file(request, _newest(table, request, unflushed), go_on)
+
+
+def _newest(table: Table, request: FileRequest, unflushed: Unflushed) -> Iterator[SpanRow]:
+    """The rows of a request in the order of their places, those of the memtables over the table's."""
+    places, after, last = sorted(unflushed.places), request.after, b""
+    records, registers = unflushed.records, unflushed.registers
+    for start, end in request.runs:
+        rows = table.span_rows(start, end, after)
+        fresh = places[
+            bisect_left(places, (start, after + b"\0")) : bisect_left(places, (end, b""))
+        ]
+        if fresh:
+            rows = merge(rows, [(*place, None, None) for place in fresh], key=itemgetter(0, 1))
+        after = b""
+        for leaf, key, record_row, register_row in rows:
+            if key == last:
+                continue
+            last, record, register = key, records.get(key), registers.get(key)
+            if record is register is record_row is register_row is None:
+                yield leaf, key, None, None  # the index names it: the key in its row is damaged
+                continue
+            if not request.records:
+                record = b""
+            elif record is None:
+                record = b"" if record_row is None else _sound(record_in, key, record_row)
+            if not request.registers:
+                register = b""
+            elif register is None:
+                register = (
+                    b"" if register_row is None else _sound(decode_register_row, key, register_row)
+                )
+            yield leaf, key, record, register
+
+
+def _sound(decode: Callable[[bytes, bytes], bytes], key: bytes, row: bytes) -> bytes | None:
+    try:
+        return decode(key, row)
+    except Damaged:
+        return None

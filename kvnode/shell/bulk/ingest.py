@@ -1,0 +1,165 @@
+"""One intake of row files into a table, past log and memtable.
+
+Promises: only keys without any row are added. They show once they are durable, together with their
+leaves and counters, which are computed here from the rows. Never: runs beside a flush, or lets a
+memtable be frozen meanwhile: that would save leaves without these rows.
+
+    flusher   check the files ─► hand back known keys ─► hide the others ─► one transaction
+    loop      ... takes writes, also of hidden keys ...                     ─► `publish`
+
+A hidden key that was written meanwhile is in the memtable, above the new row. `publish` books that
+write as one that replaced the row, and hands the row back to be merged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+
+from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
+from kvnode.core.values.hashtree import PAGE_BYTES, SLOT_LEAVES, HashTree, leaves_of
+from kvnode.core.values.marks import counted, counted_in, terms_of
+from kvnode.core.values.rowfile import check_file
+from kvnode.core.values.versions import ABSENT
+from kvnode.shell.bulk.resting import Resting
+from kvnode.shell.sqlite.flusher import FlushThread, NewRows
+from kvnode.shell.sqlite.layers import UNUSABLE, Layers
+from kvnode.shell.sqlite.steps import slices
+from kvnode.shell.sqlite.table import Table
+
+
+class Ingest:
+    """Some files on their way into one store."""
+
+    def __init__(
+        self,
+        files: Sequence[IncomingFile],
+        layers: Layers,
+        open_table: Callable[[], Table],
+        *,
+        direct: bool,
+        gentle: bool,
+    ) -> None:
+        """Without `direct` the files are only checked, and all rows handed back."""
+        self._files = files
+        self._layers = layers
+        self._open_table = open_table
+        self._direct, self._gentle = direct, gentle
+        self._new: list[CheckedRows] = []
+        """For each file the rows that go into the table."""
+        self._back: HandedBack = []
+        self._added = HashTree()
+        """The entries of the new rows."""
+        self._keys = self._value_bytes = 0
+        self.begun = self.done = False
+        self.job: EngineJob[HandedBack] = EngineJob()
+
+    # ---- the flusher's thread --------------------------------------------------------------
+
+    def run(self, flusher: FlushThread) -> None:
+        """Check the files, and add their new keys to the table. Raises `StoreFailed`."""
+        rest = Resting(flusher.stopping, gentle=self._gentle)
+        self._back = [check_file(file, rest) for file in self._files]
+        rows = None
+        if self._direct:
+            with suppress(*UNUSABLE), closing(self._open_table()) as table:
+                rows = self._prepare(table, rest)
+        if rows is None or not flusher.insert(rows, rest):
+            for back, new in zip(self._back, self._new, strict=False):
+                if back is not None:
+                    back.add(new)
+            self._new = []
+        rest()
+        self.done = True
+
+    def _prepare(self, table: Table, rest: Resting) -> NewRows | None:
+        """Set apart the rows of new keys, and hide them from the loop. Raises one of `UNUSABLE`."""
+        places: dict[bytes, int] = {}
+        for rows in filter(None, self._back):
+            for keys in slices(rows.records | rows.registers, rest):
+                places.update(zip(keys, leaves_of(keys), strict=True))
+        for key in table.placed(places):
+            del places[key]
+        if not places:
+            return None
+        unseen, new = set(places), CheckedRows({}, {})
+        for back in self._back:
+            self._new.append(own := back.take(unseen) if back else CheckedRows({}, {}))
+            unseen.difference_update(own.records, own.registers)
+            new.add(own)
+        self._count(new, 1, rest)
+        self._layers.table.hidden = places
+        register_filter = self._layers.register_filter
+        for leaf in map(places.__getitem__, new.registers):
+            register_filter[leaf] = True
+        # A damaged page stays as it is: the next start adds it up from the rows.
+        saved = [(slot, table.page(slot)) for slot in sorted(self._added.slots())]
+        pages = {
+            slot: _xor(page, self._added.page(slot)) for slot, page in saved if page is not None
+        }
+        return NewRows(new, places, pages, register_filter)
+
+    def _count(self, rows: CheckedRows, sign: int, rest: Callable[[], None]) -> None:
+        """Add rows to the new entries and counters, or take them out again."""
+        sizes: list[int] = []
+        for keys in slices(rows.records, rest):
+            helds = list(map(rows.records.__getitem__, keys))
+            changes = zip(leaves_of(keys), keys, helds, strict=True)
+            self._added.change_all(
+                [(leaf, key, ABSENT, held.digest) for leaf, key, held in changes]
+            )
+            sizes += map(counted, keys, helds)
+        for keys in slices(rows.registers, rest):
+            registers = list(map(rows.registers.__getitem__, keys))
+            terms = zip(leaves_of(keys), terms_of(keys, registers), strict=True)
+            self._added.flip([(leaf, first, second) for leaf, (first, second, _) in terms])
+            sizes += map(counted_in, keys, registers)
+        self._keys += sign * (len(sizes) - sizes.count(0))
+        self._value_bytes += sign * sum(sizes)
+
+    # ---- the loop's thread -----------------------------------------------------------------
+
+    def publish(self) -> None:
+        """Show the new rows, between two turns."""
+        layers, memtable = self._layers, self._layers.memtable
+        for back, new in zip(self._back, self._new, strict=False):
+            if back is None:
+                continue
+            written = {
+                key
+                for ours in (new.records, new.registers)
+                for theirs in (memtable.records, memtable.registers)
+                for key in ours.keys() & theirs.keys()
+            }
+            layers.note_added(new)
+            if written:
+                back.add(rows := new.take(written))
+                self._book_replaced(rows)
+        if self._new:
+            layers.keys += self._keys
+            layers.value_bytes += self._value_bytes
+            tree, slots = layers.tree, self._added.slots()
+            for slot in slots:
+                tree.load(slot, _xor(tree.page(slot), self._added.page(slot)))
+            tree.flip([(slot * SLOT_LEAVES, 0, 0) for slot in slots])  # notes when they changed
+        layers.table.hidden = {}
+        self.job.result = self._back
+
+    def _book_replaced(self, rows: CheckedRows) -> None:
+        """Those of these new rows that lie below one of the memtable count as replaced by it."""
+        memtable = self._layers.memtable
+        records = {k: held for k, held in rows.records.items() if k in memtable.records}
+        registers = {k: kept for k, kept in rows.registers.items() if k in memtable.registers}
+        memtable.replaced.update({k: counted(k, held) for k, held in records.items()})
+        memtable.replaced_registers.update(
+            {k: counted_in(k, kept) for k, kept in registers.items()}
+        )
+        self._layers.register_rows -= len(registers)
+        self._count(CheckedRows(records, registers), -1, lambda: None)
+
+
+def _xor(page: bytes, more: bytes) -> bytes:
+    """Two pages of leaves, one laid over the other."""
+    if not (page and more):
+        return page or more or bytes(PAGE_BYTES)
+    return (int.from_bytes(page) ^ int.from_bytes(more)).to_bytes(PAGE_BYTES)

@@ -1,0 +1,64 @@
+"""Finds the keys that are due to expire or to be reaped: in the memtables, then in the table's index.
+
+Promises: reads no row of the table that was never due. Never: drops the entry of a row that has a due
+time, or cannot be read.
+
+A flush gives each row with a due time an entry, and removes that of a dropped row. It does not look
+for the entry of a key that gets a lasting value, which would make every flush dearer. Such an entry is
+noticed here when its time comes, and the next flush removes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kvnode import config
+from kvnode.core.values.due import due_in_memory, record_due, register_due
+from kvnode.core.values.store import GONE, Unreadable
+from kvnode.protocol.types import WallMillis
+from kvnode.shell.sqlite.layers import Layers
+
+
+def due_keys(
+    layers: Layers, wall: WallMillis, grace_ms: int, *, registers: bool
+) -> Iterator[bytes | WallMillis]:
+    """`Store.due_keys`. The table comes last, so a row that is flushed meanwhile is not missed."""
+    seen: set[bytes | WallMillis] = set()
+    for memtable in (layers.memtable, layers.frozen):
+        if registers:
+            found = due_in_memory(memtable.registers, register_due, wall, grace_ms)
+        else:
+            found = due_in_memory(memtable.records, record_due, wall, grace_ms)
+        for key in found:
+            seen.add(key)
+            yield key
+    del memtable, found  # a long pass is not to keep them in memory
+    for dead in (False, True):
+        for at, key in _entries(layers, registers, dead):
+            if at + dead * grace_ms > wall:
+                yield at + dead * grace_ms
+                break
+            yield config.FOREVER_MS if key in seen or _is_stale(layers, registers, key) else key
+
+
+def _entries(layers: Layers, registers: bool, dead: bool) -> Iterator[tuple[WallMillis, bytes]]:
+    after = 0, b""
+    while page := layers.table.due(registers, dead, after):
+        yield from page
+        after = page[-1]
+
+
+def _is_stale(layers: Layers, registers: bool, key: bytes) -> bool:
+    """Whether the key has no due time any more. Then its entry is marked for the next flush."""
+    if key in layers.table.hidden or (registers, key) in layers.memtable.undue:
+        return True
+    try:
+        due = (
+            register_due(layers.register(key)) if registers else record_due(layers.get(key) or GONE)
+        )
+    except Unreadable:
+        return False
+    if due is None:
+        layers.memtable.undue.add((registers, key))
+        layers.memtable.bytes += len(key) + config.ENTRY_OVERHEAD_BYTES
+    return due is None
