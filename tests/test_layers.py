@@ -55,7 +55,7 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim", *scripts)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
-        case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", "entries.py"]:
+        case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", _]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "facts", "schemes.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.placement")

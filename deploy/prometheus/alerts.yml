@@ -217,3 +217,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses writes that exceed max_pair_bytes: caches may serve old data"
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodewritestoolarge"
+
+      - alert: KvnodeBackupOld
+        expr: time() - (max by (job) (kvnode_last_backup_timestamp_seconds) != 0) > 26 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodebackupold"

@@ -1,8 +1,10 @@
 """Backups: a file with the keys of a cluster at one moment, and the way back into an empty cluster.
 
 create.py    takes a snapshot of every node at one moment, and reads them in key order. Read this first
+leaves.py    which leaves of the hash tree are read, and from which node
 entries.py   what the copies of a key come to, and what becomes of transactions under way
 file.py      the file: blocks, manifest and checksums
+chain.py     a whole backup and its incremental ones, read as one
 restore.py   loads a file into all owners, and goes on after an interruption
 members.py   how the two ask the members, and keep to a rate
 """

@@ -1,9 +1,10 @@
 """Taking a backup: a snapshot of every node at one moment, read in key order and merged.
 
-Promises: the entries are what the cluster would hold after a power cut at that moment. Each key is
-read from a majority of its owners, or the backup fails. Never: holds more than two pages of each node.
+Promises: the entries are what the cluster would hold after a power cut at that moment. A majority of the
+owners of each key takes part, or the backup fails.
+Never: holds more than two pages of each node.
 
-    OpenSnapshot to all ─► all have answered: THE MOMENT ─► ReleaseSnapshot to all ─► pages ...
+    OpenSnapshot to all ─► all have answered: THE MOMENT ─► ReleaseSnapshot to all ─► leaves ─► pages
 
 docs/internals/backups.md says why.
 """
@@ -12,18 +13,28 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from statistics import median_low
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
+from kvctl.backup.chain import WHOLE
 from kvctl.backup.entries import EntryMerger, Rows, entry_bytes
+from kvctl.backup.file import BackupLeaves
+from kvctl.backup.leaves import LeafPlan, NodeLeaves
 from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
 from kvctl.client.errors import KvError, Refused, Unavailable
 from kvnode import config
+from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.leafsets import LeafHashes
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import (
+    NoteBackup,
     OpenSnapshot,
+    ReadLeaves,
     ReadSnapshot,
     ReleaseSnapshot,
+    SelectLeaves,
+    SnapshotLeaves,
     SnapshotOpened,
     SnapshotPage,
 )
@@ -31,17 +42,20 @@ from kvnode.protocol.requests import Done
 from kvnode.protocol.ring import Ring, majority
 from kvnode.protocol.types import NodeId
 
+if TYPE_CHECKING:
+    from kvctl.client.admin.cluster import Make
+
+Reply = TypeVar("Reply")
 CLOSE_S = 0.5
 
 
 class PageBuffer:
     """What has been read of one node's snapshot, and is not merged yet."""
 
-    def __init__(self, lost: Collection[int]) -> None:
-        self.lost = frozenset(lost)
+    def __init__(self, end: bytes | None) -> None:
         self.records: Rows = {}
         self.registers: Rows = {}
-        self.end: bytes | None = b""
+        self.end = end
         """Up to which key the node has told all; None once it has told everything."""
 
     def add(self, page: SnapshotPage) -> None:
@@ -60,13 +74,20 @@ class PageBuffer:
 
 
 class ClusterSnapshot:
-    """The snapshots of a cluster's nodes. Use it as a context: the nodes keep memory for it."""
+    """The snapshots of a cluster's nodes. Use it as a context: the nodes keep old rows for it."""
 
     def __init__(self, members: MemberAccess) -> None:
         """Open the snapshots. Raises `Unavailable` if too few owners take part, or `Refused`."""
         self._members = members
         self._buffers: dict[NodeId, PageBuffer] = {}
-        self._number = 0
+        self._opened: dict[NodeId, SnapshotOpened] = {}
+        """The members that take part."""
+        self._plan: LeafPlan | None = None
+        """None beside a node of 0.2.0: then every node sends all that it has."""
+        self._merged = b""
+        self._number, self._heard = 0, members.now()
+        self.leaves = BackupLeaves({}, {})
+        """What the entries were made of, once all are read."""
         self.absent: dict[NodeId, str] = {}
         """The members that do not take part, or no longer, and why."""
         self.wall_ms = 0
@@ -76,7 +97,7 @@ class ClusterSnapshot:
             self.ring = self.report.ring
             up = self._open(min(config.FENCE_MS << attempt, config.FENCE_MS_MAX))
             # A member that is up may have the only copy of a write: it is worth some more attempts.
-            patient = attempt < config.SNAPSHOT_TRIES // 2 and self._buffers.keys() != up
+            patient = attempt < config.SNAPSHOT_TRIES // 2 and self._opened.keys() != up
             if not patient and not self._gap():
                 return
             self.close()
@@ -103,7 +124,7 @@ class ClusterSnapshot:
                 self.absent[node] = reason(lifted.get(node, outcomes[node]))
             elif opened[node].epoch != ring.epoch:
                 self.absent[node] = "its ring is another one"
-        self._buffers = {n: PageBuffer(o.lost) for n, o in opened.items() if n not in self.absent}
+        self._opened = {n: o for n, o in opened.items() if n not in self.absent}
         self.wall_ms = median_low([reply.wall_ms for reply in opened.values()] or [0])
         if up and not opened and not any(map(is_silence, outcomes.values())):
             hint = next((o.hint for o in outcomes.values() if isinstance(o, KvError)), "")
@@ -112,11 +133,12 @@ class ClusterSnapshot:
 
     def _gap(self) -> dict[NodeId, str]:
         """The missing owners of the first partition that has no majority; empty if all have one."""
+        lost = {node: set(opened.lost) for node, opened in self._opened.items()}
         for partition, owners in _quorums(self.ring):
             missing = {
                 node: self.absent.get(node, "it has just started, or is refilling its disk")
                 for node in owners
-                if node not in self._buffers or partition in self._buffers[node].lost
+                if node not in lost or partition in lost[node]
             }
             if len(owners) - len(missing) < majority(len(owners)):
                 return missing
@@ -133,48 +155,118 @@ class ClusterSnapshot:
         copies = len(self.ring.owners[0])
         return sum(counts) * len(self.ring.members) // (len(counts) * copies)
 
-    def entries(self, bytes_per_s: int = 0) -> Iterator[list[BackupEntry]]:
-        """All entries in byte order, some at a time. Raises `Unavailable` if too many nodes drop out."""
-        members, merger = self._members, EntryMerger(self.wall_ms)
-        limit, heard = RateLimit(members, bytes_per_s), members.now()
-        keep_alive_s = config.SNAPSHOT_IDLE_MS / 1000 / 4
-        end: bytes | None = b""
-        while end is not None:
+    def entries(
+        self, bytes_per_s: int = 0, base: LeafHashes | None = None
+    ) -> Iterator[list[BackupEntry]]:
+        """All entries in byte order, some at a time; with `base` those of the leaves that differ from it.
+
+        Raises `Unavailable` if too many nodes drop out.
+        """
+        merger, limit = EntryMerger(self.wall_ms), RateLimit(self._members, bytes_per_s)
+        self._begin(base)
+        while True:
             self._read()
             end = min((b.end for b in self._buffers.values() if b.end is not None), default=None)
             records, registers = zip(*(b.take(end) for b in self._buffers.values()), strict=True)
             try:
-                entries = merger.entries(records, registers)
+                entries = merger.entries(
+                    records, registers if self._plan else [*map(_with_heads, registers)]
+                )
             except (msgspec.MsgspecError, ValueError) as error:
                 raise KvError(
                     f"a node has sent a malformed row ({error})", "kvctl check"
                 ) from error
             yield entries
-            until = members.now() + limit.pause(sum(map(entry_bytes, entries)))
-            while True:
-                if members.now() - heard >= keep_alive_s:
-                    self._release(config.BACKUP_STEP_S, close=False)
-                    heard = members.now()
-                if end is None or (left := until - members.now()) <= 0:
-                    break
-                members.sleep(min(left, keep_alive_s))
+            if end is None:
+                break
+            self._merged = end
+            self._rest(limit.pause(sum(map(entry_bytes, entries))))
+        read, kept = merger.hashes()
+        self._check(read)
+        self.leaves = BackupLeaves(
+            kept, self._plan.wanted if self._plan and base is not None else {}
+        )
+
+    def _begin(self, base: LeafHashes | None) -> None:
+        """Compare the nodes' leaves, and tell each what to send."""
+        self._merged = b""
+        if older := sorted(
+            node for node, opened in self._opened.items() if not opened.tells_leaves
+        ):
+            if base is not None:
+                raise Refused(f"--since needs release 0.3.0 on {', '.join(older)}", WHOLE)
+            self._buffers = {node: PageBuffer(b"") for node in self._opened}
+            return
+        leaves = {node: NodeLeaves({}, {}) for node in self._opened}
+        slots = dict.fromkeys(leaves, 0)
+
+        def request(rid: int, node: NodeId) -> ReadLeaves:
+            return ReadLeaves(rid, self._number, slots[node])
+
+        while slots:
+            replies = self._ask(SnapshotLeaves, request, slots)
+            for node, reply in replies.items():
+                leaves[node].hashes.update(reply.hashes)
+                leaves[node].hinted.update(reply.hinted)
+            slots = {node: reply.following for node, reply in replies.items() if reply.following}
+        self._plan = LeafPlan({node: leaves[node] for node in self._opened}, base or {})
+        self._select(self._plan)
+
+    def _select(self, plan: LeafPlan) -> None:
+        """Share the leaves among the nodes that are left, which go on after the last merged key."""
+        shares = plan.selections(self._opened)
+        self._buffers = {n: PageBuffer(self._merged if own else None) for n, own in shares.items()}
+        self._ask(Done, lambda rid, node: SelectLeaves(rid, self._number, shares[node]), shares)
+        if len(self._opened) < len(shares):
+            self._select(plan)
 
     def _read(self) -> None:
         """Read a page of each node that has little left in its buffer, and of the one that is last."""
         ends = {node: b.end for node, b in self._buffers.items() if b.end is not None}
         last = min(ends.values(), default=b"")
         due = [node for node, end in ends.items() if end == last or self._is_low(node)]
-        outcomes = self._members.ask(
-            lambda rid, node: ReadSnapshot(rid, self._number, ends[node]), due, config.BACKUP_STEP_S
+        pages = self._ask(
+            SnapshotPage, lambda rid, node: ReadSnapshot(rid, self._number, ends[node]), due
         )
-        for node, outcome in outcomes.items():
-            if isinstance(outcome, SnapshotPage):
-                self._buffers[node].add(outcome)
+        for node, page in pages.items():
+            if not page.again:
+                self._buffers[node].add(page)
+        if len(pages) < len(due) and self._plan is not None:
+            self._select(self._plan)
+
+    def _ask(self, kind: type[Reply], make: Make, nodes: Collection[NodeId]) -> dict[NodeId, Reply]:
+        """The replies of these nodes. One that gives none drops out. Raises `Unavailable`."""
+        replies: dict[NodeId, Reply] = {}
+        for node, outcome in self._members.ask(make, nodes, config.BACKUP_STEP_S).items():
+            if isinstance(outcome, kind):
+                replies[node] = outcome
             else:
-                del self._buffers[node]
+                del self._opened[node]
+                self._buffers.pop(node, None)
                 self.absent[node] = reason(outcome)
-                if self._gap():
-                    raise self._failure()
+        if len(replies) < len(nodes) and self._gap():
+            raise self._failure()
+        return replies
+
+    def _rest(self, seconds: float) -> None:
+        """Let time pass, and keep the snapshots open, also those of which nothing is read."""
+        members, keep_alive_s = self._members, config.SNAPSHOT_IDLE_MS / 1000 / 4
+        until = members.now() + seconds
+        while True:
+            if members.now() - self._heard >= keep_alive_s:
+                self._release(CLOSE_S, close=False)
+                self._heard = members.now()
+            if (left := until - members.now()) <= 0:
+                return
+            members.sleep(min(left, keep_alive_s))
+
+    def _check(self, read: LeafHashes) -> None:
+        """Raise `KvError` if the one copy that was read of a leaf is not what its owners agreed on."""
+        if self._plan is not None and (wrong := self._plan.mismatches(read, self._opened)):
+            slot, shares = min(wrong), self._plan.selections(self._opened)
+            senders = ", ".join(n for n, own in shares.items() if own.get(slot, 0) & wrong[slot])
+            text = f"no backup was taken: the rows of {senders} in slot {slot} do not fit its hash tree"
+            raise KvError(text, "stop that node and take the backup again; then replace its disk")
 
     def _is_low(self, node: NodeId) -> bool:
         rows = [*self._buffers[node].records.values(), *self._buffers[node].registers.values()]
@@ -183,10 +275,15 @@ class ClusterSnapshot:
 
     def _release(self, seconds: float, *, close: bool, nodes: Collection[NodeId] = ()) -> None:
         self._members.ask(
-            lambda rid, _: ReleaseSnapshot(rid, self._number, close),
-            nodes or self._buffers,
+            lambda rid, _: ReleaseSnapshot(rid, self._number, close, self._merged),
+            nodes or self._opened,
             seconds,
         )
+
+    def note_finished(self) -> None:
+        """Tell the nodes that the file is on disk, for their metric. The backup is good without it."""
+        nodes = [node for node, opened in self._opened.items() if opened.tells_leaves]
+        self._members.ask(lambda rid, _: NoteBackup(rid, self._number), nodes, config.BACKUP_STEP_S)
 
     def close(self) -> None:
         """Have the nodes drop their snapshots. One that does not hear it does so by itself."""
@@ -198,6 +295,12 @@ class ClusterSnapshot:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _with_heads(registers: Rows) -> Rows:
+    """Registers in the form of release 0.2.0, as they are stored today."""
+    decode = msgspec.msgpack.Decoder(Register).decode
+    return {key: encode_register(decode(row)) for key, row in registers.items()}
 
 
 def _quorums(ring: Ring) -> Iterator[tuple[int, tuple[NodeId, ...]]]:

@@ -12,14 +12,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import reduce
-from operator import attrgetter
+from operator import itemgetter
 
-from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.versions import live, merge
+from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, VALUED
+from kvnode.core.values.hashtree import Change, HashTree, leaves_of
+from kvnode.core.values.leafsets import NO_HASHES, LeafHashes, leaf_set, overlay, short_hashes
+from kvnode.core.values.marks import mark_of
+from kvnode.core.values.versions import ABSENT, digest_of, live, merge
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 from kvnode.protocol.types import Record, WallMillis, decode_record
 
 Rows = dict[bytes, bytes]
+UNKNOWN = b"\xff" * len(NO_HASHES)
+"""Hashes that no leaves have."""
+_accepted = itemgetter(ACCEPTED)
 
 
 class EntryMerger:
@@ -30,6 +36,10 @@ class EntryMerger:
         self._wall = wall
         self._committed: set[int] = set()
         """Transactions whose commit record has come by."""
+        self._tree = HashTree()
+        self._unsettled: set[int] = set()
+        """Leaves whose entries may change while their rows do not: an intent depends on another key,
+        and whether a register hides a record depends on the time."""
 
     def entries(self, records: Sequence[Rows], registers: Sequence[Rows]) -> list[BackupEntry]:
         """The entries of the next range, in byte order, from each node's rows in it.
@@ -37,30 +47,44 @@ class EntryMerger:
         Raises `MsgspecError` for a row that is no record or no register.
         """
         versions, accepted = _distinct(records), _distinct(registers)
+        keys = sorted(versions.keys() | accepted.keys())
         entries = []
-        for key in sorted(versions.keys() | accepted.keys()):
-            copies = versions.get(key)
-            alive = self._alive(copies) if copies else ()
-            register = self._register(accepted[key], alive) if key in accepted else None
+        merged: list[Change] = []
+        for key, leaf in zip(keys, leaves_of(keys), strict=True):
+            alive: Record = ()
+            register = None
+            if copies := versions.get(key):
+                record = reduce(merge, map(decode_record, copies))
+                alive = self._alive(record)
+                merged.append((leaf, key, ABSENT, digest_of(record)))
+            if key in accepted and (latest := max(accepted[key], key=_accepted)) >= VALUED:
+                register = self._register(latest[HEAD_BYTES:], alive)
+                merged.append((leaf, key, ABSENT, mark_of(latest[ACCEPTED])))
+                if alive or latest[0] & LOCKED:
+                    self._unsettled.add(leaf)
             if alive or register is not None:
                 siblings = tuple([BackupValue(v.value, v.expires_at, v.meta) for v in alive])
                 entries.append(BackupEntry(key, register, siblings))
+        self._tree.change_all(merged)
         return entries
 
-    def _alive(self, copies: list[bytes]) -> Record:
-        record = reduce(merge, map(decode_record, copies))
+    def hashes(self) -> tuple[LeafHashes, LeafHashes]:
+        """The leaves of all merged rows; and the same for the file, where unsettled ones match nothing."""
+        read, unsettled = short_hashes(self._tree), leaf_set(self._unsettled)
+        kept = dict(read)
+        overlay(kept, dict.fromkeys(unsettled, UNKNOWN), unsettled)
+        return read, kept
+
+    def _alive(self, record: Record) -> Record:
         if len(record) == 1 and not record[0].expires_at:
             return record if record[0].value is not None else ()
         return live(record, self._wall)
 
-    def _register(self, copies: list[bytes], beside: Record) -> BackupValue | None:
-        """What a round would find in a register: the value that was accepted last.
+    def _register(self, blob: bytes, beside: Record) -> BackupValue | None:
+        """What a round would find in a register, given the value that was accepted last.
 
         beside: the key's live versions, which a deleted register hides unless they are newer.
         """
-        blob = max(map(decode_register, copies), key=attrgetter("accepted")).value
-        if not blob:
-            return None
         (version,) = decode_record(blob)
         value, intent = BackupValue(version.value, version.expires_at, version.meta), version.intent
         if intent is not None and intent.committed:
@@ -100,3 +124,11 @@ def has_expired(entry: BackupEntry, wall: WallMillis) -> bool:
         if value is not None and value.value is not None and not 0 < value.expires_at <= wall:
             return False
     return True
+
+
+def unexpired(entry: BackupEntry, wall: WallMillis) -> BackupEntry | None:
+    """An entry without the values that have expired; None if none is left."""
+    if entry.register is not None:  # with siblings its leaf is unsettled, and so of this moment
+        return None if 0 < entry.register.expires_at <= wall else entry
+    siblings = tuple([value for value in entry.siblings if not 0 < value.expires_at <= wall])
+    return BackupEntry(entry.key, None, siblings) if siblings else None

@@ -5,7 +5,8 @@ bit, and tells a newer format from damage. Never: holds more than one block in m
 
     header     "KVBACKUP", format, crc32 of both
     block      length, crc32, zlib of a msgpack list of entries        any number of these
-    manifest   JSON: counts, and the SHA-256 of header and blocks
+    leaves     zlib of a msgpack `BackupLeaves`                        from format 2 on
+    manifest   JSON: counts, the SHA-256 of header and blocks, that of the leaves, and the base
     trailer    length and crc32 of the manifest, "KVBACKUP"
 
 Numbers have 4 bytes, big-endian. The header is the same in every format.
@@ -21,7 +22,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Annotated
+from typing import IO, Annotated, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct
@@ -31,14 +32,16 @@ from kvctl.client.errors import Invalid, KvError
 from kvctl.output import show, suggest
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.backup.snapshots import Slot, SlotHashes
 from kvnode.protocol.wire import Count
 
-MAGIC, FORMAT = b"KVBACKUP", 1
-COMPRESSION = 1
+MAGIC, FORMAT = b"KVBACKUP", 2
+COMPRESSION, PROBES, PROBE_BYTES = 1, 8, 4096
 _HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
 _entries = msgspec.msgpack.Decoder(
     Annotated[list[BackupEntry], Meta(min_length=1, max_length=config.BACKUP_BLOCK_KEYS_MAX)]
 )
+Part = TypeVar("Part")
 ANOTHER = "use another backup"
 
 
@@ -88,6 +91,22 @@ class BackupSource(Struct, frozen=True, kw_only=True):
     """The members that did not take part to its end."""
 
 
+class BackupLeaves(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The leaves of the hash tree from which the entries of a file were made."""
+
+    hashes: dict[Slot, SlotHashes]
+    replaced: dict[Slot, Count]
+    """The leaves whose keys in earlier files no longer count. Empty in a whole backup."""
+
+
+class BackupBase(Struct, frozen=True):
+    """The backup that an incremental one follows."""
+
+    path: str
+    """Where it was, seen from the folder of the incremental one."""
+    identity: str
+
+
 class Manifest(Struct, frozen=True, kw_only=True):
     """What a backup says about itself."""
 
@@ -95,10 +114,43 @@ class Manifest(Struct, frozen=True, kw_only=True):
     source: BackupSource
     counts: BackupCounts
     sha256: str
+    leaves_bytes: Annotated[int, Meta(ge=0, le=config.BACKUP_BLOCK_BYTES_MAX)] = 0
+    leaves_sha256: str = ""
+    base: BackupBase | None = None
 
 
 def _header(number: int) -> bytes:
     return _HEADER.pack(MAGIC, number, zlib.crc32(MAGIC + number.to_bytes(4, "big")))
+
+
+def _compressed(data: bytes) -> bytes:
+    """A zlib stream. Where samples do not shrink, the bytes are only stored, which is much faster."""
+    starts = range(0, len(data), max(PROBE_BYTES, len(data) // PROBES))
+    probe = b"".join(data[start : start + PROBE_BYTES] for start in starts)
+    shrinks = len(zlib.compress(probe, COMPRESSION)) < 0.95 * len(probe)
+    return zlib.compress(data, COMPRESSION if shrinks else 0)
+
+
+class BlockCutter:
+    """Cuts a stream of entries into blocks."""
+
+    def __init__(self) -> None:
+        self._block: list[BackupEntry] = []
+        self._bytes = 0
+
+    def add(self, entries: Iterable[BackupEntry]) -> Iterator[list[BackupEntry]]:
+        """The blocks that these entries fill."""
+        for entry in entries:
+            self._block.append(entry)
+            self._bytes += entry_bytes(entry)
+            full = len(self._block) == config.BACKUP_BLOCK_KEYS_MAX
+            if full or self._bytes >= config.BACKUP_BLOCK_BYTES:
+                yield from self.rest()
+
+    def rest(self) -> list[list[BackupEntry]]:
+        """The block that was begun, if there is one."""
+        block, self._block, self._bytes = self._block, [], 0
+        return [block] if block else []
 
 
 class BackupWriter:
@@ -108,35 +160,42 @@ class BackupWriter:
         self._file = file
         self._digest = hashlib.sha256()
         self._counts = BackupCounts()
-        self._block: list[BackupEntry] = []
-        self._block_bytes = 0
+        self._cutter = BlockCutter()
         self._write(_header(FORMAT))
 
     def add(self, entries: Iterable[BackupEntry]) -> None:
         """Add the next entries."""
-        for entry in entries:
-            self._block.append(entry)
-            self._block_bytes += entry_bytes(entry)
-            full = len(self._block) == config.BACKUP_BLOCK_KEYS_MAX
-            if full or self._block_bytes >= config.BACKUP_BLOCK_BYTES:
-                self._end_block()
+        self._write_blocks(self._cutter.add(entries))
 
-    def finish(self, source: BackupSource) -> Manifest:
-        """Write the last block, the manifest and the trailer."""
-        self._end_block()
+    def finish(
+        self,
+        source: BackupSource,
+        leaves: BackupLeaves | None = None,
+        base: BackupBase | None = None,
+    ) -> Manifest:
+        """Write the rest. No incremental backup can follow a file without `leaves`."""
+        self._write_blocks(self._cutter.rest())
+        packed = (
+            b"" if leaves is None else zlib.compress(msgspec.msgpack.encode(leaves), COMPRESSION)
+        )
         manifest = Manifest(
-            format=FORMAT, source=source, counts=self._counts, sha256=self._digest.hexdigest()
+            format=FORMAT,
+            source=source,
+            counts=self._counts,
+            sha256=self._digest.hexdigest(),
+            leaves_bytes=len(packed),
+            leaves_sha256=hashlib.sha256(packed).hexdigest(),
+            base=base,
         )
         text = msgspec.json.encode(manifest)
-        self._file.write(text + _TRAILER.pack(len(text), zlib.crc32(text), MAGIC))
+        self._file.write(packed + text + _TRAILER.pack(len(text), zlib.crc32(text), MAGIC))
         return manifest
 
-    def _end_block(self) -> None:
-        if self._block:
-            packed = zlib.compress(msgspec.msgpack.encode(self._block), COMPRESSION)
+    def _write_blocks(self, blocks: Iterable[list[BackupEntry]]) -> None:
+        for block in blocks:
+            packed = _compressed(msgspec.msgpack.encode(block))
             self._write(_BLOCK.pack(len(packed), zlib.crc32(packed)) + packed)
-            self._counts.add(self._block)
-            self._block, self._block_bytes = [], 0
+            self._counts.add(block)
 
     def _write(self, data: bytes) -> None:
         self._digest.update(data)
@@ -174,10 +233,15 @@ class BackupReader:
     def __init__(self, file: IO[bytes], name: str) -> None:
         """Raises `Invalid`."""
         self._file = file
-        self._path, self.name = name, show(name)
+        self.path, self.name = name, show(name)
         self.size = file.seek(0, os.SEEK_END)
         self._read_header()
-        self.manifest, self._end = self._read_manifest()
+        self.manifest, text = self._read_manifest()
+        self.identity = hashlib.sha256(text).hexdigest()
+        """Names the file and, through its base, all earlier files of its chain."""
+        self._end = self.size - _TRAILER.size - len(text) - self.manifest.leaves_bytes
+        if self._end < _HEADER.size:
+            raise self._damaged("it is shorter than its manifest says")
 
     def _read_header(self) -> None:
         header = self._read(0, _HEADER.size)
@@ -186,7 +250,7 @@ class BackupReader:
                 raise self._damaged("its header is not that of a backup")
             exported = header.startswith((b"{", b"\x1f\x8b"))
             hint = (
-                suggest("kvctl import {}", self._path) + ", if it is an export" if exported else ""
+                suggest("kvctl import {}", self.path) + ", if it is an export" if exported else ""
             )
             raise Invalid(f"{self.name} is not a backup{'' if header else ': it is empty'}", hint)
         if len(header) < _HEADER.size:
@@ -198,8 +262,8 @@ class BackupReader:
             text = f"{self.name} has format {number}; this kvctl reads format {FORMAT}"
             raise Invalid(text, "use the kvctl that wrote it, or a newer one")
 
-    def _read_manifest(self) -> tuple[Manifest, int]:
-        """The manifest, and where it begins."""
+    def _read_manifest(self) -> tuple[Manifest, bytes]:
+        """The manifest, and its text."""
         end = self.size - _TRAILER.size
         if end < _HEADER.size:
             raise self._cut()
@@ -211,7 +275,7 @@ class BackupReader:
         if not text or zlib.crc32(text) != crc:
             raise self._damaged("its manifest fails its checksum")
         try:
-            return msgspec.json.decode(text, type=Manifest), end - length
+            return msgspec.json.decode(text, type=Manifest), text
         except (ValueError, RecursionError) as error:
             raise self._damaged(f"its manifest cannot be read ({error})") from error
 
@@ -219,7 +283,7 @@ class BackupReader:
         """Each block, once its own checksum fits. Raises `Invalid`, at the latest after the last."""
         at, digest, counts, last = (
             _HEADER.size,
-            hashlib.sha256(_header(FORMAT)),
+            hashlib.sha256(self._read(0, _HEADER.size)),
             BackupCounts(),
             b"",
         )
@@ -231,7 +295,7 @@ class BackupReader:
             packed = self._read(at + _BLOCK.size, length) if fits else b""
             if not packed or zlib.crc32(packed) != crc:
                 raise self._damaged(f"{where} fails its checksum")
-            block = self._unpack(packed, where)
+            block = self._unpack(_entries, packed, where)
             for entry in block:
                 if entry.key <= last:
                     raise self._damaged(f"{where} has a key that is out of order")
@@ -242,10 +306,19 @@ class BackupReader:
             yield block
         if (digest.hexdigest(), counts) != (self.manifest.sha256, self.manifest.counts):
             raise self._damaged("its blocks are not those that its manifest names")
+        if self.manifest.leaves_bytes:
+            self.leaves()
 
-    def _unpack(self, packed: bytes, where: str) -> list[BackupEntry]:
+    def leaves(self) -> BackupLeaves:
+        """The table of leaves. Raises `Invalid`."""
+        packed = self._read(self._end, self.manifest.leaves_bytes)
+        if hashlib.sha256(packed).hexdigest() != self.manifest.leaves_sha256:
+            raise self._damaged("its table of leaves fails its checksum")
+        return self._unpack(msgspec.msgpack.Decoder(BackupLeaves), packed, "its table of leaves")
+
+    def _unpack(self, decoder: msgspec.msgpack.Decoder[Part], packed: bytes, where: str) -> Part:
         try:
-            return _entries.decode(
+            return decoder.decode(
                 zlib.decompressobj().decompress(packed, config.BACKUP_BLOCK_BYTES_MAX)
             )
         except (zlib.error, ValueError, RecursionError) as error:

@@ -8,18 +8,20 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Collection, Generator
+from contextlib import suppress
 from functools import cache, partial
 from random import Random
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from kvctl.backup.chain import BackupChain
 from kvctl.backup.create import ClusterSnapshot
-from kvctl.backup.file import BackupReader, BackupSource, BackupWriter
+from kvctl.backup.file import BackupBase, BackupReader, BackupSource, BackupWriter
 from kvctl.backup.restore import RESTORED, plan_restore, restore
 from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
-from kvctl.client.errors import Indeterminate, Invalid, KvError, error_of
+from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused, Unavailable, error_of
 from kvctl.client.session import Session
 from kvnode.protocol.authors import Author, Name
 from kvnode.protocol.backup.restores import BackupEntry
@@ -116,6 +118,17 @@ def file_of(entries: list[BackupEntry]) -> bytes:
     return file.getvalue()
 
 
+def extended(chain: BackupChain | None, snapshot: ClusterSnapshot) -> BackupChain:
+    """A chain in memory, with one more backup: a whole one if there is no chain."""
+    file = io.BytesIO()
+    writer = BackupWriter(file)
+    for entries in snapshot.entries(base=chain.hashes() if chain else None):
+        writer.add(entries)
+    source = replace(SOURCE, cluster=snapshot.ring.cluster, taken_ms=snapshot.wall_ms)
+    writer.finish(source, snapshot.leaves, BackupBase("", chain.last.identity) if chain else None)
+    return BackupChain([*(chain.files if chain else ()), BackupReader(file, "backup")])
+
+
 @cache
 def _interpreter() -> Interpreter:
     try:
@@ -126,7 +139,10 @@ def _interpreter() -> Interpreter:
 
 
 class SimTools:
-    """The `Tools` of the mixed workload."""
+    """The `Tools` of the mixed workload. Each backup but the first is incremental."""
+
+    def __init__(self) -> None:
+        self._chain: BackupChain | None = None
 
     def evaluate(self, job: ScriptJob) -> ScriptResult:
         return _interpreter().evaluate(job, lambda *_: True)
@@ -157,10 +173,30 @@ class SimTools:
         try:
             with ClusterSnapshot(SimMembers(world, note)) as snapshot:
                 released = world.timeline.now
-                entries = [entry for some in snapshot.entries() for entry in some]
-        except KvError:
+                entries = self._extend(snapshot)
+        except (Unavailable, Refused):
             return None
+        except KvError as error:
+            raise AssertionError(error.message) from error
         return TimedBackup(entries, opened[-1], released)
+
+    def _extend(self, snapshot: ClusterSnapshot) -> list[BackupEntry]:
+        """The entries of the chain with this snapshot, which is then read whole to compare them."""
+        try:
+            if self._chain:
+                self._chain.check_successor(snapshot.ring.cluster, snapshot.wall_ms)
+                self._chain.hashes()
+        except Refused:
+            self._chain = None
+        absent = set(snapshot.absent)
+        self._chain = extended(self._chain, snapshot)
+        entries = [entry for block in self._chain.blocks() for entry in block]
+        with suppress(Unavailable):
+            whole = [entry for some in snapshot.entries() for entry in some]
+            # A node that drops out takes with it the unacknowledged writes that it alone has.
+            same = entries == whole or absent != set(snapshot.absent)
+            assert same, f"a chain differs from a whole backup in {set(entries) ^ set(whole)}"
+        return entries
 
     def restore(self, world: World, entries: list[BackupEntry], rounds: int) -> str:
         sent: list[object] = []

@@ -38,7 +38,10 @@ Action: TypeAlias = type | tuple[str, str]
 
 REDIS, MEMCACHED = "redis", "memcached"
 
-UNLOGGED = (snapshots.ReadSnapshot, snapshots.ReleaseSnapshot, restores.RestoreBlock)
+UNLOGGED = (
+    *(snapshots.ReadSnapshot, snapshots.ReleaseSnapshot, restores.RestoreBlock),
+    *(snapshots.ReadLeaves, snapshots.SelectLeaves, snapshots.NoteBackup),
+)
 """The further steps of a backup or a restore. Only its beginning is logged. They also need the random
 number with which it was begun, which no event shows: they belong to whoever began it."""
 

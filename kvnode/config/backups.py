@@ -22,8 +22,14 @@ SNAPSHOT_IDLE_MS = 60_000
 SNAPSHOT_PAGE_KEYS, SNAPSHOT_PAGE_BYTES = 256, 512 * 1024
 """Where a page of a snapshot ends. It is read in one turn, for which all other requests wait."""
 
-SNAPSHOT_ENTRY_BYTES = 160
-"""Memory for one overwritten key of a snapshot, beside its bytes."""
+SNAPSHOT_PAGE_SLOTS = 1024
+"""Slots whose leaves one message tells: 512 KB."""
+
+SNAPSHOT_LIST_COST = 4
+"""A row that is found by its leaf costs as much as so many rows of a scan."""
+
+BACKUP_CHAIN_MAX = 100
+"""Files of a chain, of each of which a reader holds one block. Then `--since` is refused."""
 
 BACKUP_BLOCK_KEYS_MAX, BACKUP_BLOCK_BYTES = 2_000, 1024 * 1024
 """Where a block of a backup ends. A restore writes one block in one commit."""

@@ -72,9 +72,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     """With less free space than this, or than a quarter of a small disk, the node takes no writes that
     add data. 0 for no such limit."""
 
-    snapshot_bytes: int = 256 * 1024 * 1024
+    snapshot_bytes: int = 32 * 1024 * 1024
     """Memory for the old values of keys that are written while a backup has not read them yet. Beyond
-    it the node drops out of that backup."""
+    it they go to disk."""
 
     allow_flush: bool = False
     """Whether clients of Redis and memcached may delete all keys with FLUSHALL and `flush_all`."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import struct
 import zlib
+from hashlib import sha256
 from random import Random, SystemRandom
 
 import msgspec
@@ -48,7 +49,12 @@ def fuzz_backup(seed: int) -> None:
     assert read(whole) == entries, seed
     manifest = whole[whole.rindex(b'{"format"') : -16]
     block = zlib.compress(damaged(rng, msgspec.msgpack.encode(entries)))
+    hashes = {rng.randrange(9): bytes(512)}
+    leaves = zlib.compress(damaged(rng, msgspec.msgpack.encode([hashes, {3: rng.getrandbits(64)}])))
+    told = {"leaves_bytes": len(leaves), "leaves_sha256": sha256(leaves).hexdigest()}
+    text = msgspec.json.encode(msgspec.json.decode(manifest) | told)
     for data in (
+        whole[: -16 - len(manifest)] + leaves + sealed(b"", text)[24:],
         damaged(rng, whole),
         sealed(block, rng.choice((manifest, damaged(rng, manifest)))),
     ):

@@ -47,3 +47,8 @@ def load(members: SimMembers | World, entries: list[BackupEntry]) -> int:
     members = SimMembers(members) if isinstance(members, World) else members
     reader = BackupReader(io.BytesIO(file_of(entries)), "file")
     return restore(members, plan_restore(members, reader.manifest), reader.blocks())
+
+
+def rows_sent(world: World) -> int:
+    """How many rows the nodes have sent for backups."""
+    return sum(node.local.counters["snapshot_rows"] for node in world.nodes.values())

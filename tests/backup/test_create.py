@@ -5,13 +5,21 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from msgspec import msgpack
+from msgspec.structs import replace
 
 from kvctl.backup.create import ClusterSnapshot
-from kvctl.client.errors import Refused, Unavailable
+from kvctl.client.errors import KvError, Refused, Unavailable
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import decode_register
-from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
+from kvnode.core.values.store import FULL, GONE
+from kvnode.protocol.backup.snapshots import (
+    OpenSnapshot,
+    ReadSnapshot,
+    SnapshotOpened,
+    SnapshotPage,
+)
 from kvnode.protocol.messages import ChangeKind, Written
 from kvnode.protocol.types import decode_record
 from kvnode.sim.world.world import World
@@ -26,6 +34,7 @@ KEYS = [f"k{n:02}" for n in range(30)]
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(config, "SNAPSHOT_PAGE_KEYS", 3)
+    monkeypatch.setattr(config, "SNAPSHOT_PAGE_SLOTS", 7)
 
 
 def fill(world: World, value: str | None = "old", via: str = "n1") -> dict[str, list[str]]:
@@ -59,7 +68,9 @@ def test_a_backup_has_each_live_value_and_nothing_that_readers_are_not_shown() -
     assert not any(node.node.snapshots.open for node in world.nodes.values())
 
 
-def test_what_is_written_while_it_is_read_is_not_in_it() -> None:
+@pytest.mark.parametrize("list_cost", [0, 1_000], ids=["listed", "scanned"])
+def test_what_is_written_while_it_is_read_is_not_in_it(monkeypatch, list_cost: int) -> None:
+    monkeypatch.setattr(config, "SNAPSHOT_LIST_COST", list_cost)
     world = world_of(5)
     expected = fill(world) | {"z": ["1"]}
     ask(world, "n1", "SET z 1")
@@ -175,7 +186,7 @@ def test_a_damaged_copy_is_never_taken_for_a_missing_key() -> None:
     world.disk("n1").damaged.add(KEYS[7].encode())
     assert values_of(back_up(world)) == expected | {"z": ["1"]}
 
-    for node in ("n2", "n3"):
+    for node in ("n1", "n2"):
         world.disk(node).damaged_registers.add(b"z")
     with pytest.raises(Unavailable, match="damaged copy"):
         back_up(world)
@@ -195,13 +206,75 @@ def test_partitions_may_move_away_while_it_is_read() -> None:
     assert values_of(back_up(world)) == expected
 
 
-def test_writes_that_outrun_it_end_the_backup_and_not_the_node() -> None:
-    world = world_of(3, Settings(snapshot_bytes=2_000))
-    fill(world)
+def test_writes_that_outrun_it_end_the_backup_only_on_full_disks() -> None:
+    world = world_of(3, Settings(snapshot_bytes=200))
+    expected = fill(world)
+    assert (
+        values_of(back_up(SimMembers(world, at_first_page(lambda: fill(world, "new"))))) == expected
+    )
 
-    with pytest.raises(Unavailable, match=r"2,000 bytes \(snapshot_bytes\) were overwritten"):
-        back_up(SimMembers(world, at_first_page(lambda: fill(world, "new"))))
-    assert values_of(back_up(world)) == {key: ["new"] for key in KEYS}
+    def outrun() -> None:
+        fill(world, "newer")
+        for name in world.names:
+            world.disk(name).fullness = FULL
+        world.wait(world.delete(KEYS[0], "n1"))
+
+    with pytest.raises(Unavailable, match="its disk is full, and snapshot_bytes is 200"):
+        back_up(SimMembers(world, at_first_page(outrun)))
+
+
+def test_others_take_over_from_a_sender_that_dies_halfway() -> None:
+    world = world_of(3)
+    expected, entries = fill(world), []
+    with ClusterSnapshot(SimMembers(world)) as snapshot:
+        for some in snapshot.entries():
+            entries += some
+            if len(entries) > 5 and world.node("n1").up:
+                fill(world, "new")
+                world.crash("n1")
+    assert list(values_of(entries).items()) == list(expected.items())
+    assert len(entries) == len(expected) and "n1" in snapshot.absent
+
+
+def test_a_row_that_its_only_sender_has_lost_in_silence_fails_the_backup() -> None:
+    world = world_of(3)
+    fill(world)
+    world.settle()
+    disk, key = world.disk("n1"), KEYS[3].encode()
+    disk.tree.change(key, b"", disk.get(key).digest)
+    disk.write({key: GONE})
+
+    with pytest.raises(KvError, match=r"the rows of n1 in slot \d+ do not fit"):
+        back_up(world)
+
+
+def test_beside_a_node_of_the_last_release_all_send_everything_in_its_form() -> None:
+    class Older(SimMembers):
+        def ask(self, make, nodes, seconds):
+            replies = super().ask(make, nodes, seconds)
+            if isinstance(reply := replies.get("n2"), SnapshotOpened):
+                replies["n2"] = replace(reply, tells_leaves=False)
+            elif isinstance(reply, SnapshotPage):
+                assert all(len(msgpack.decode(row)) == 3 for row in reply.registers.values())
+            return replies
+
+    world = world_of(3)
+    ask(world, "n1", "SET z 1")
+    expected = fill(world) | {"z": ["1"]}
+    assert values_of(back_up(Older(world))) == expected
+    with pytest.raises(Refused, match=r"needs release 0\.3\.0 on n2"):
+        next(ClusterSnapshot(Older(world)).entries(base={}))
+
+
+def test_nodes_remember_the_moment_of_a_finished_backup_only() -> None:
+    world = world_of(3)
+    with ClusterSnapshot(SimMembers(world)) as snapshot:
+        world.run(500)
+        snapshot.note_finished()
+    back_up(world)
+    world.crash("n1")
+    world.restart("n1")
+    assert abs(world.node("n1").node.snapshots.last_backup - snapshot.wall_ms) < 50
 
 
 def test_a_kvctl_that_dies_holds_up_writes_for_a_moment_and_memory_for_a_minute() -> None:

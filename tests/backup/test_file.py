@@ -41,7 +41,8 @@ def test_a_backup_of_format_1_opens_in_every_release() -> None:
     assert (counts.value_bytes, counts.largest_pair_bytes) == (41, 11)
 
 
-def test_every_flipped_bit_is_noticed(whole: bytes) -> None:
+def test_every_flipped_bit_is_noticed() -> None:
+    whole = FORMAT_1.with_name("format-2-since.kvbackup").read_bytes()
     for bit in range(8 * len(whole)):
         changed = bytearray(whole)
         changed[bit // 8] ^= 1 << bit % 8
@@ -62,8 +63,8 @@ def test_a_missing_block_is_noticed(whole: bytes) -> None:
 
 
 def test_a_newer_format_is_told_from_damage(whole: bytes) -> None:
-    header = MAGIC + struct.pack(">I", 2)
-    with pytest.raises(Invalid, match="has format 2; this kvctl reads format 1"):
+    header = MAGIC + struct.pack(">I", 3)
+    with pytest.raises(Invalid, match="has format 3; this kvctl reads format 2"):
         read(header + struct.pack(">I", zlib.crc32(header)) + whole[16:])
 
 

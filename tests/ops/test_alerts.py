@@ -46,6 +46,7 @@ HEALTHY = {
     EXPIRY: f"{22 * DAY}+0",
     "kvnode_key_reload_failed": "0+0",
     "kvnode_oversized_writes_total": "4+0",
+    "kvnode_last_backup_timestamp_seconds": f"{-DAY // 2}+0",
 }
 """Series -> its first value, and what it gains each minute."""
 ILL = [
@@ -71,6 +72,7 @@ ILL = [
     ("KvnodeCertificateEnding", EXPIRY, f"{20 * DAY}+0"),
     ("KvnodeCertificateEnding KvnodeCertificateEnded", EXPIRY, "0+0"),
     ("KvnodeWritesTooLarge", "kvnode_oversized_writes_total", "0+1"),
+    ("KvnodeBackupOld", "kvnode_last_backup_timestamp_seconds", f"{-2 * DAY}+0"),
     ("KvnodeReloadFailed", "kvnode_key_reload_failed", "1+0"),
 ]
 """The alerts that fire if one of two nodes has these values in a series."""

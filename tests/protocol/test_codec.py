@@ -93,7 +93,7 @@ def strategy_of(hint: Any, meta: tuple[Any, ...] = ()) -> st.SearchStrategy[Any]
         int: lambda: st.integers(
             int(bounds.ge) if bounds.ge is not None else -(2**63), int(bounds.le or 2**64 - 1)
         ),
-        bytes: lambda: st.binary(min_size=low, max_size=high),
+        bytes: lambda: st.binary(min_size=low, max_size=max(low, high)),
         str: lambda: st.text(st.characters(codec="utf-8"), min_size=low, max_size=high),
         bool: st.booleans,
         float: lambda: st.floats(allow_nan=False),

@@ -6,10 +6,11 @@ without a yes.
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -22,7 +23,8 @@ from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
 from kvnode import __version__
 
 if TYPE_CHECKING:
-    from kvctl.backup.file import BackupReader, Manifest
+    from kvctl.backup.chain import BackupChain
+    from kvctl.backup.file import BackupBase, Manifest
 
 app = group("Take a backup of one moment, check it, and restore it into an empty cluster.")
 
@@ -33,6 +35,10 @@ Rate = Annotated[
     str,
     typer.Option("--rate", metavar="RATE", help="Most bytes of keys and values a second, or none."),
 ]
+Since = Annotated[
+    str | None,
+    typer.Option("--since", metavar="FILE", help="Write only what has changed since this backup."),
+]
 
 
 def register(parent: typer.Typer) -> None:
@@ -42,12 +48,19 @@ def register(parent: typer.Typer) -> None:
 
 @command(app)
 def create(
-    ctl: Ctl, path: BackupPath, rate: Rate = "20MB/s", yes: Yes = False, dry_run: DryRun = False
+    ctl: Ctl,
+    path: BackupPath,
+    rate: Rate = "20MB/s",
+    since: Since = None,
+    yes: Yes = False,
+    dry_run: DryRun = False,
 ) -> None:
     """Write all keys, as they are at one moment, into a file. The cluster serves meanwhile.
 
-    Exit 6, and no file, if some keys have no majority of their owners.
+    Exit 6, and no file, if some keys have no majority of their owners. Exit 8 if the changes
+    since FILE cannot be known.
     """
+    from kvctl.backup.chain import open_chain
     from kvctl.backup.create import ClusterSnapshot
     from kvctl.backup.file import BackupSource, new_backup
     from kvctl.backup.members import LiveMembers, reasons
@@ -58,41 +71,67 @@ def create(
     client = ctl.client()
     what = f"back up cluster {show(client.admin.ring().cluster)} to {show(path)}"
     risks = ["that file is replaced, once the new one is whole"] if target.exists() else []
-    if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
-        return
-    with new_backup(target) as writer, ClusterSnapshot(LiveMembers(client)) as snapshot:
-        with progress_bar("backing up", snapshot.keys) as advance:
-            for entries in snapshot.entries(bytes_per_s):
-                writer.add(entries)
-                advance(len(entries))
-        source = BackupSource(
-            cluster=snapshot.ring.cluster,
-            taken_ms=snapshot.wall_ms,
-            version=__version__,
-            max_pair_bytes=client.admin.welcome().max_pair_bytes,
-            nodes=tuple(member.id for member in snapshot.ring.members),
-            absent=tuple(sorted(snapshot.absent)),
-        )
-        manifest = writer.finish(source)
+    with ExitStack() as stack:
+        chain = None if since is None else stack.enter_context(open_chain(since))
+        base, hashes = (_base_of(chain, target), chain.hashes()) if chain else (None, None)
+        if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
+            return
+        with new_backup(target) as writer:
+            snapshot = stack.enter_context(ClusterSnapshot(LiveMembers(client)))
+            if chain:
+                chain.check_successor(snapshot.ring.cluster, snapshot.wall_ms)
+            with progress_bar("backing up", snapshot.keys) as advance:
+                for entries in snapshot.entries(bytes_per_s, hashes):
+                    writer.add(entries)
+                    advance(len(entries))
+            source = BackupSource(
+                cluster=snapshot.ring.cluster,
+                taken_ms=snapshot.wall_ms,
+                version=__version__,
+                max_pair_bytes=client.admin.welcome().max_pair_bytes,
+                nodes=tuple(member.id for member in snapshot.ring.members),
+                absent=tuple(sorted(snapshot.absent)),
+            )
+            manifest = writer.finish(source, snapshot.leaves, base)
+        snapshot.note_finished()
     if snapshot.absent:
         ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
     brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
+    brief += f", with the changes since {show(since)}: keep both" if since else ""
     ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
+
+
+def _base_of(chain: BackupChain, target: Path) -> BackupBase:
+    """How a new file names the chain that it follows. Raises `Usage` if it would replace a part of it."""
+    from kvctl.backup.file import BackupBase
+
+    if target.exists() and any(target.samefile(file.path) for file in chain.files):
+        raise Usage(
+            f"the new backup needs {show(str(target))}, and cannot replace it: choose another name"
+        )
+    relative = os.path.relpath(Path(chain.last.path).resolve(), target.resolve().parent)
+    return BackupBase(relative.encode(errors="replace").decode(), chain.last.identity)
 
 
 @command(app)
 def verify(ctl: Ctl, path: BackupPath) -> None:
-    """Check every byte of a backup, and say what it holds. It needs no cluster.
+    """Check every byte of a backup and of those that it follows, and say what it holds.
 
-    Exit 9 if the file is cut, damaged, of a newer format, or no backup.
+    It needs no cluster. Exit 9 if a file is missing from the chain, cut,
+    damaged, of a newer format, or no backup.
     """
-    from kvctl.backup.file import open_backup
+    from kvctl.backup.chain import open_chain
 
-    with open_backup(path) as reader:
-        _check(reader)
-    manifest = reader.manifest
+    with open_chain(path) as chain:
+        _check(chain)
+    manifest = chain.manifest
     brief = f"ok  {show(path)} is whole: {_contents(manifest)}"
-    ctl.show(backup_view("backup.verify", path, manifest, brief))
+    brief += f", in a chain of {len(chain.files)} files" if manifest.base else ""
+    ctl.show(
+        backup_view(
+            "backup.verify", path, manifest, brief, files=[file.path for file in chain.files]
+        )
+    )
 
 
 @command(app)
@@ -105,15 +144,15 @@ def restore(
     if the cluster has keys.
     """
     from kvctl.backup import restore as restoring
+    from kvctl.backup.chain import open_chain
     from kvctl.backup.entries import has_expired
-    from kvctl.backup.file import open_backup
     from kvctl.backup.members import LiveMembers
 
     bytes_per_s, started = byte_rate(rate), time.monotonic()
-    with open_backup(path) as reader:
-        manifest, members = reader.manifest, LiveMembers(ctl.client())
+    with open_chain(path) as chain:
+        manifest, members = chain.manifest, LiveMembers(ctl.client())
         plan = restoring.plan_restore(members, manifest, dry_run=dry_run)
-        expired = _check(reader, lambda entry: has_expired(entry, plan.wall_ms))
+        expired = _check(chain, lambda entry: has_expired(entry, plan.wall_ms))
         into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
         if plan.progress.loading:
             into += f", from block {plan.progress.blocks + 1:,} of {manifest.counts.blocks:,} on"
@@ -123,9 +162,7 @@ def restore(
             plan = restoring.plan_restore(members, manifest)
             try:
                 with progress_bar("restoring", manifest.counts.keys) as advance:
-                    expired = restoring.restore(
-                        members, plan, reader.blocks(), bytes_per_s, advance
-                    )
+                    expired = restoring.restore(members, plan, chain.blocks(), bytes_per_s, advance)
             except KeyboardInterrupt:
                 again = suggest("kvctl backup restore {}", path)
                 ctl.note(f"stopped: the cluster refuses clients until {again} has finished")
@@ -142,11 +179,11 @@ def restore(
     ctl.show(backup_view("backup.restore", path, manifest, brief, **figures))
 
 
-def _check(reader: BackupReader, counted: Callable[..., bool] | None = None) -> int:
+def _check(chain: BackupChain, counted: Callable[..., bool] | None = None) -> int:
     """Read a whole backup. Returns for how many of its entries `counted` is true."""
     count = 0
-    with progress_bar("verifying", reader.manifest.counts.keys) as advance:
-        for block in reader.blocks():
+    with progress_bar("verifying", chain.manifest.counts.keys) as advance:
+        for block in chain.blocks():
             count += sum(map(counted, block)) if counted else 0
             advance(len(block))
     return count
@@ -175,6 +212,7 @@ def backup_view(name: str, path: str, manifest: Manifest, brief: str, **figures:
         "absent_nodes": list(source.absent),
         "sha256": manifest.sha256,
         **figures,
+        "since": manifest.base.path if manifest.base else "",
     }
     table = Table(("FIELD", "VALUE"), tuple((field, _cell(value)) for field, value in data.items()))
     return View(name, data, table, brief=brief)

@@ -5,6 +5,8 @@ message, no time.
     echoes.py      a write that was sent twice reads as one
     clock.py       the hybrid logical clock that dates versions
     hashtree.py    the Merkle tree over all that a node holds
+    leafsets.py    sets of its leaves, and their short hashes, for backups
+    scratch.py     sorted rows that may outgrow memory
     consensus.py   a register, its ballots, and how a proposer counts votes
     marks.py       what a register is to the hash tree
     store.py       the port that every storage engine serves

@@ -24,6 +24,7 @@ from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
 from kvnode.core.values.order import KeyOrder, KeySpan
 from kvnode.core.values.rowfile import SpanRow, build_file, check_file
+from kvnode.core.values.scratch import MemoryScratch
 from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import WallMillis
@@ -96,6 +97,14 @@ class Contents:
             (key, None if key in self.damaged else self.records[key])
             for key in sorted(self._leaves.get(leaf, ()))
         ]
+
+    def keys_in(self, leaf: int) -> list[bytes]:
+        """The keys of a leaf."""
+        return sorted({*self._leaves.get(leaf, ()), *self._register_leaves.get(leaf, ())})
+
+    def scratch(self) -> MemoryScratch:
+        """A new scratch table."""
+        return MemoryScratch()
 
     def register(self, key: bytes) -> bytes:
         """The register of a key; empty where there is none. Raises `Unreadable`."""

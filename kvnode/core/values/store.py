@@ -20,6 +20,7 @@ from kvnode.core.values.bulk import (
 )
 from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.order import KeySpan
+from kvnode.core.values.scratch import Scratch
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NodeId, WallMillis
 
@@ -123,6 +124,14 @@ class Store(Protocol):
 
         Raises `Unreadable` if not even the keys can be read.
         """
+        ...
+
+    def keys_in(self, leaf: int) -> list[bytes]:
+        """The keys of a leaf, some of which may have no row any more. Raises `Unreadable`."""
+        ...
+
+    def scratch(self) -> Scratch:
+        """A new scratch table. Raises `ScratchFailed`."""
         ...
 
     def mend_leaf(self, leaf: int) -> bool:

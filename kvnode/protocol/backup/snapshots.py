@@ -3,6 +3,7 @@
 Promises: each may be sent twice. Never: passes between members.
 
     OpenSnapshot ─► SnapshotOpened    ReleaseSnapshot ─► Done    ReadSnapshot ─► SnapshotPage
+    ReadLeaves ─► SnapshotLeaves      SelectLeaves, NoteBackup ─► Done
 
 docs/internals/backups.md says why the snapshots of all nodes are those of one moment.
 """
@@ -18,6 +19,9 @@ from kvnode.protocol.types import WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
 Cursor: TypeAlias = Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
+Slot: TypeAlias = Annotated[int, Meta(ge=0, le=config.SLOTS_MAX - 1)]
+SlotHashes: TypeAlias = Annotated[bytes, Meta(min_length=512, max_length=512)]
+"""Eight bytes for each leaf of a slot (`core/values/leafsets.py`)."""
 
 
 class OpenSnapshot(Wire, frozen=True, tag=110):
@@ -38,6 +42,8 @@ class SnapshotOpened(Wire, frozen=True, tag=111):
     """The time by which values expire."""
     lost: Annotated[tuple[Count, ...], Meta(max_length=config.SLOTS_MAX)]
     """Partitions in which this node may lack acknowledged writes. Its pages leave them out."""
+    tells_leaves: bool = False
+    """Whether it knows `ReadLeaves`, `SelectLeaves` and `NoteBackup`. Release 0.2.0 does not."""
 
 
 class ReleaseSnapshot(Wire, frozen=True, tag=112):
@@ -47,10 +53,12 @@ class ReleaseSnapshot(Wire, frozen=True, tag=112):
     snapshot: Count
     close: bool = False
     """Drop the snapshot, too."""
+    merged: Cursor = b""
+    """No key up to this one will be read again."""
 
 
 class ReadSnapshot(Wire, frozen=True, tag=113):
-    """Asks for the next page, or for the last one again."""
+    """Asks for the page above a key."""
 
     rid: Rid
     snapshot: Count
@@ -66,7 +74,47 @@ class SnapshotPage(Wire, frozen=True, tag=114):
     registers: dict[WireKey, Blob]
     end: Cursor
     """The last key of the range; empty if the range has no end."""
+    again: bool = False
+    """The node is still listing the keys of the selection, and this is no page yet."""
 
 
-SnapshotRequest: TypeAlias = OpenSnapshot | ReleaseSnapshot | ReadSnapshot
-SnapshotReply: TypeAlias = SnapshotOpened | SnapshotPage
+class ReadLeaves(Wire, frozen=True, tag=160):
+    """Asks for the leaves of the snapshot's hash tree, from a slot on."""
+
+    rid: Rid
+    snapshot: Count
+    slot: Slot
+
+
+class SnapshotLeaves(Wire, frozen=True, tag=161):
+    """The leaves of some slots. Empty slots are left out."""
+
+    rid: Rid
+    hashes: dict[Slot, SlotHashes]
+    hinted: dict[Slot, Count]
+    """A bit for each leaf in which the node kept a hint."""
+    following: Slot
+    """Where to go on; 0 at the end."""
+
+
+class SelectLeaves(Wire, frozen=True, tag=162):
+    """Show these leaves in later pages, beside those selected before. Without any selection, pages
+    are those of release 0.2.0: they have all leaves, and registers in msgpack.
+    """
+
+    rid: Rid
+    snapshot: Count
+    leaves: dict[Slot, Count]
+
+
+class NoteBackup(Wire, frozen=True, tag=163):
+    """The backup of this snapshot is whole and on disk."""
+
+    rid: Rid
+    snapshot: Count
+
+
+SnapshotRequest: TypeAlias = (
+    OpenSnapshot | ReleaseSnapshot | ReadSnapshot | ReadLeaves | SelectLeaves | NoteBackup
+)
+SnapshotReply: TypeAlias = SnapshotOpened | SnapshotPage | SnapshotLeaves

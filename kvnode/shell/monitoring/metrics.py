@@ -150,6 +150,8 @@ METRICS = (
              lambda s: s.report.moves.bytes_received if s.report.moves else 0),
     Declared("move_sent_bytes_total", "Bytes sent in moves.",
              lambda s: s.report.moves.bytes_sent if s.report.moves else 0),
+    Declared("last_backup_timestamp_seconds", "The moment of the last finished backup; 0 for none.",
+             lambda s: s.last_backup_ms / 1000),
     Declared("clock_skew_seconds", "How far the wall clocks of the members are apart.",
              lambda s: s.clocks_apart_ms / 1000),
     Declared("disk_used_bytes", "Size of the data directory.", _on_disk(lambda s: s.report.disk_bytes)),

@@ -39,6 +39,7 @@ class Figures(NamedTuple):
     commits: Histogram
     turns: Histogram
     clocks_apart_ms: int
+    last_backup_ms: int
     lines: tuple[Line, ...]
     """The connections to its own port that were open at some time; each tells whether it still is."""
 
@@ -99,6 +100,7 @@ class Monitor:
             commits=self._commits.copy(),
             turns=local.turns.copy(),
             clocks_apart_ms=local.clocks_apart,
+            last_backup_ms=self._node.snapshots.last_backup,
             lines=tuple(self._unread.lines.values()),
         )
 

@@ -42,6 +42,7 @@ from kvnode.shell.bulk.ingest import Ingest
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
+from kvnode.shell.disk.scratch import FileScratch
 from kvnode.shell.sqlite.duekeys import due_keys
 from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
@@ -196,6 +197,14 @@ class SqliteEngine:
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
         """The keys and records in a leaf; None for a damaged record. Raises `Unreadable`."""
         return self._layers.leaf(leaf)
+
+    def keys_in(self, leaf: int) -> list[bytes]:
+        """The keys of a leaf, some of which may have no row any more. Raises `Unreadable`."""
+        return self._layers.keys_in(leaf)
+
+    def scratch(self) -> FileScratch:
+        """A new scratch table. Raises `ScratchFailed`."""
+        return FileScratch(self._directory.path, self._settings.snapshot_bytes)
 
     def hints(self) -> dict[HintKey, Hint | None]:
         """Every hint; None for a damaged one. Raises `StoreFailed`."""

@@ -214,7 +214,7 @@ class Layers:
         Raises `Unreadable` when not even the keys can be told.
         """
         found: list[tuple[bytes, Held | None]] = []
-        for key in self._keys_in(leaf):
+        for key in self.keys_in(leaf):
             held = self._held.get(key) or self.frozen.records.get(key)
             if held is None:
                 try:
@@ -236,7 +236,7 @@ class Layers:
             return False
         return self.table.is_orphan(leaf, key)
 
-    def _keys_in(self, leaf: int) -> list[bytes]:
+    def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf. Some of them may have neither a record nor a register any more."""
         return sorted(
             {*self.table.keys_in(leaf), *self.frozen.keys_in(leaf), *self.memtable.keys_in(leaf)}
@@ -329,7 +329,7 @@ class Layers:
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         found: list[tuple[bytes, bytes | None]] = []
-        for key in self._keys_in(leaf) if self.register_filter[leaf] else ():
+        for key in self.keys_in(leaf) if self.register_filter[leaf] else ():
             fresh = key in self.memtable.registers or key in self.frozen.registers
             try:
                 register = self.register(key) if fresh else self._flushed_register(key)

@@ -92,6 +92,8 @@ class MixedRun:
         self._conclude(clients, breaker, operators, None)
         if not self._backups:
             self._back_up(clients)
+        else:
+            self._tools.backup(world)  # the chain spans the healing and the moves, too
 
     def _second_act(self, restore: PlannedOp) -> None:
         world, second = self._world, self._second
@@ -111,6 +113,7 @@ class MixedRun:
         restored = self._restore(clients, breaker, restore.count)
         clients.schedule([op for op in self._case.ops if op.at_ms >= later], later)
         self._conclude(clients, breaker, operators, restored)
+        self._tools.backup(world)
 
     def _disturb(self, from_ms: int, until_ms: int) -> tuple[Breaker, Operators]:
         """Begin the faults and the changes of the ring that are planned between these times."""
