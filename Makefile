@@ -185,6 +185,10 @@ memcached-suite: setup
 pymemcache-suite: setup
 	$(BIN)/python -m tests.suites.pymemcache_py $(PYMEMCACHE) $(ARGS)
 
+# It starts three nodes, or takes a DYNAMODB_ENDPOINT on loopback, and no other. ARGS=--kill kills a node first.
+dynamodb-suite: setup
+	$(BIN)/python -m tests.suites.dynamodb_conformance $(CONFORMANCE) $(ARGS)
+
 cluster-clients: setup
 	$(BIN)/python -m tests.suites.cluster_clients $(IOREDIS)
 

@@ -23,6 +23,7 @@ from pathlib import Path
 import kvctl as installed
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvctl.local.reserve import HOST, Reservation
+from kvctl.local.spec import DOOR_PORTS
 
 KVCTL = str(Path(sys.executable).with_name("kvctl"))
 WAIT_S = 120
@@ -122,7 +123,7 @@ def main() -> None:
         del os.environ[name]
     os.environ.update(KVCTL_HOME=str(Path("home").absolute()), LC_ALL="C.UTF-8")
     print(kvctl("version"), end="")
-    with Reservation(4, in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS)) as reserved:
+    with Reservation(4, in_a_row=True, beside=DOOR_PORTS) as reserved:
         try:
             kvctl(f"up --nodes 3 --base-port {reserved.ports[0]}")
             use_cluster(reserved.ports[0], reserved.ports[3])

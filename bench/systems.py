@@ -23,7 +23,8 @@ from typing import NamedTuple
 
 import redis
 
-from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvctl.local.cluster import REDIS_PORTS
+from kvctl.local.spec import DOOR_PORTS
 from tools.live.procs import free_ports
 
 KEY = "@@@@@@@@@@@@"
@@ -113,7 +114,7 @@ def kvnode(home: Path, stack: ExitStack, *flags: str, source: Path | None = None
     env = os.environ | {"KVCTL_HOME": str(home)}
     if source is not None:
         env |= {"PYTHONSAFEPATH": "1", "PYTHONPATH": str(source)}
-    port = free_ports(3, in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS))[0]
+    port = free_ports(3, in_a_row=True, beside=DOOR_PORTS)[0]
 
     def run(*words: str) -> dict[str, object]:
         done = subprocess.run([*ctl, *words], env=env, capture_output=True, text=True, check=True)

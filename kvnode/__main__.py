@@ -153,7 +153,7 @@ def launch_of(configured: Configured) -> Launch:
     flags = configured.flags
     own = place_of("--advertise", flags.listen, flags.advertise)
     doors = {}
-    for protocol in ("redis", "memcached"):
+    for protocol in ("redis", "memcached", "dynamodb"):
         listen, advertise = getattr(flags, protocol), getattr(flags, f"advertise_{protocol}")
         if listen:
             doors[protocol] = place_of(f"--advertise-{protocol}", listen, advertise, own)

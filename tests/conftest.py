@@ -19,7 +19,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from kvctl.local import processes
-from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvctl.local.spec import DOOR_PORTS
 from kvnode.sim.world import machine
 from tools.live.procs import SPARE, free_ports
 from tools.live.warm import warm
@@ -104,7 +104,7 @@ class Kvctl:
         """
         self._forked = forked
         fronts = "--fronts" in flags
-        beside = (REDIS_PORTS, MEMCACHED_PORTS) if fronts else ()
+        beside = DOOR_PORTS if fronts else ()
         first = free_ports(nodes + SPARE, in_a_row=True, beside=beside)[0]
         doors = () if fronts else ("--no-fronts",)
         ran = self("up", "--nodes", str(nodes), "--base-port", str(first), *doors, *flags)

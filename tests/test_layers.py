@@ -115,7 +115,16 @@ def test_a_mechanism_is_handed_what_it_calls_when_it_is_made() -> None:
     assert not wrong, f"make it a required argument of the constructor: {wrong}"
 
 
-WINGS = ("requests", "registers", "transactions", "healing", "liveness", "topology", "operations")
+WINGS = (
+    "requests",
+    "registers",
+    "transactions",
+    "tables",
+    "healing",
+    "liveness",
+    "topology",
+    "operations",
+)
 BELOW = {
     "functions": (),
     "values": (),

@@ -9,6 +9,7 @@ repeated. Never: edits a list that it cannot read.
     DIR/identities        the list that each node reads; it has no secret
     DIR/NAME.key          for NAME alone
     DIR/NAME.password     for NAME alone, if it has a password for the Redis door
+    DIR/NAME.aws          for NAME alone: its credentials for the DynamoDB door, once they are asked for
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from kvnode.auth.identities import (
     AuthProblem,
     Identities,
     Principal,
+    access_secret,
     parse_identities,
     password_hash,
     words_of,
@@ -146,6 +148,20 @@ class KeyDirectory:
             self._replace_line(identity)
         return identity
 
+    def write_aws_credentials(self, name: str) -> Path:
+        """Write the file from which AWS clients take an identity's credentials. They follow from its
+        newest password and the cluster's key. Raises `NoSuchObject` or `Invalid`.
+        """
+        password, file = self.named(name).password, self.path / f"{name}.aws"
+        if not password:
+            hint = suggest("kvctl auth password {} --dir {}", name, self.path)
+            raise Invalid(f"{name} has no password, from which its AWS secret would follow", hint)
+        with self._locked(), _as_invalid():
+            secret = access_secret(self._cluster_key().secret, name.encode(), password)
+            text = f"[default]\naws_access_key_id = {name}\naws_secret_access_key = {secret}\n"
+            _replace(file, text.encode(), 0o600)
+        return file
+
     def rekey(self, step: str) -> dict[str, bool]:
         """Do one of `REKEY_STEPS` to the cluster's key, and write all key files anew. Returns for
         each identity with a key whether its file is here. Raises `NoSuchObject`, `Conflict`, `Invalid`.
@@ -224,6 +240,7 @@ class KeyDirectory:
     def _delete_secrets(self, name: str) -> None:
         self.key_file(name).unlink(missing_ok=True)
         self.password_file(name).unlink(missing_ok=True)
+        (self.path / f"{name}.aws").unlink(missing_ok=True)
 
     @contextmanager
     def _locked(self) -> Iterator[None]:

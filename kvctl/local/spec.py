@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-REDIS_PORTS, MEMCACHED_PORTS = 1_000, 2_000
-"""How far the ports for clients of Redis and memcached are above the port of their node."""
+REDIS_PORTS, MEMCACHED_PORTS, DYNAMODB_PORTS = DOOR_PORTS = 1_000, 2_000, 3_000
+"""How far the ports for clients of Redis, memcached and DynamoDB are above the port of their node."""
 
 
 class NodeSpec(Struct, frozen=True):
@@ -44,11 +44,15 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     allow_faults: bool = True
     """Whether the nodes accept faults that are set on purpose. They listen on loopback only."""
     fronts: bool = False
-    """Whether each node lets clients of Redis or memcached in."""
+    """Whether each node lets clients of Redis, memcached or DynamoDB in."""
     redis_above: int = REDIS_PORTS
     """How far the port for Redis clients is above that of each node; 0 if there is none."""
     memcached_above: int = MEMCACHED_PORTS
     """The same for memcached clients."""
+    dynamodb_above: int = 0
+    """The same for DynamoDB clients."""
+    dynamodb_chosen: bool = False
+    """Whether a flag has said so. Otherwise each `up` opens that door beside the others if it can."""
     metrics_above: int = 0
     """The same for metrics and probes."""
     config: str = ""
@@ -73,8 +77,12 @@ class ClusterSpec(Struct, frozen=True, kw_only=True):
     @property
     def door_offsets(self) -> dict[str, int]:
         """Protocol -> how far its port is above that of each node, for the doors that are wanted."""
-        both = {"redis": self.redis_above, "memcached": self.memcached_above}
-        return {name: above for name, above in both.items() if above and self.fronts}
+        doors = {
+            "redis": self.redis_above,
+            "memcached": self.memcached_above,
+            "dynamodb": self.dynamodb_above,
+        }
+        return {name: above for name, above in doors.items() if above and self.fronts}
 
     @property
     def above(self) -> dict[str, int]:

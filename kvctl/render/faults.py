@@ -76,6 +76,8 @@ def value_of(fault: Fault) -> str | None:
     """How strong a fault is: `30%`, `100ms +-20ms`, `-5s`. None if its kind has no strength."""
     if fault.kind in inside.SHARES:
         return f"{fault.amount * 100:g}%"
+    if fault.kind == inside.THROTTLE:
+        return f"{fault.amount:g}/s"
     if not fault.amount:
         return None
     return _time(fault.amount) + (f" +-{_time(fault.jitter_ms)}" if fault.jitter_ms else "")

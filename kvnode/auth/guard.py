@@ -12,6 +12,7 @@ socket or a clock.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 
 import msgspec
 
@@ -156,6 +157,17 @@ class Login:
             return False
         self.identity, self.ever, self._credential = found, True, password_hash(password)
         return True
+
+    def by_signature(self, name: bytes, fits: Callable[[bytes], bool]) -> Principal | None:
+        """Take the identity of this name, if a signature `fits` the hash of one of its passwords."""
+        known = self._guard.identities.by_name.get(name.decode("latin-1"))
+        for password in (known.password, known.old_password) if known else (b"", b""):
+            if fits(password) and password:
+                self.identity, self.ever, self._credential = known, True, password
+                return known
+        self.identity = None
+        self.refuse("password", f"got {f'the secret of {known.name}' if known else 'a name'} wrong")
+        return None
 
     def by_certificate(self, cert: bytes) -> bool:
         """Take the identity with this certificate, whose key the client has proved to have."""

@@ -70,6 +70,13 @@ def password_hash(password: bytes) -> bytes:
     return hashlib.sha256(password).digest()
 
 
+def access_secret(cluster_secret: bytes, name: bytes, password: bytes) -> str:
+    """The secret with which an identity signs requests to the DynamoDB door. `password` is the hash in
+    the list, which is of no use without the cluster's secret key.
+    """
+    return hmac.digest(cluster_secret, b"dynamodb %b %b" % (name, password), "sha256").hex()
+
+
 def fingerprint(cert: bytes) -> str:
     """The SHA-256 of a certificate in DER, as `openssl x509 -fingerprint -sha256` prints it."""
     return hashlib.sha256(cert).digest().hex(":").upper()

@@ -36,7 +36,7 @@ ROLES = {str(role): role for role in Role}
 Action: TypeAlias = type | tuple[str, str]
 """The type of a message, or the protocol of a front door and one of its commands."""
 
-REDIS, MEMCACHED = "redis", "memcached"
+REDIS, MEMCACHED, DYNAMODB = "redis", "memcached", "dynamodb"
 
 UNLOGGED = (
     *(snapshots.ReadSnapshot, snapshots.ReleaseSnapshot, restores.RestoreBlock),
@@ -80,6 +80,14 @@ _COMMANDS: dict[tuple[str, Role], str] = {
         set add replace append prepend cas delete incr decr touch gat gats mg ms md ma
     """,
     (MEMCACHED, Role.ADMIN): "flush_all stats|reset stats|detail slabs cache_memlimit",
+    (DYNAMODB, Role.READ): """
+        GetItem BatchGetItem TransactGetItems Query Scan
+        DescribeTable ListTables DescribeTimeToLive ListTagsOfResource
+    """,
+    (DYNAMODB, Role.WRITE): "PutItem UpdateItem DeleteItem BatchWriteItem TransactWriteItems",
+    (DYNAMODB, Role.ADMIN): """
+        CreateTable UpdateTable DeleteTable UpdateTimeToLive TagResource UntagResource
+    """,
 }
 """A subcommand stands behind its command and a bar. Redis commands on keys are not listed: their
 flags tell whether they write."""

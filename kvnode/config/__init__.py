@@ -17,6 +17,7 @@ socket.
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
+    tables.py       the DynamoDB door
     scripts.py      Lua scripts; unions and random picks of collections
     auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
     keystate.py     the names under which a node reports its keys and certificates
@@ -39,6 +40,7 @@ from kvnode.config.requests import *
 from kvnode.config.scripts import *
 from kvnode.config.settings import *
 from kvnode.config.storage import *
+from kvnode.config.tables import *
 from kvnode.config.topology import *
 from kvnode.config.transfer import *
 from kvnode.config.versions import *

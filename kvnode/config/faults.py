@@ -31,3 +31,6 @@ from a full queue."""
 
 FAULT_OVERTAKEN_MS = 50
 """How long a reordered batch is held back, so that later ones pass it."""
+
+FAULT_ITEMS_PER_S_MAX = 1_000_000
+"""Most items a second that a throttle may admit."""

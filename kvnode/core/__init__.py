@@ -14,12 +14,13 @@ the node answers. So the same code runs on real machines and in the simulator (`
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
 
-The mechanisms stand in seven wings. No wing imports another one. What it needs of another is handed
+The mechanisms stand in wings. No wing imports another one. What it needs of another is handed
 to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's `wiring.py`.
 
     requests       gets, puts, deletes and scans: quorums of owners, eventual and quorum mode
     registers      mode `strong`: each key is one register, changed by consensus
     transactions   commands on several registers at one moment
+    tables         DynamoDB's operations, on top of registers and transactions
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners

@@ -104,7 +104,7 @@ class Node:
         quick = self._reader, self._writer, self._forwarder, self._scanner, self._proposer
         slow = (
             *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
-            *(self.rounds, self._registering.repair, self.shaping),
+            *(self.rounds, self._registering.repair, self.shaping, self.tables),
         )
         self._ticking = (self._glances, *quick, *slow)
         self._at_tick = local.peers, self._admission, self._glances, *quick
@@ -176,7 +176,10 @@ class Node:
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
         )
         self._proposer = self._registering.proposer
-        self._reception: Reception = Reception(self._local, self._requesting, self._registering)
+        self._reception: Reception = Reception(
+            self._local, self._requesting, self._registering, lambda: self.fault_desk.faults
+        )
+        self.tables = self._reception.tables
         self._admission, self._glances = self._reception.admission, self._reception.glances
         self.scripts = self._reception.transactions.scripts
 
@@ -230,7 +233,7 @@ class Node:
         )
 
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
-        self.fault_desk = FaultDesk(self._local, breakable)
+        self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self.tables.on_faults)
         self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies, self._healer.heal_found)
         self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().keys)
         self._observer = Observer(
@@ -266,6 +269,7 @@ class Node:
             from_client(m.ListFaults, self.fault_desk.on_order),
             *self.shaping.rows_for_clients(),
             *self._backup_rows,
+            self.tables.row_for_door(),
         )
 
     def _node_table(self) -> dict[type, Handler]:
@@ -310,6 +314,7 @@ class Node:
             from_node(m.ReapAnswer, self._reaper.on_reap_answer),
             from_node(m.Stale, self._rerouting.on_stale),
             *self._registering.rows(),
+            *self.tables.rows(),
             *self.shaping.rows_for_nodes(),
         )
 
@@ -454,6 +459,8 @@ class Node:
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)
+        if turn.aside and self.tables.copies.lag_ms:
+            self.tables.copies.on_turn(turn)
         self._stirred = bool(turn.sends or turn.acks)
         return turn
 
@@ -512,19 +519,12 @@ class Node:
 
         The simulator and the tests ask; a real node does not.
         """
-        self._local.check_invariants()
-        self._requesting.check_invariants()
-        self._reception.check_invariants()
-        self._registering.check_invariants()
-        self.hints.check_invariants()
-        self.differing.check_invariants()
-        self._healing.check_invariants()
-        self.membership.check_invariants()
-        self._tenures.check_invariants()
-        self._recovery.check_invariants()
-        self.shaping.check_invariants()
-        self._observer.check_invariants()
-        self.snapshots.check_invariants()
+        for mechanism in (
+            *(self._local, self._requesting, self._reception, self._registering, self.hints),
+            *(self.differing, self._healing, self.membership, self._tenures, self._recovery),
+            *(self.shaping, self._observer, self.snapshots),
+        ):
+            mechanism.check_invariants()
 
     # ---- where mechanisms know what another one needs --------------------------------------
 

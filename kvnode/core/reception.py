@@ -13,7 +13,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -27,8 +27,9 @@ from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
+from kvnode.core.tables.service import TableService
 from kvnode.core.transactions.coordinator import Transactions
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Written
+from kvnode.protocol.messages import Error, Failed, Fault, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
@@ -36,7 +37,13 @@ from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 class Reception:
     """Where the gets and puts of one node arrive."""
 
-    def __init__(self, local: Local, requesting: Requesting, registering: Registering) -> None:
+    def __init__(
+        self,
+        local: Local,
+        requesting: Requesting,
+        registering: Registering,
+        faults: Callable[[], tuple[Fault, ...]],
+    ) -> None:
         self._local = local
         self._outbox = local.outbox
         self._reader, self._writer = requesting.reader, requesting.writer
@@ -50,6 +57,7 @@ class Reception:
             settled=partial(registering.proposer.wake, settled=True),
             read_list=self.glances.takes_list,
         )
+        self.tables = TableService(local, self._on_own_of_tables, faults)
         ledgers = self._writer.ledger, self._reader.ledger
         proposer = registering.proposer
         batching = self.glances, self._writer.batches, proposer, proposer.batches
@@ -144,6 +152,11 @@ class Reception:
         """A get or put that this node needs for a transaction."""
         self._on_request(self._local.me, ask)
 
+    def _on_own_of_tables(self, ask: Get | Put | Transact) -> None:
+        if isinstance(ask, Transact):
+            return self.transactions.on_transact(self._local.me, ask)
+        return self._on_request(self._local.me, ask)
+
     def _on_request(self, sender: Address, ask: Get | Put) -> None:
         if isinstance(ask, Get):
             return self.on_get(sender, ask)
@@ -152,6 +165,8 @@ class Reception:
     def on_answer(self, sender: NodeId, answer: Got | Written | Failed) -> None:
         """The answer to a request of this node's own, or to one that it has forwarded."""
         if sender == self._local.me:
+            if answer.rid in self.tables.scheduler.asked:
+                return self.tables.scheduler.on_answer(answer)
             return self.transactions.tasks.on_answer(answer)
         return self._forwarder.on_reply(sender, answer)
 
@@ -160,3 +175,4 @@ class Reception:
         self.glances.check_invariants()
         self.transactions.check_invariants()
         self.admission.check_invariants()
+        self.tables.check_invariants()

@@ -1,4 +1,4 @@
-"""Front doors: what clients of Redis and memcached speak, as pure protocol machines.
+"""Front doors: what clients of Redis, memcached and DynamoDB speak, as pure protocol machines.
 
 Promises: bytes go in, and commands for the core come out; replies go in, and bytes come out. Never:
 has a socket, a clock or a thread. The shell does, and the simulator has its own.
@@ -23,4 +23,5 @@ has a socket, a clock or a thread. The shell does, and the simulator has its own
     answers.py       replies that need neither node nor connection: settings, users, names
     resp.py          the Redis protocol: bytes to commands, replies to bytes
     memcached/       the three protocols of memcached
+    dynamodb/        HTTP and signatures, for clients of DynamoDB
 """

@@ -104,6 +104,9 @@ class Connection(ABC):
         """The client sends no more. What it has sent is still carried out and answered."""
         self._closing = True
 
+    def release(self) -> None:  # noqa: B027 -- most connections share nothing
+        """The connection is closed: give back what it shares with others."""
+
     def refuse(self) -> None:
         """Carry out what has been received, and refuse all that follows."""
         self.refused = True

@@ -20,5 +20,6 @@ histogram.py     latencies in a fixed number of buckets
 limits.py        values and new members that clients and nodes refuse in the same words
 names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed
+dynamodb/        DynamoDB's values, and how tables and items are stored
 shares.py        how many partitions each member should own, by its weight
 """

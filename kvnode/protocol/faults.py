@@ -36,6 +36,8 @@ LINKS = (PARTITION, DELAY, *SHARES)
 """Kinds that are about what one node sends to another."""
 DISKS = (SLOW_DISK, FULL_DISK, FAIL_FSYNC)
 KINDS = (*LINKS, *DISKS, SKEW)
+LAG, THROTTLE = OF_TABLES = "lag", "throttle"
+"""Kinds that only DynamoDB clients meet (`core/tables`). Scenarios have no such clients."""
 
 NodeNames = Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)]
 
@@ -50,7 +52,7 @@ class Fault(Struct, frozen=True, array_like=True, gc=False):
     peers: NodeNames = ()
     """The nodes that these send to; for a partition, the other side."""
     amount: float = 0.0
-    """A share, or milliseconds."""
+    """A share, milliseconds, or items a second."""
     jitter_ms: float = 0.0
     """By how much a delay may differ from frame to frame."""
     one_way: bool = False
@@ -138,8 +140,8 @@ def spoilt(frame: bytes | bytearray, start: int, rng: Random) -> bytes:
 
 def problem_of(fault: Fault, members: Collection[str]) -> str:
     """Why there can be no such fault, as a sentence; empty when there can."""
-    if fault.kind not in KINDS:
-        return f"there is no fault {fault.kind!r}: {', '.join(KINDS)}"
+    if fault.kind not in KINDS + OF_TABLES:
+        return f"there is no fault {fault.kind!r}: {', '.join(KINDS + OF_TABLES)}"
     strangers = [node for node in (*fault.nodes, *fault.peers) if node not in members]
     if strangers:
         return f"{', '.join(strangers)}: no such node in this cluster"
@@ -168,6 +170,10 @@ def _amount_problem(fault: Fault) -> str:
             f"a slow disk takes up to {config.FAULT_DISK_MS_MAX / 1000:g}s a commit, not "
             f"{amount / 1000:g}s: a longer one counts as failed"
         )
+    if fault.kind == LAG and not 0 < amount <= config.FAULT_FOR_MS_MAX:
+        return f"a lag is above 0 and up to {config.FAULT_FOR_MS_MAX // 3_600_000}h"
+    if fault.kind == THROTTLE and not 1 <= amount <= config.FAULT_ITEMS_PER_S_MAX:
+        return f"a throttle admits 1 to {config.FAULT_ITEMS_PER_S_MAX:,} items a second"
     if fault.kind == SKEW and not 0 < abs(amount) <= config.FAULT_SKEW_MS_MAX:
         return (
             f"a clock is off by up to {config.FAULT_SKEW_MS_MAX // 86_400_000} days, and not by 0"

@@ -34,6 +34,7 @@ from kvnode.protocol.consensus import (
     Votes,
     WantRegister,
 )
+from kvnode.protocol.dynamodb.messages import ItemsCommitted, RangeRead, ReadRange
 from kvnode.protocol.faults import Fault, FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.liveness import Alive, AskDisk, Beat, DiskRemembered, Gossip, Suspicion
 from kvnode.protocol.repair import (
@@ -225,6 +226,9 @@ Message: TypeAlias = (
     | AskBatch
     | Batch
     | MovesReady
+    | ReadRange
+    | RangeRead
+    | ItemsCommitted
 )
 
 

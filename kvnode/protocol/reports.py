@@ -192,7 +192,7 @@ class DoorView(Struct, frozen=True, array_like=True, gc=False):
     """A front door of a node, and how much it is used."""
 
     protocol: Text
-    """`redis` or `memcached`."""
+    """`redis`, `memcached` or `dynamodb`."""
     address: Text
     connections: int
     """Clients that are connected now."""

@@ -29,6 +29,12 @@ NO_INTENT, DONE = 0, 1
 SWAP = b"kv:swap"
 """Writes what scripts have made of one key, if that still holds what they were given."""
 
+KEYS_IN_USE = "other clients kept using the keys of this transaction"
+KEYS_CHANGING = "other clients kept writing these keys"
+KEY_LOCKED = "transactions kept this key locked until the deadline passed"
+CONTENDED = (KEYS_IN_USE, KEYS_CHANGING, KEY_LOCKED)
+"""The messages of requests that have failed because of other requests."""
+
 SCRIPT = b"EVAL"
 """The function of a step that is a Lua script (`fronts/scripts`). Without keys, its key is empty."""
 

@@ -1,4 +1,4 @@
-"""The front doors of a node: sockets for clients of Redis and memcached.
+"""The front doors of a node: sockets for clients of Redis, memcached and DynamoDB.
 
 Promises: thousands of connections cost the loop one descriptor. Commands that were received are
 carried out, also if their client has gone. A client may write a long pipeline before it reads, within
@@ -27,6 +27,7 @@ from kvnode import config
 from kvnode.fronts.about import Visitor
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.desk import Desk, Tell
+from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.fronts.oversized import Oversized
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
@@ -268,7 +269,7 @@ class Doors:
                 tune(connection)
             self._number += 1
             name = ClientId(MARK + b"%d" % self._number)
-            desk = Desk(
+            desk = (HttpDesk if door.protocol == "dynamodb" else Desk)(
                 door.speaks(self._number), self._rng, self._tell, door.lookups, self.oversized
             )
             if self._admit is not None:
@@ -479,6 +480,7 @@ class Doors:
         if self._guests.pop(fd, None) is not None:
             del self.guests[guest.name]
             guest.door.connections -= 1
+            guest.desk.connection.release()
             self._unread.discard(fd)
             self._select(guest, 0)
             guest.socket.close()

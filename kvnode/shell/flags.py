@@ -48,6 +48,8 @@ FLAGS = {
     "advertise_redis": Flag("", "HOST:PORT at which those clients reach it."),
     "memcached": Flag("", "HOST:PORT for clients of memcached (default: none)."),
     "advertise_memcached": Flag("", "HOST:PORT at which those clients reach it."),
+    "dynamodb": Flag("", "HOST:PORT for clients of DynamoDB (default: none)."),
+    "advertise_dynamodb": Flag("", "HOST:PORT at which those clients reach it."),
     "metrics": Flag("", "HOST:PORT for /metrics, /healthz and /readyz (default: none)."),
     "engine": Flag("sqlite", "sqlite (default), rocksdb or memory."),
     "durability": Flag("fsync", "fsync (default), os or none."),

@@ -30,6 +30,7 @@ from kvnode.core.topology.heldring import held_ring, removal
 from kvnode.fronts.about import About
 from kvnode.fronts.cluster import Guide
 from kvnode.fronts.connection import Connection
+from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
 from kvnode.fronts.guarded import GuardedMemcached, GuardedRedis
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
@@ -73,7 +74,7 @@ class Launch(NamedTuple):
     """Its name, advertised address and labels."""
     listen: str
     doors: Mapping[str, Place]
-    """Protocol -> where clients of `redis` and `memcached` come in."""
+    """Protocol -> where clients of `redis`, `memcached` and `dynamodb` come in."""
     cluster: str
     """The name of the cluster, if one was given."""
     seeds: tuple[str, ...]
@@ -234,9 +235,11 @@ def open_doors(
     tally, security, limit = Tally(), transport.security, node.local.settings.max_pair_bytes
     redis = GuardedRedis if security else RedisConnection
     memcached = GuardedMemcached if security else MemcachedConnection
+    http = HttpDoor(node.id.encode(), (security.key.cluster_secret or b"") if security else b"")
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: redis(number, guide.better, mode, scripts, about.census),
         "memcached": lambda number: memcached(number, tally, limit, doors.oversized),
+        "dynamodb": lambda number: HttpConnection(number, http),
     }
     about = About(
         report=node.report,

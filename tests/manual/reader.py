@@ -19,7 +19,7 @@ import pytest
 
 from kvctl import Client
 from kvctl.console.actions import Action
-from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvctl.local.spec import DOOR_PORTS
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.kvctl.terminal import Terminal
 from tests.harness.source import ROOT
@@ -72,7 +72,7 @@ class Reader:
                 pytest.skip(f"{tool} is not installed")
         self.kvctl = kvctl
         self.names: dict[str, object] = {}
-        beside = (REDIS_PORTS, MEMCACHED_PORTS)
+        beside = DOOR_PORTS
         self.first = [free_ports(9, in_a_row=True, beside=beside)[0] for _ in range(2)]
         monkeypatch.chdir(kvctl.home.parent)
         monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))

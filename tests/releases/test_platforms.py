@@ -12,6 +12,7 @@ import redis
 
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvctl.local.reserve import HOST, Reservation
+from kvctl.local.spec import DOOR_PORTS
 from kvnode.shell.disk.directory import LOG
 from kvnode.shell.disk.worker import Worker
 from tests.conftest import Kvctl, Ran
@@ -73,7 +74,7 @@ def python(mac: Kvctl, *args: str, code: int = 0) -> Ran:
 
 def test_a_cluster_is_started_used_broken_and_stopped_without_linux(mac: Kvctl) -> None:
     """With both doors. It is known to run, and to be stopped, without /proc."""
-    port = free_ports(1, beside=(REDIS_PORTS, MEMCACHED_PORTS))[0]
+    port = free_ports(1, beside=DOOR_PORTS)[0]
 
     def kvctl(line: str, code: int = 0) -> Ran:
         return python(mac, "-m", "kvctl", *line.split(), code=code)

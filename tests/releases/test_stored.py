@@ -23,6 +23,7 @@ from kvctl import Client
 from kvctl.console.model.recording import Recording
 from kvctl.console.model.replay import Replay
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
+from kvctl.local.spec import DOOR_PORTS
 from kvnode.config import Settings
 from kvnode.core.topology.heldring import BEFORE, RING
 from kvnode.core.values.store import Aside
@@ -101,7 +102,7 @@ def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl:
     keys = told["keys"]
     with tarfile.open(archive) as packed:
         packed.extractall(kvctl.home, filter="data")
-    ports = free_ports(len(NODES), in_a_row=True, beside=(REDIS_PORTS, MEMCACHED_PORTS))
+    ports = free_ports(len(NODES), in_a_row=True, beside=DOOR_PORTS)
     addresses = {
         old.encode(): b"127.0.0.1:%d" % port
         for old, port in zip(told["addresses"], ports, strict=True)

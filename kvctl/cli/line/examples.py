@@ -282,6 +282,14 @@ EXAMPLES = {
         kvctl fault corrupt n3 1%
         kvctl fault corrupt 'n1>n2' 1%
     """,
+    "fault lag": """
+        kvctl fault lag n1 2s
+        kvctl fault lag n1,n2,n3 500ms --for 1m
+    """,
+    "fault throttle": """
+        kvctl fault throttle n1 20
+        kvctl fault throttle n1,n2,n3 5 --for 1m
+    """,
     "fault slow-disk": """
         kvctl fault slow-disk n3 200ms
         kvctl fault slow-disk n3 200ms --for 1m
@@ -318,6 +326,10 @@ EXAMPLES = {
     "auth rm": """
         kvctl auth rm dashboard
         kvctl auth rm shop --dir keys --yes
+    """,
+    "auth aws": """
+        kvctl auth aws app
+        kvctl auth aws app --dir keys
     """,
     "auth password": """
         kvctl auth password shop --dir keys             # the old one counts, too

@@ -128,6 +128,17 @@ def rm(
     put_in_force(ctl, keys, cluster)
 
 
+@command(app)
+def aws(ctl: Ctl, name: IdentityName, directory: Directory = None) -> None:
+    """Write the AWS credentials of an identity with a password, for DynamoDB clients."""
+    from kvctl.output import Table, View, show, suggest
+
+    file = str(keys_of(ctl, directory)[0].write_aws_credentials(name))
+    table = Table(("NAME", "CREDENTIALS_FILE"), ((show(name), show(file)),))
+    ctl.show(View("auth.aws", {"name": name, "credentials_file": file}, table))
+    ctl.note("next: " + suggest("export AWS_SHARED_CREDENTIALS_FILE={}", file))
+
+
 @command(app, name="password")
 def change_password(
     ctl: Ctl,

@@ -73,6 +73,8 @@ def add(app: typer.Typer) -> None:
     for kind, about in DISKS.items():
         command(app, kind)(_of_disk(kind, about))
     command(app, **SIGNED)(skew)
+    command(app)(lag)
+    command(app)(throttle)
 
 
 def client_of(ctl: Ctl, name: str | None) -> Client:
@@ -258,4 +260,32 @@ def skew(
 ) -> None:
     """Set the wall clock of a node forward (5s) or back (-5s)."""
     order = Order("skew", (node,), amount=signed_seconds(by) * 1000)
+    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
+
+
+def lag(
+    ctl: Ctl,
+    nodes: NodesArg,
+    by: TimeArg,
+    for_: For = FOR,
+    yes: Yes = False,
+    dry_run: DryRun = False,
+    name: ClusterName = None,
+) -> None:
+    """Make DynamoDB reads without ConsistentRead stale: by 2s."""
+    order = Order("lag", names(nodes), amount=seconds(by) * 1000)
+    order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
+
+
+def throttle(
+    ctl: Ctl,
+    nodes: NodesArg,
+    rate: Annotated[int, typer.Argument(metavar="RATE", show_default=False)],
+    for_: For = FOR,
+    yes: Yes = False,
+    dry_run: DryRun = False,
+    name: ClusterName = None,
+) -> None:
+    """Admit only so many DynamoDB items a second at a node: 20."""
+    order = Order("throttle", names(nodes), amount=rate)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)

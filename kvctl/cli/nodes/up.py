@@ -88,7 +88,7 @@ def up(
         bool | None,
         typer.Option(
             "--fronts/--no-fronts",
-            help="Let clients of Redis and memcached in, 1000 and 2000 ports above (default: yes).",
+            help="Let Redis, memcached and DynamoDB clients in, 1000 to 3000 ports above (default: yes).",
         ),
     ] = None,
     redis: Annotated[
@@ -99,6 +99,10 @@ def up(
         int | None,
         typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for memcached clients."),
     ] = None,
+    dynamodb: Annotated[
+        int | None,
+        typer.Option(metavar="PORT", min=1, max=65535, help="Port of n1 for DynamoDB clients."),
+    ] = None,
     metrics: Annotated[
         int | None,
         typer.Option(metavar="PORT", min=0, max=65535, help="Port of n1 for Prometheus; 0: none."),
@@ -106,6 +110,9 @@ def up(
     no_redis: Annotated[bool, typer.Option("--no-redis", help="Keep Redis clients out.")] = False,
     no_memcached: Annotated[
         bool, typer.Option("--no-memcached", help="Keep memcached clients out.")
+    ] = False,
+    no_dynamodb: Annotated[
+        bool, typer.Option("--no-dynamodb", help="Keep DynamoDB clients out.")
     ] = False,
     secure: Annotated[
         bool, typer.Option("--secure", help="Let only those in who have a key: see `kvctl auth`.")
@@ -133,6 +140,7 @@ def up(
     doors = {
         "redis": door_port("redis", redis, shut=no_redis or fronts is False),
         "memcached": door_port("memcached", memcached, shut=no_memcached or fronts is False),
+        "dynamodb": door_port("dynamodb", dynamodb, shut=no_dynamodb or fronts is False),
         "metrics": metrics,
     }
     asked: dict[str, int | str | None] = {
@@ -177,6 +185,7 @@ def up(
         ctl.note(f"cluster {name} runs already")
         cluster.save()
     else:
+        cluster.spec = with_usual_dynamodb(ctl, cluster.spec)
         cluster.start_all(wait=wait)
     took_ms = round((time.monotonic() - begun) * 1000)
     ctl.show(up_view(cluster, took_ms))
@@ -231,6 +240,8 @@ def with_doors(
     if ports["memcached"] and spec.secure and not spec.tls_cert:
         raise Usage("with keys, memcached clients are known by TLS: add --tls-cert and --tls-key")
     above = (usual if fronts else {}) | spec.door_offsets
+    kept = spec.dynamodb_chosen and bool(spec.dynamodb_above or not fronts)
+    above |= {} if kept else {"dynamodb": 0}
     above |= {
         name: port and port - spec.base_port for name, port in ports.items() if port is not None
     }
@@ -241,6 +252,8 @@ def with_doors(
         fronts=any(above.values()),
         redis_above=above.get("redis", 0),
         memcached_above=above.get("memcached", 0),
+        dynamodb_above=above.get("dynamodb", 0),
+        dynamodb_chosen=kept or ports["dynamodb"] is not None,
     )
     used = [int(address.rpartition(":")[2]) for address in spec.listens(*spec.nodes)]
     nodes = f"{len(spec.nodes)} nodes from port {spec.base_port} on"
@@ -249,6 +262,27 @@ def with_doors(
     twice = [port for port in used if used.count(port) > 1]
     if twice or spec.base_port in ports.values():
         raise Usage(f"{nodes} would use port {min(twice, default=spec.base_port)} twice")
+    return spec
+
+
+def with_usual_dynamodb(ctl: Ctl, spec: ClusterSpec) -> ClusterSpec:
+    """The cluster with a DynamoDB door of which no flag has spoken, unless its ports cannot be had."""
+    import msgspec
+
+    from kvctl.local.cluster import check_ports
+    from kvctl.local.spec import DYNAMODB_PORTS, door_address
+
+    if spec.dynamodb_chosen or not spec.fronts:
+        return spec
+    wanted = [door_address(node.address, DYNAMODB_PORTS) for node in spec.nodes]
+    with suppress(LaunchFailed, OverflowError):
+        check_ports(wanted)
+        if set(wanted).isdisjoint(spec.listens(*spec.nodes)):
+            return msgspec.structs.replace(spec, dynamodb_above=DYNAMODB_PORTS)
+    first = spec.base_port + DYNAMODB_PORTS
+    ctl.note(
+        f"no DynamoDB door: not all ports from {first} on are free. --dynamodb PORT names others"
+    )
     return spec
 
 
@@ -326,6 +360,7 @@ def contradictions(cluster: Cluster, asked: dict[str, int | str | None]) -> str:
         "tls_key": spec.tls_key,
         "redis": 0,
         "memcached": 0,
+        "dynamodb": 0,
         "metrics": 0,
         **{protocol: spec.base_port + above for protocol, above in spec.above.items()},
     }
@@ -381,6 +416,7 @@ def up_view(cluster: Cluster, took_ms: int) -> View:
         "took_ms": took_ms,
         "connect": ",".join(cluster.addresses),
         "path": str(path),
+        "dynamodb": dynamodb_endpoint(cluster.spec),
         "keys": str(cluster.keys.path) if cluster.spec.secure else None,
     }
     return View(
@@ -410,6 +446,8 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
         ctl.note("Redis clients can come in, too: " + redis_cli(cluster, door.rpartition(":")[2]))
+    if (endpoint := dynamodb_endpoint(cluster.spec)) and cluster.running():
+        ctl.note(f"DynamoDB clients, too: export AWS_ENDPOINT_URL_DYNAMODB={endpoint}")
     if metrics := cluster.spec.doors(cluster.spec.nodes[0]).get("metrics"):
         ctl.note(f"metrics of {cluster.spec.nodes[0].name}: http://{metrics}/metrics")
     with suppress(KvError):
@@ -418,6 +456,12 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
         "next: kvctl status | kvctl put KEY VALUE | kvctl get KEY | kvctl fault kill n3 | kvctl "
         "down"
     )
+
+
+def dynamodb_endpoint(spec: ClusterSpec) -> str | None:
+    """The URL of the first node's DynamoDB door, if it has one."""
+    door = spec.doors(spec.nodes[0]).get("dynamodb")
+    return door and f"{'https' if spec.tls_cert else 'http'}://{door}"
 
 
 def redis_cli(cluster: Cluster, port: str) -> str:

@@ -17,6 +17,7 @@ comes back decided by consensus. docs/redis.md and docs/memcached.md have the me
     combining.py  LMOVE, SUNION, ZINTERSTORE and the like, on several collections
     evaluation.py scripts: jobs for the Lua process, and the write of what one has made
     memcached.py  the commands of memcached, with client flags and cas
+    items/        DynamoDB: expressions, and what a write makes of an item
     several.py    RENAME, COPY and MSETNX, where one key depends on another
     together.py   several commands on one key as one: MULTI, EXEC and WATCH
     lcs.py        LCS, the one command that compares two values
@@ -58,6 +59,7 @@ from kvnode.core.functions.content import (
     Simple,
     size_problem,
 )
+from kvnode.core.functions.items import change
 from kvnode.core.functions.patterns import matches
 from kvnode.core.functions.together import pack_step
 from kvnode.protocol.redis.commands import SPECS
@@ -96,6 +98,7 @@ _SINGLE: dict[bytes, Function] = {
     **sets.FUNCTIONS,
     **zsets.FUNCTIONS,
     **several.SINGLE,
+    **change.SINGLE,
     **evaluation.FUNCTIONS,
     **{name: memcached.FUNCTIONS[name] for name in memcached.VERSIONLESS},
 }

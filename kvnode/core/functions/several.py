@@ -25,6 +25,7 @@ from kvnode.core.functions.content import (
     Reply,
     table,
 )
+from kvnode.core.functions.items import change
 from kvnode.core.functions.numbers import integer
 from kvnode.core.functions.together import pack_step
 from kvnode.protocol.limits import meta_problem
@@ -74,6 +75,7 @@ FUNCTIONS: dict[bytes, Command] = {
     b"COPY": copy,
     b"MSETNX": msetnx,
     **combining.FUNCTIONS,
+    **change.SEVERAL,
 }
 
 

@@ -7,6 +7,7 @@ breaks anything itself. Input: SetFault, HealFault, ListFaults.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol, assert_never
 
 from kvnode import config
@@ -47,8 +48,11 @@ class Breakable(Protocol):
 class FaultDesk:
     """Takes fault orders of clients."""
 
-    def __init__(self, local: Local, breakable: Breakable | None) -> None:
-        """`breakable`: None where this node was not started to allow faults."""
+    def __init__(
+        self, local: Local, breakable: Breakable | None, begun: Callable[[], None]
+    ) -> None:
+        """`breakable`: None where this node was not started to allow faults. `begun` is told of each."""
+        self._begun = begun
         self._local = local
         self._breakable = breakable
 
@@ -91,6 +95,7 @@ class FaultDesk:
         if problem:
             return self._refuse(client, order, Error.INVALID, problem, "kvctl fault ls")
         fault = breakable.begin(fault, order.for_ms, local.now, local.wall)
+        self._begun()
         local.event("fault", f"{fault.id} {fault.kind} is in force for {order.for_ms / 1000:g} s")
         return local.outbox.send(client, FaultList(order.rid, (fault,)))
 

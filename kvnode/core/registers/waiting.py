@@ -15,7 +15,7 @@ from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.consensus import WantRegister
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
 Settle = Callable[[bytes, Intent], None]
@@ -66,8 +66,7 @@ class Waiters:
         """Refuse the rounds that are overdue, and have the intents settled that stay too long."""
         for one in self.overdue(local.now):
             if one.client != ITSELF:
-                text = "transactions kept this key locked until the deadline passed"
-                refuse(local, one.client, one.ask, Error.UNAVAILABLE, text, "kvctl status")
+                refuse(local, one.client, one.ask, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status")
         for key, intent in self.impatient(local.now).items():
             settle(key, intent)
 

@@ -37,12 +37,22 @@ from kvnode.core.state.questions import Asker
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Outcome, Steps
 from kvnode.protocol.messages import Error, Failed, Put, Written
-from kvnode.protocol.transactions import ABORT, COMMIT, DONE, HOLD, RELEASE, KeyStep, Transact
+from kvnode.protocol.transactions import (
+    ABORT,
+    COMMIT,
+    DONE,
+    HOLD,
+    KEYS_IN_USE,
+    RELEASE,
+    KeyStep,
+    Transact,
+    transaction_problem,
+)
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, Time, WallMillis
 
 _pack = msgspec.msgpack.Encoder().encode
 _READ = pack_step(b"kv:read", ())
-ABORTED = Failed(0, 0, Error.OVERLOADED, "other clients kept using the keys of this transaction")
+ABORTED = Failed(0, 0, Error.OVERLOADED, KEYS_IN_USE)
 EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
 Evaluate: TypeAlias = Callable[
@@ -156,6 +166,11 @@ class Attempt:
         replies, changed = computed
         commands = {k: [b"", *several.writing(new)] for k, new in changed.items() if k not in blind}
         last = commands.pop(first, [])
+        if found := [key for key in commands if key not in contents]:  # index entries of items
+            assert first < min(found), "backups need the commit record in the smallest key"
+            self._others += found
+            if problem := transaction_problem(self._others, 0):
+                return Failed(0, 0, Error.INVALID, problem)
         if (stop := (yield from self._hold(commands))) != ():
             return stop
         return (yield from self._commit(replies, last))

@@ -7,6 +7,7 @@ they leave together. Never: is needed for safety: locks are.
 Transactions that contend for locks abort each other, and each attempt costs rounds on all its keys. So a
 node runs one at a time on a key, and those that have waited for it run as one: their steps follow each other
 under one set of locks. If that has written nothing and failed, each is tried alone.
+A transaction of the DynamoDB door that has waited for long is refused instead, as DynamoDB refuses it.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Reply
+from kvnode.core.functions.items.change import TRANSACT
 from kvnode.core.state.local import Local
-from kvnode.core.transactions.locking import Finish, lock
+from kvnode.core.transactions.locking import ABORTED, Finish, lock
 from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import Transact, transaction_problem
@@ -38,6 +40,8 @@ class Queued(Struct, eq=False):
     waits_until: Millis
     alone: bool
     """Whether it shares no attempt with others."""
+    gives_up: bool = False
+    """Whether it is refused at `waits_until`. Others contend for their locks then."""
 
 
 class TransactionQueue:
@@ -70,6 +74,8 @@ class TransactionQueue:
         if ask.pipelined or (self._locked.keys().isdisjoint(keys) and not self.busy(keys)):
             return self._begin([one])
         self._local.counters["transactions_queued"] += 1
+        if ask.steps and ask.steps[0].function == TRANSACT:
+            one.waits_until, one.gives_up = self._local.now + config.INTENT_WAIT_MS, True
         return self.waiting.append(one)
 
     def _begin(self, group: list[Queued]) -> None:
@@ -117,6 +123,9 @@ class TransactionQueue:
             if not (fits and taken.isdisjoint(one.keys)) and self._local.now < one.waits_until:
                 rest.append(one)
                 taken.update(one.keys)
+                continue
+            if one.gives_up and not taken.isdisjoint(one.keys):
+                one.answer(ABORTED)
                 continue
             group = group if fits else []
             if not group:

@@ -21,7 +21,7 @@ from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Steps
 from kvnode.core.values.versions import merge
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
-from kvnode.protocol.transactions import KeyStep, Transact
+from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
 from kvnode.protocol.types import (
     DEFAULT,
     STRONG,
@@ -37,7 +37,7 @@ from kvnode.protocol.types import (
 Reading = dict[bytes, bytes]
 """Key -> its record."""
 _ABSENT = Version(0, 0, {}, None)
-CHANGING = Failed(0, 0, Error.OVERLOADED, "other clients kept writing these keys")
+CHANGING = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
 
 
 class Snapshots:

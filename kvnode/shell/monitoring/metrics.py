@@ -16,6 +16,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from kvnode.config import keystate
+from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import majority
 from kvnode.protocol.shares import rack_limit
@@ -45,6 +46,12 @@ def _counter(name: str) -> Callable[[Figures], Value]:
 
 def _counters(prefix: str, known: tuple[str, ...]) -> Callable[[Figures], Value]:
     return lambda s: {(name,): s.report.counters.get(prefix + name, 0) for name in known}
+
+
+def _table_errors(sample: Figures) -> Value:
+    met = [name for name in sample.report.counters if name.startswith(COUNTED)]
+    names = INTERNAL, UNAVAILABLE, THROTTLED, *(name.removeprefix(COUNTED) for name in met)
+    return _counters(COUNTED, names)(sample)
 
 
 def _info(sample: Figures) -> Value:
@@ -167,8 +174,12 @@ METRICS = (
     Declared("cache_misses_total", "Reads that went to the table.", _on_disk(_counter("cache_misses"))),
     Declared("connections", "Open connections, of clients and of other nodes.", _connections,
              ("protocol",)),
-    Declared("commands_total", "Commands of Redis and memcached clients.",
+    Declared("commands_total", "Commands of Redis, memcached and DynamoDB clients.",
              lambda s: {(door.protocol,): door.commands for door in s.report.doors}, ("protocol",)),
+    Declared("dynamodb_errors_total", "Calls of DynamoDB clients that ended with an error.",
+             _table_errors, ("error",)),
+    Declared("dynamodb_job_failures_total", "Backfills, deletions and expiries that had to begin anew.",
+             _counter("table_jobs_failed")),
     Declared("oversized_writes_total", "Writes of Redis and memcached clients refused for their size.",
              _counter("oversized_writes")),
     Declared("refused_logins_total", "Connections and commands refused for lack of a right.",

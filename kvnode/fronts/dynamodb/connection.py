@@ -1,0 +1,253 @@
+"""One HTTP connection of a DynamoDB client.
+
+Promises: requests are carried out and answered one after the other. One that its headers rule out is
+refused at once, and its body is not kept. All connections together keep `TABLE_BODIES_BYTES_MAX` of long
+bodies. Never: serves a web page: browsers send `Origin` with every POST, also after DNS rebinding.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from http import HTTPStatus
+from typing import Any
+from zlib import crc32
+
+import httptools
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.auth.roles import DYNAMODB, NEEDS
+from kvnode.fronts.desk import Desk, Errand
+from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, signed_at
+from kvnode.fronts.guarded import Guarded
+from kvnode.protocol.dynamodb import errors
+from kvnode.protocol.dynamodb.errors import ApiError
+from kvnode.protocol.dynamodb.messages import TableReply, TableRequest
+from kvnode.protocol.types import WallMillis
+
+TARGETS = {
+    f"DynamoDB_20120810.{action[1]}".encode(): action[1]
+    for action in NEEDS
+    if isinstance(action, tuple) and action[0] == DYNAMODB
+}
+RESPONSES = {
+    status: f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n".encode()
+    + b"Content-Type: application/x-amz-json-1.0\r\nx-amzn-RequestId: %b-%d-%d\r\n"
+    b"x-amz-crc32: %d\r\nContent-Length: %d\r\n%b\r\n%b"
+    for status in (200, 400, *errors.STATUS.values())
+}
+PARTIQL = (b"ExecuteStatement", b"ExecuteTransaction")
+
+
+class HttpDoor(Struct):
+    """What the connections of one node share."""
+
+    node: bytes
+    secret: bytes = b""
+    """The cluster's secret key; empty without keys."""
+    kept_bytes: int = 0
+    """Invariant: the bytes of all bodies that have come and are not answered."""
+
+
+class HttpConnection(Guarded):
+    """A DynamoDB client. Its methods `on_*` are called by the parser."""
+
+    def __init__(self, number: int, door: HttpDoor) -> None:
+        super().__init__(number)
+        self._door = door
+        self._parser = httptools.HttpRequestParser(self)
+        self._url, self._headers, self._body = b"", dict[bytes, bytes](), bytearray()
+        self._skips = False
+        """Whether the request that is being received is refused already."""
+        self._head_bytes = 0
+        """Bytes since the last end of a head or part of a body."""
+        self._waiting: deque[HttpRequest | ApiError] = deque()
+        self._asked: HttpRequest | None = None
+        self._kept_bytes = self._received = self._answered = 0
+        self._output = b""
+
+    @property
+    def full(self) -> bool:
+        """Whether requests wait behind the one under way."""
+        return bool(self._waiting)
+
+    @property
+    def idle(self) -> bool:
+        """Whether all requests are answered."""
+        return not (self._waiting or self._asked)
+
+    @property
+    def commands(self) -> int:
+        """How many requests have come."""
+        return self._received
+
+    def _refusal_text(self) -> bytes:
+        return b""
+
+    def refuse(self) -> None:
+        """The client does not read its responses: take no further request."""
+        self._closing = True
+
+    def release(self) -> None:
+        """The connection is closed."""
+        self._keep(-self._kept_bytes)
+        self._waiting.clear()
+        self._body, self._asked, self._closing = bytearray(), None, True
+
+    # ---- requests --------------------------------------------------------------------------
+
+    def receive(self, data: bytes) -> None:
+        """Bytes from the client."""
+        if self._closing:
+            return
+        self._head_bytes += len(data)
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserCallbackError:
+            raise
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            if not self._closing:
+                self._reject(
+                    ApiError(errors.SERIALIZATION, f"This is no HTTP/1.1 request: {error}")
+                )
+            self._closing = True
+        if self._head_bytes > config.TABLE_HEAD_BYTES_MAX:
+            self._reject(_too_large(errors.HEAD_TOO_LARGE, "headers", config.TABLE_HEAD_BYTES_MAX))
+            self._closing = True
+
+    def on_url(self, part: bytes) -> None:
+        self._url += part
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self._headers[name.lower()] = value
+
+    def on_headers_complete(self) -> None:
+        if error := self._head_problem():
+            self._reject(error)
+        elif b"expect" in self._headers and self.idle:
+            self._output += b"HTTP/1.1 100 Continue\r\n\r\n"
+        self._head_bytes = 0
+        self._received += 1
+
+    def on_body(self, part: bytes) -> None:
+        self._head_bytes = 0
+        if self._skips:
+            return
+        self._body += part
+        self._keep(len(part))
+        if len(self._body) <= config.TABLE_HEAD_BYTES_MAX:
+            return
+        if len(self._body) > config.TABLE_BODY_BYTES_MAX:
+            self._reject(_too_large(errors.TOO_LARGE, "body", config.TABLE_BODY_BYTES_MAX))
+        elif self._door.kept_bytes > config.TABLE_BODIES_BYTES_MAX:
+            self._reject(ApiError(errors.THROTTLED, "Too many large requests are at this node"))
+
+    def on_message_complete(self) -> None:
+        if not self._skips:
+            self._waiting.append(HttpRequest(self._url, self._headers, bytes(self._body)))
+        self._url, self._headers, self._body, self._skips = b"", {}, bytearray(), False
+        self._closing = self._closing or not self._parser.should_keep_alive()
+
+    def _head_problem(self) -> ApiError | None:
+        headers, most = self._headers, config.TABLE_HEAD_BYTES_MAX
+        if (
+            self._head_bytes > most
+            and sum(map(len, (self._url, *headers, *headers.values()))) > most
+        ):
+            return _too_large(errors.HEAD_TOO_LARGE, "headers", most)
+        if b"origin" in headers:
+            return ApiError(
+                "AccessDeniedException", "Requests of web pages (with Origin) are refused"
+            )
+        if int(headers.get(b"content-length", b"0").strip()[-20:]) > config.TABLE_BODY_BYTES_MAX:
+            return _too_large(errors.TOO_LARGE, "body", config.TABLE_BODY_BYTES_MAX)
+        if self._parser.get_method() != b"POST" or b"x-amz-target" not in headers:
+            why = "This port speaks DynamoDB's API: a POST with the header X-Amz-Target"
+            return ApiError(errors.UNKNOWN_OPERATION, why)
+        if b"content-encoding" in headers and headers[b"content-encoding"] != b"identity":
+            return errors.unsupported("Content-Encoding")
+        return None
+
+    def _reject(self, error: ApiError) -> None:
+        if not self._skips:
+            self._keep(-len(self._body))
+            self._body, self._skips = bytearray(), True
+            self._waiting.append(error)
+
+    def _keep(self, size: int) -> None:
+        self._kept_bytes += size
+        self._door.kept_bytes += size
+
+    # ---- the node's side -------------------------------------------------------------------
+
+    def errand(self, wall: WallMillis, *, paused: bool) -> Errand:
+        """What is to be done now. `paused`: the client has so much to read that no request begins."""
+        messages: list[Any] = []
+        while self._waiting and not (self._asked or paused):
+            request = self._waiting.popleft()
+            if isinstance(request, ApiError):
+                self.respond(request.status, request.body)
+                continue
+            self._asked = request
+            try:
+                messages.append(self._message(request, wall))
+            except ApiError as error:
+                self.respond(error.status, error.body)
+        output, self._output = self._output, b""
+        return Errand(messages, output, self._closing and self.idle)
+
+    def _message(self, request: HttpRequest, wall: WallMillis) -> TableRequest:
+        headers = request.headers
+        operation = TARGETS.get(headers[b"x-amz-target"])
+        if operation is None:
+            raise _unknown(headers[b"x-amz-target"])
+        if self._door.secret:
+            authorize(request, operation, self.login, self._door.secret, wall)
+        invocation = headers.get(b"amz-sdk-invocation-id", b"")
+        first = not invocation or (
+            b"attempt=1;" in headers.get(b"amz-sdk-request", b"") + b";"
+            and wall - signed_at(headers.get(b"x-amz-date", b"")) < config.SIGNED_LATELY_MS
+        )
+        return TableRequest(self._answered, operation, request.body, invocation, not first)
+
+    def respond(self, status: int, body: bytes) -> None:
+        """Answer the oldest request."""
+        if self._asked:
+            self._keep(-len(self._asked.body))
+        self._asked, self._answered = None, self._answered + 1
+        last = b"Connection: close\r\n" if self._closing and not self._waiting else b""
+        fields = self._door.node, self.number, self._answered, crc32(body), len(body), last, body
+        self._output += RESPONSES[status] % fields
+
+
+class HttpDesk(Desk):
+    """The desk of such a connection: a request is one message already."""
+
+    connection: HttpConnection
+
+    def hear(self, messages: Sequence[Any], wall: WallMillis) -> None:
+        """The node's answer. It is `Failed` after a bug."""
+        for message in messages:
+            reply = (
+                message
+                if type(message) is TableReply
+                else ApiError(errors.INTERNAL, message.message)
+            )
+            self.connection.respond(reply.status, reply.body)
+
+    def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
+        """What is to be done now."""
+        return self.connection.errand(wall, paused=paused)
+
+
+def _too_large(name: str, part: str, most: int) -> ApiError:
+    return ApiError(name, f"The {part} of a request may have {most} bytes")
+
+
+def _unknown(target: bytes) -> ApiError:
+    name = target[-80:].decode("latin-1").rpartition(".")[2]
+    of = " (PartiQL)" if target.endswith(PARTIQL) else " (Streams)" if b"Streams_" in target else ""
+    return ApiError(
+        errors.UNKNOWN_OPERATION, f"The operation {name}{of} is not supported by kvnode"
+    )

@@ -1,0 +1,94 @@
+"""AWS Signature Version 4, as a keyed node checks it for each request.
+
+Promises: a request passes only if an identity with the role for it has signed its body, its operation and
+its time. Never: tells whether a name or a secret was wrong.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+from calendar import timegm
+from functools import lru_cache
+from hashlib import sha256
+from urllib.parse import quote
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.auth.guard import Login, denial
+from kvnode.auth.identities import access_secret
+from kvnode.auth.roles import DYNAMODB
+from kvnode.protocol.dynamodb.errors import ApiError
+from kvnode.protocol.types import WallMillis
+
+AUTHORIZATION = re.compile(
+    rb"AWS4-HMAC-SHA256 +Credential=([^/]+)/(\d{8}/[^/]*/dynamodb/aws4_request), *"
+    rb"SignedHeaders=([^,]+), *Signature=([0-9a-f]{64})"
+)
+DATE = re.compile(rb"([12]\d{3})(0[1-9]|1[0-2])(\d\d)T(\d\d)(\d\d)(\d\d)Z")
+MUST_BE_SIGNED = frozenset((b"host", b"x-amz-target"))
+
+
+class HttpRequest(Struct, gc=False):
+    """A POST. The names of its headers are in lower case."""
+
+    url: bytes
+    headers: dict[bytes, bytes]
+    body: bytes
+
+
+@lru_cache(8)
+def signed_at(date: bytes) -> WallMillis:
+    """The time in an `X-Amz-Date`; 0 if it has none."""
+    found = DATE.fullmatch(date)
+    return timegm(tuple(map(int, found.groups()))) * 1_000 if found else 0
+
+
+@lru_cache(256)
+def _signing_key(cluster_secret: bytes, name: bytes, password: bytes, scope: bytes) -> bytes:
+    key = b"AWS4" + access_secret(cluster_secret, name, password).encode()
+    for part in scope.split(b"/"):
+        key = hmac.digest(key, part, "sha256")
+    return key
+
+
+def authorize(
+    request: HttpRequest, operation: str, login: Login, secret: bytes, wall: WallMillis
+) -> None:
+    """Let a request pass, under the cluster's secret key. Raises `ApiError`."""
+    headers, date = request.headers, request.headers.get(b"x-amz-date", b"")
+    found = AUTHORIZATION.fullmatch(headers.get(b"authorization", b""))
+    signed = dict.fromkeys(found[3].split(b";")) if found else {}
+    if not (
+        found and MUST_BE_SIGNED <= signed.keys() <= headers.keys() and found[2][:8] == date[:8]
+    ):
+        login.refuse("anonymous", "sent a request without a whole signature")
+        error = (
+            "IncompleteSignature" if b"authorization" in headers else "MissingAuthenticationToken"
+        )
+        why = "This cluster has keys: sign with Signature Version 4 (kvctl auth aws NAME)"
+        raise ApiError(f"{error}Exception", why)
+    name, scope, listed, signature = found.groups()
+    if abs(wall - signed_at(date)) > config.SIGNATURE_MS:
+        login.refuse("password", "sent a signature of another time")
+        why = "Signature expired: its X-Amz-Date is more than 15 minutes from this node's time"
+        raise ApiError("InvalidSignatureException", why)
+    path, _, query = request.url.partition(b"?")
+    lines = [b"%b:%b" % (each, b" ".join(headers[each].split())) for each in signed]
+    canonical = b"POST", quote(path).encode(), query, *lines, b"", listed, _hex(request.body)
+    text = b"\n".join((b"AWS4-HMAC-SHA256", date, scope, _hex(b"\n".join(canonical))))
+
+    def fits(password: bytes) -> bool:
+        expected = hmac.digest(_signing_key(secret, name, password, scope), text, "sha256")
+        return hmac.compare_digest(expected.hex().encode(), signature)
+
+    if (identity := login.by_signature(name, fits)) is None:
+        why = "The signature does not match: the access key or its secret is wrong"
+        raise ApiError("InvalidSignatureException", why)
+    if not login.permits(operation):
+        raise ApiError("AccessDeniedException", denial(identity, (DYNAMODB, operation)))
+
+
+def _hex(data: bytes) -> bytes:
+    return sha256(data).hexdigest().encode()

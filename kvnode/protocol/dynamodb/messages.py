@@ -1,0 +1,72 @@
+"""The messages of tables: between the door and its node, and between members.
+
+Promises: every field that a member sends has a bound. Never: puts `TableRequest` on the wire: only the
+door has checked who may make it.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from kvnode import config
+from kvnode.protocol.types import WireKey
+from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
+
+WRITE_ID_BYTES = 10
+EVERY_PARTITION = -1
+
+
+class TableRequest(Struct, frozen=True, gc=False):
+    """One call of DynamoDB's API."""
+
+    rid: int
+    operation: str
+    body: bytes
+    invocation: bytes = b""
+    """What the SDK sends in all attempts at this call; empty if nothing."""
+    retry: bool = False
+    """Whether another attempt may have come first."""
+
+
+class TableReply(Struct, frozen=True, gc=False):
+    """The HTTP status and the JSON that answer a `TableRequest`."""
+
+    rid: int
+    status: int
+    body: bytes
+
+
+class ReadRange(Wire, frozen=True, tag=170):
+    """Asks a member for its first registers from `low` up to but without `high`."""
+
+    rid: Rid
+    epoch: Count
+    """That in which the partition changed last; for `EVERY_PARTITION` that of the ring."""
+    partition: Annotated[int, Meta(ge=EVERY_PARTITION)]
+    low: WireKey
+    high: WireKey
+    reverse: bool
+    limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
+    alone: bool = False
+    """Whether no other member is asked. The rows then have committed values in place of registers."""
+
+
+class RangeRead(Wire, frozen=True, tag=171):
+    """A member's page."""
+
+    rid: Rid
+    rows: Annotated[dict[WireKey, Blob], Meta(max_length=config.SCAN_PAGE_MAX)]
+    end: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
+    """The last key that it has looked at; empty if the range has no more."""
+    lost: tuple[Count, ...] = ()
+    """The partitions for which it does not count."""
+    problem: Text = ""
+    """Why it tells nothing."""
+
+
+class ItemsCommitted(Wire, frozen=True, tag=172):
+    """Tells an owner the stamps of versions that are committed. It is not answered, and may get lost."""
+
+    stamps: Annotated[list[Count], Meta(max_length=config.STAMPS_KEPT)]
