@@ -10,6 +10,7 @@ from . import (
     backup,
     conflict,
     crash,
+    dynamodb,
     grow,
     hints,
     lock,
@@ -32,6 +33,7 @@ STORIES: dict[str, ModuleType] = {
     "transfer": transfer,
     "redis": redis,
     "lock": lock,
+    "dynamodb": dynamodb,
     "hints": hints,
     "merkle": merkle,
     "crash": crash,
@@ -42,8 +44,12 @@ STORIES: dict[str, ModuleType] = {
 }
 
 
-TOUR = [name for name in STORIES if name not in ("lock", "grow", "scale", "replace", "backup")]
-"""Those of failure, told together on five nodes. The others need redis-py, or change which nodes
+TOUR = [
+    name
+    for name in STORIES
+    if name not in ("lock", "dynamodb", "grow", "scale", "replace", "backup")
+]
+"""Those of failure, told together on five nodes. The others need redis-py or boto3, or change which nodes
 there are and take their time."""
 
 

@@ -24,7 +24,8 @@ x-settings: &settings
   KVNODE_KEY: /var/lib/kvnode-keys/nodes.key
   KVNODE_IDENTITIES: /var/lib/kvnode-keys/identities
   KVNODE_REDIS: 0.0.0.0:8001
-  # Redis passwords cross the project's own network without TLS. No port is published.
+  KVNODE_DYNAMODB: 0.0.0.0:10001
+  # Redis passwords and items cross the project's own network without TLS. No port is published.
   KVNODE_INSECURE_LISTEN: "true"
   KVCTL_CONNECT: n1:7001,n2:7001,n3:7001
   KVCTL_KEY: /var/lib/kvnode-keys/admin.key

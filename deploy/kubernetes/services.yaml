@@ -22,3 +22,14 @@ spec:
     app.kubernetes.io/name: kvnode
   ports:
     - { name: redis, port: 8001 }
+---
+# The same for DynamoDB clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvnode-dynamodb
+spec:
+  selector:
+    app.kubernetes.io/name: kvnode
+  ports:
+    - { name: dynamodb, port: 10001 }

@@ -73,6 +73,8 @@ spec:
               value: $(KVNODE_NAME).$(DOMAIN):7001
             - name: KVNODE_REDIS
               value: 0.0.0.0:8001
+            - name: KVNODE_DYNAMODB
+              value: 0.0.0.0:10001
             - name: KVNODE_KEY
               value: /run/secrets/kvnode/nodes.key
             - name: KVNODE_IDENTITIES
@@ -89,6 +91,7 @@ spec:
           ports:
             - { name: native, containerPort: 7001 }
             - { name: redis, containerPort: 8001 }
+            - { name: dynamodb, containerPort: 10001 }
             - { name: metrics, containerPort: 9101 }
           # /healthz answers from the first second on, so a long start needs no probe of its own.
           livenessProbe:

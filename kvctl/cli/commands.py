@@ -12,7 +12,7 @@ GROUPS = {
         "get": "keys.values", "put": "keys.values", "delete": "keys.values",
         "exists": "keys.values", "scan": "keys.scan", "incr": "keys.change", "ttl": "keys.change",
         "expire": "keys.change", "edit": "keys.change", "cp": "keys.values", "watch": "keys.scan",
-        "convert": "keys.convert", "backup": "keys.backup",
+        "convert": "keys.convert", "tables": "keys.tables", "backup": "keys.backup",
         "export": "keys.transfer", "import": "keys.transfer", "shell": "programs.shell",
     },
     "Look": {

@@ -41,6 +41,8 @@ EFFECTS: dict[tuple[str, ...], str] = {
     ("fault", "slow-disk"): "Make each commit of {0} take {1} longer.",
     ("fault", "full-disk"): "Fail the next write of {0} as on a full disk. The node then stops.",
     ("fault", "fail-fsync"): "Fail the next fsync of {0}. The node then stops.",
+    ("fault", "lag"): "Make the copies of {0} stale by {1} for DynamoDB clients.",
+    ("fault", "throttle"): "Let {0} admit only {1} items of DynamoDB clients a second.",
     ("fault", "skew"): "Set the clock of {0} off by {1}.",
     ("node", "stop"): "Stop {0} (SIGTERM). It keeps all acknowledged writes.",
     ("hints", "drop"): "Delete the hints for {0}. ACKNOWLEDGED WRITES MAY BE LOST.",
@@ -78,7 +80,7 @@ WITHOUT_DRY_RUN = {("delete",), ("cluster", "cancel"), ("node", "add")}
 DESTRUCTIVE = {("fault", "wipe"), ("hints", "drop"), ("cluster", "force-remove")}
 """Commands that cost data: the user must type a word, even if every quorum survives."""
 READ_ONLY: tuple[tuple[str, ...], ...] = (
-    ("status",), ("check",), ("get",), ("scan",), ("explain",), ("events",), ("wait",),
+    ("status",), ("check",), ("get",), ("scan",), ("explain",), ("events",), ("wait",), ("tables",),
     ("node", "ls"), ("node", "info"), ("node", "stats"), ("node", "logs"), ("ring",),
     ("hints", "ls"), ("repair", "status"), ("fault", "ls"), ("scenario", "ls"), ("config", "view"),
     ("config", "path"), ("cluster", "plan"), ("demo",), ("why",), ("node", "can-stop"),

@@ -16,15 +16,18 @@ ANSWER_S = 1.2
 """How long it may take to answer."""
 
 
-def explain_sides(client: Client, key: bytes) -> list[Explained]:
+def explain_sides(client: Client, key: bytes, db: int | None = None) -> list[Explained]:
     """Ask every owner for the copies that it can reach; any member, if no owner answers.
 
     Raises `KvError` if no node answers.
     """
+    number = client.db if db is None else db
     ring = client.admin.ring()
     owners = ring.owner_ids(partition_of(key, ring.q))
     replies = client.admin.ask_each(
-        lambda rid, _: Explain(rid, key, GATHER_MS, client.db), owners, ANSWER_S
+        lambda rid, _: Explain(rid, key, GATHER_MS, number), owners, ANSWER_S
     )
     sides = [reply for owner in owners if isinstance(reply := replies.get(owner), Explained)]
-    return sides or [client.admin.explain(key)]
+    if sides or db is None:
+        return sides or [client.admin.explain(key)]
+    return [client.admin.ask(Explained, lambda rid, ms: Explain(rid, key, ms, db))]

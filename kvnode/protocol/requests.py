@@ -315,7 +315,7 @@ class Welcome(Wire, frozen=True, tag=20):
     date_ms: Count = 0
     """The time of day, which dates the names of writes; 0 if this node does not know it now."""
     databases: Count = 1
-    """How many it has. A node that has one ignores `db` in a request."""
+    """How many it has, with that of tables. A node that has one ignores `db` in a request."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):

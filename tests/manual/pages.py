@@ -1,8 +1,8 @@
 """The pages of the manual, the examples in them, and the commands of kvctl.
 
 An example is a line of a `sh` block, a whole `python` block, or a `toml` block. The comment beside a
-command may say `exit 7` or `prints milk`, which ends at a semicolon. A `toml` block that begins with
-`# NAME.toml` is that file. A `text` block is output or a form, and holds no command.
+command may say `exit 7` or `prints milk`, which ends at a semicolon. A block that begins with
+`# NAME.toml` or `# NAME.py` is that file. A `text` block is output or a form, and holds no command.
 """
 
 from __future__ import annotations

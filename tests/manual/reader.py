@@ -27,8 +27,8 @@ from tests.manual.pages import Example, examples
 from tools.live.procs import free_ports
 from tools.live.warm import LIMITS, warm
 
-PORT = re.compile(r"\b([789])([01])0([1-9])\b")
-"""7001 to 7009 and 7101 to 7109, and the Redis and memcached ports above them."""
+PORT = re.compile(r"\b([789]|10)([01])0([1-9])\b")
+"""7001 to 7009 and 7101 to 7109, and the ports of the doors above them."""
 HOST = re.compile(r"[\w.\]-]+(?=:\d{4,5}\b)|(?<= -h )\S+")
 SHELL = re.compile(r"[|<>$&;]")
 SHORTER = {
@@ -78,6 +78,8 @@ class Reader:
         monkeypatch.setenv("KVCTL_HOME", str(kvctl.home))
         for name in ("KVCTL_CONNECT", "KVCTL_KEY"):
             monkeypatch.delenv(name, raising=False)
+        monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        kvctl.env["AWS_EC2_METADATA_DISABLED"] = "true"
         path = f"{Path(sys.executable).parent}:{kvctl.env['PATH']}"
         kvctl.env |= {"KVCTL_OUTPUT": "table", "PATH": path, LIMITS: json.dumps(SOONER)}
         typed = [each.text for each in self.examples if each.language != "toml"]
@@ -89,12 +91,11 @@ class Reader:
         """Do what the example says, and check its exit code and that its output matches `shows`."""
         text = self._here(example.text)
         print(text)
-        if example.language == "python":
+        if name := re.match(r"# (\S+\.(toml|py))\n", text):
+            Path(name[1]).write_text(text)
+        elif example.language == "python":
             exec(compile(text, "<example>", "exec"), self.names)
-        elif example.language == "toml":
-            if name := re.match(r"# (\S+\.toml)\n", text):
-                Path(name[1]).write_text(text)
-        else:
+        elif example.language == "sh":
             text = PATIENT.sub("kvctl --timeout 20s ", text)
             self._check(text, example.exit, shows or re.escape(example.prints))
 

@@ -29,8 +29,9 @@ from kvnode.protocol.types import Record
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent for path in (HERE / "stored").glob("*/manifest.json"))
-STORING = ("core", "shell/disk", "shell/sqlite", "shell/rocks")
-"""The packages of `kvnode` in which a decoded type may come from the disk."""
+STORING = ("core", "shell/disk", "shell/sqlite", "shell/rocks", "protocol/dynamodb")
+"""The packages of `kvnode` in which a decoded type may come from the disk. `functions/items` decodes only
+arguments and replies."""
 Layout = dict[str, str]
 """Place -> what stands there."""
 
@@ -123,7 +124,7 @@ def _decoded_types() -> Iterator[tuple[str, Any]]:
     """The classes in each `Decoder(X)` and `decode(..., type=X)` of the storing packages."""
     root = Path(kvnode.__file__).parent
     for path in (path for package in STORING for path in (root / package).rglob("*.py")):
-        if "msgpack" not in (source := path.read_text()):
+        if "msgpack" not in (source := path.read_text()) or path.parent.name == "items":
             continue
         module = ".".join(("kvnode", *path.relative_to(root).with_suffix("").parts))
         known = vars(import_module(module))

@@ -9,6 +9,7 @@ said on stderr, with the key.
     convert.py       convert, which gives keys mode `strong`
     scan.py          scan and watch
     why.py           why
+    tables.py        tables, and the option --table
     backup.py        backup create, verify and restore
     transfer.py      export and import
     exportfile.py    what an export holds, and its file with header and trailer

@@ -60,3 +60,12 @@ Via = Annotated[
     ),
 ]
 Explain = Annotated[bool, typer.Option("--explain", help="Show on stderr how the request went.")]
+InTable = Annotated[
+    str | None,
+    typer.Option(
+        "--table",
+        metavar="NAME",
+        help="An item of this DynamoDB table, by partition key and sort key.",
+    ),
+]
+SortKey = Annotated[str | None, typer.Argument(metavar="[SORT_KEY]", show_default=False)]

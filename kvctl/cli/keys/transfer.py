@@ -60,12 +60,15 @@ def export(
     Without --db it prints all databases, one after the other.
     """
     from kvctl.cli.keys.exportfile import databases, exported, write_export
+    from kvctl.operate.tables import list_tables
     from kvctl.render.keys import export_line, scan_row, scan_table
 
     if file == "":
         raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
     sources = list(databases(client)) if ctl.shared.db is None else [client]
+    if ctl.shared.db is None and any(list_tables(client)):
+        ctl.note("the tables of DynamoDB clients are left out: kvctl backup create holds them")
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
             if any(other.scan(key_bytes(prefix), 1)):

@@ -14,7 +14,20 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kvctl.cli.keys.get import Reading, show_values, undecided
-from kvctl.cli.keys.options import Context, Explain, IfMatch, KeyArg, KeyMode, Keys, R, Via, W
+from kvctl.cli.keys.options import (
+    Context,
+    Explain,
+    IfMatch,
+    InTable,
+    KeyArg,
+    KeyMode,
+    Keys,
+    R,
+    SortKey,
+    Via,
+    W,
+)
+from kvctl.cli.keys.tables import copies_of_item, show_item
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.errors import Invalid, KvError
@@ -52,6 +65,7 @@ def get(
     raw: Annotated[bool, typer.Option("--raw", help="Print no newline.")] = False,
     via: Via = None,
     explain: Explain = False,
+    table: InTable = None,
 ) -> None:
     """Print the value of a key, or a row for each of several keys.
 
@@ -59,7 +73,11 @@ def get(
     value, and 7 if it has siblings and --siblings is not given.
     """
     how = Reading(count(r, "r"), key_mode(mode), siblings, raw, via, explain)
-    show_values(ctl, keys, how)
+    if table is None:
+        return show_values(ctl, keys, how)
+    if how != Reading(raw=raw):
+        raise Usage("--table reads in mode strong: it goes with --raw, and no other flag of get")
+    return show_item(ctl, table, keys, raw=raw)
 
 
 def put(
@@ -334,6 +352,8 @@ def explain(
             "--partition", metavar="P", help="Explain a partition: do its owners differ, and why?"
         ),
     ] = None,
+    sort_key: SortKey = None,
+    table: InTable = None,
 ) -> None:
     """Show the owners of a key, and what each of them holds. Also what a read would return."""
     from kvctl.render.explain import explain_view
@@ -343,8 +363,11 @@ def explain(
     if partition is not None:
         return explain_partition(ctl, partition)
     assert key is not None
-    raw = key_bytes(key)
-    told = ctl.client().admin.explain(raw)
+    if table is None and sort_key is None:
+        raw = key_bytes(key)
+        told = ctl.client().admin.explain(raw)
+    else:
+        raw, (told, *_) = copies_of_item(ctl, table, key, sort_key)
     ctl.show(explain_view(raw, told, ctl.client().admin.ring().q, time.time_ns() // 1_000_000))
     return None
 

@@ -9,7 +9,8 @@ import time
 
 import typer
 
-from kvctl.cli.keys.options import KeyArg
+from kvctl.cli.keys.options import InTable, KeyArg, SortKey
+from kvctl.cli.keys.tables import copies_of_item
 from kvctl.cli.line.command import Ctl, command, key_bytes
 
 WIDTH_MAX = 100
@@ -20,7 +21,7 @@ def register(app: typer.Typer) -> None:
     command(app)(why)
 
 
-def why(ctl: Ctl, key: KeyArg) -> None:
+def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) -> None:
     """Say why a key has its value, with the evidence.
 
     Also why it has siblings, with its versions as a graph; which owner is behind; why a tombstone is
@@ -31,7 +32,10 @@ def why(ctl: Ctl, key: KeyArg) -> None:
     from kvctl.operate.replicas import explain_sides
     from kvctl.render.why import why_view
 
-    raw = key_bytes(key)
-    sides = explain_sides(ctl.client(), raw)
+    if table is None and sort_key is None:
+        raw = key_bytes(key)
+        sides = explain_sides(ctl.client(), raw)
+    else:
+        raw, sides = copies_of_item(ctl, table, key, sort_key)
     width = min(WIDTH_MAX, shutil.get_terminal_size((WIDTH_MAX, 0)).columns)
     ctl.show(why_view(raw, sides, time.time_ns() // 1_000_000, width))

@@ -77,6 +77,10 @@ EXAMPLES = {
         kvctl explain cart:1
         kvctl explain --partition 17
     """,
+    "tables": """
+        kvctl tables
+        kvctl tables -o json
+    """,
     "why": """
         kvctl why cart:1                            # why this value, or these siblings
         kvctl why cart:1 -o json

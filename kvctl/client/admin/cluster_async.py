@@ -41,7 +41,7 @@ class AsyncAdmin:
     async def explain(self, key: Key) -> m.Explained:
         """Ask which nodes own a key, and what each of them holds."""
         raw = requests.key_bytes(key)
-        return await self._ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
+        return self.ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
 
     async def strays(self, timeout: float = 2.0) -> tuple[list[bytes], bytes]:
         """Find the strong keys that have values of mode `eventual`, too (`convert` resolves them).
@@ -51,7 +51,7 @@ class AsyncAdmin:
         keys: list[bytes] = []
         left, after = Budget(timeout), b""
         while True:
-            page = await self._ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
+            page = self.ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
             keys += page.strays
             after = page.after if page.more and not page.rows else b""  # an old node sends rows
             if not after or left.over:
@@ -60,7 +60,7 @@ class AsyncAdmin:
     async def status(self, timeout: float = 1.0, *, roots: bool = False) -> m.ClusterReport:
         """Ask for a report of every node. It is None for a node that does not answer in time."""
         ms = requests.milliseconds(timeout)
-        return await self._ask(m.ClusterReport, lambda rid, _: m.Status(rid, ms, roots))
+        return self.ask(m.ClusterReport, lambda rid, _: m.Status(rid, ms, roots))
 
     async def ask_each(
         self,
@@ -110,15 +110,15 @@ class AsyncAdmin:
     async def stage(self, kind: m.ChangeKind, node: str, new: str = "") -> m.StagedNow:
         """Stage a change of the members, and return all that is staged."""
         name = NodeId(node)
-        return await self._ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
+        return self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
 
     async def clear_staged(self) -> m.StagedNow:
         """Drop every staged change."""
-        return await self._ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
+        return self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
 
     async def plan(self) -> m.Plan:
         """Ask what a commit of the staged changes would do."""
-        planned = await self._ask(m.Planned, lambda rid, _: m.AskPlan(rid))
+        planned = self.ask(m.Planned, lambda rid, _: m.AskPlan(rid))
         return planned.plan
 
     async def commit(self, plan: m.Plan, timeout: float) -> int:
@@ -127,7 +127,7 @@ class AsyncAdmin:
         Raises `Conflict` if the cluster has changed since the plan was made.
         """
         try:
-            committed = await self._ask(
+            committed = self.ask(
                 m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms), timeout
             )
         except Conflict:
@@ -141,7 +141,7 @@ class AsyncAdmin:
 
     async def cancel(self, timeout: float) -> int:
         """Cancel the pending moves, and return the epoch from which on there are none."""
-        committed = await self._ask(m.Committed, m.CancelMoves, timeout)
+        committed = self.ask(m.Committed, m.CancelMoves, timeout)
         return committed.epoch
 
     async def events(self, after: Mapping[str, int] | None = None) -> list[m.Event]:
@@ -185,7 +185,7 @@ class AsyncAdmin:
 
     # ---- inside ----------------------------------------------------------------------------
 
-    async def _ask(
+    async def ask(
         self,
         kind: type[Reply],
         make: Callable[[int, int], m.ClientRequest],

@@ -121,7 +121,7 @@ class Observer:
             version=__version__,
             wall_ms=local.steady,
             date_ms=0 if local.standing.refusal else local.wall,
-            databases=config.DATABASES,
+            databases=config.DATABASES + 1,
         )
         local.outbox.send(client, welcome)
 

@@ -201,6 +201,11 @@ class SingleCopies:
             (old for old in self._replaced.get(key, ()) if self._is_committed(key, old)), None
         )
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        kept = sum(map(len, self._replaced.values()))
+        assert kept == len(self._replacements), "an old version would be shown for ever"
+
 
 def _memory(key: bytes, value: bytes) -> int:
     """About the bytes that a replaced value takes, with its deque."""

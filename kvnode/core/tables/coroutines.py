@@ -183,6 +183,10 @@ class Scheduler:
         """When the first timer is due."""
         return self._timers[0][0] if self._timers else NO_TIMER
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not any(future.done for _, future in self.asked.values()), "an answer came twice"
+
 
 def _raise(bug: Exception, _: object) -> None:
     raise bug

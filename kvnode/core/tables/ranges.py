@@ -199,6 +199,10 @@ class Ranges:
         for rid in [rid for rid, poll in self._polls.items() if peer in poll.waiting]:
             self.on_range_read(peer, RangeRead(rid, {}, problem="it cannot be reached"))
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(poll.waiting for poll in self._polls.values()), "a range waits for nobody"
+
 
 def _counted(routes: Routes, partition: int, pages: Pages) -> list[NodeId]:
     """The holders of a partition whose pages count for it."""

@@ -200,6 +200,8 @@ class TableService:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
+        for mechanism in (self.scheduler, self._ranges, self.copies):
+            mechanism.check_invariants()
         assert self._work_bytes >= 0, "a request was answered twice"
         waits = self.scheduler.asked or self.wake_at < NO_TIMER or self._local.outbox.ready
         assert waits or not self._work_bytes, "a request waits for nothing"

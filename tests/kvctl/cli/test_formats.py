@@ -44,6 +44,7 @@ RUNS = {
     "backup verify": "{home}/formats.kvbackup",
     "explain": "a:1",
     "why": "a:1",
+    "tables": "",
     "up": "",
     "down": "--wipe --dry-run",
     "status": "",
@@ -80,6 +81,8 @@ RUNS = {
     "fault partition": "n1 n2 --dry-run",
     "fault delay": "n3 1ms --dry-run",
     "fault slow-disk": "n3 1ms --dry-run",
+    "fault lag": "n3 1s --dry-run",
+    "fault throttle": "n3 5 --dry-run",
     "fault skew": "n3 1s --dry-run",
     **{f"fault {kind}": "n3 1% --dry-run" for kind in ("drop", "duplicate", "reorder", "corrupt")},
     **{
@@ -89,6 +92,7 @@ RUNS = {
     "auth new": "ann --dir {home}/keys",
     "auth ls": "--dir {home}/keys",
     "auth password": "bob --drop-old --dir {home}/keys",
+    "auth aws": "cy --dir {home}/keys",
     "auth rekey": "finish --dir {home}/keys",
     "auth rm": "ann --yes --dir {home}/keys",
     "config view": "",
@@ -110,6 +114,7 @@ RUNS = {
 }
 """Command -> its arguments."""
 BEFORE = {
+    "auth aws": ("auth new cy --password --dir {home}/keys",),
     "auth password": ("auth new bob --password --dir {home}/keys",),
     "cluster commit": ("cluster clear", "cluster join n4", "cluster plan"),
     "backup verify": ("backup create {home}/formats.kvbackup --yes",),

@@ -1,0 +1,98 @@
+"""The tables of the DynamoDB door, read through the node's own protocol.
+
+Promises: an item is shown as the JSON of its attributes. Never: writes: only the door does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Invalid, NoSuchObject
+from kvctl.client.items import Item
+from kvctl.operate.replicas import explain_sides
+from kvnode import config
+from kvnode.protocol.dynamodb.errors import ApiError
+from kvnode.protocol.dynamodb.keys import NAMES, item_key, table_key
+from kvnode.protocol.dynamodb.stored import StoredTable, unpack_item, unpack_table
+from kvnode.protocol.redis.databases import TABLES, client_key
+from kvnode.protocol.requests import Explained, Get, Got, ReplicaState, Scan, Scanned
+from kvnode.protocol.types import DEFAULT, STRONG, decode_record, encode_record
+
+
+class ItemPlace(NamedTuple):
+    """An item's key in the database of tables, and how people name it."""
+
+    key: bytes
+    label: bytes
+
+
+def _has_tables(client: Client) -> bool:
+    return client.admin.welcome().databases > TABLES
+
+
+def list_tables(client: Client) -> Iterator[StoredTable]:
+    """All tables, by their names. Raises `KvError`."""
+    page, prefix = Scanned(0, (), b"", more=_has_tables(client)), client_key(NAMES)
+
+    def following(rid: int, ms: int) -> Scan:
+        return Scan(rid, page.after, prefix, config.SCAN_PAGE_MAX, DEFAULT, ms, db=TABLES)
+
+    while page.more:
+        page = client.admin.ask(Scanned, following)
+        yield from filter(None, (_table_in(row.record) for row in page.rows))
+
+
+def _table_in(record: bytes) -> StoredTable | None:
+    value = decode_record(record)[0].value if record else None
+    table = unpack_table(value) if value else None
+    return None if table is None or table.deleted else table
+
+
+def _get(client: Client, key: bytes) -> Got:
+    return client.admin.ask(Got, lambda rid, ms: Get(rid, key, DEFAULT, STRONG, ms, db=TABLES))
+
+
+def locate(client: Client, name: str, parts: Sequence[str]) -> ItemPlace:
+    """The item with this partition key and sort key; binary ones in base64. Raises `KvError`."""
+    possible = name.isascii() and len(name) <= config.KEY_BYTES_MAX and _has_tables(client)
+    table = _table_in(_get(client, client_key(table_key(name))).record) if possible else None
+    if table is None:
+        raise NoSuchObject(f"there is no table {name}", "kvctl tables")
+    key = table.schema.key
+    if len(parts) != len(key):
+        raise Invalid(f"an item of {name} is named by its {' and its '.join(dict(key))}")
+    given = {attribute: {kind: part} for (attribute, kind), part in zip(key, parts, strict=True)}
+    try:
+        return ItemPlace(
+            client_key(item_key(table.schema, given)), "/".join((name, *parts)).encode()
+        )
+    except (ApiError, UnicodeError) as error:
+        raise Invalid(f"this is no key of {name}: {error}") from None
+
+
+def _readable(record: bytes) -> bytes:
+    """The record of an item, with its JSON as the value."""
+    versions = decode_record(record) if record else ()
+    return record and encode_record(
+        [replace(v, value=unpack_item(v.value).json or None) for v in versions]
+    )
+
+
+def fetch_item(client: Client, place: ItemPlace) -> Item:
+    """An item, by a strong read. Raises `KvError`."""
+    return Item(place.label, _readable(_get(client, place.key).record), register=True)
+
+
+def item_sides(client: Client, place: ItemPlace) -> list[Explained]:
+    """`explain_sides` for an item."""
+
+    def readable(replica: ReplicaState) -> ReplicaState:
+        held = replica.register
+        return replace(replica, register=held and replace(held, record=_readable(held.record)))
+
+    sides = explain_sides(client, place.key, TABLES)
+    return [replace(side, replicas=tuple(map(readable, side.replicas))) for side in sides]
