@@ -35,6 +35,7 @@ from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.screens import SCREENS, SUBPAGES
+from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.node import NodePage
 from kvctl.console.text.help import help_lines
@@ -430,6 +431,8 @@ class Console(App[None]):
             self.call_after_refresh(self._filter, rest[1:])
         elif word == "key" and rest:
             self.push_screen(KeyPage(self, rest.encode("utf-8", "surrogateescape")))
+        elif word == "item" and rest.strip() and isinstance(named := parse(text), Action):
+            self.push_screen(ItemPage(self, *named.argv[1:]))
         elif word == "node" and rest and self.view.row(rest) is not None:
             self.push_screen(NodePage(self, rest))
         elif word == "help":

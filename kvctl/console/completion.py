@@ -25,6 +25,7 @@ LINES_MAX = 200
 """So many lines are remembered."""
 OWN_WORDS = (
     ("key", "open the page of a key"),
+    ("item", "open the page of an item: TABLE KEY [SORT_KEY]"),
     ("node", "open the page of a node, or run a command for nodes"),
     ("gossip", "see how the news of a dead or restarted node has spread"),
     ("vnodes", "compare modulo, one point, virtual nodes and partitions"),

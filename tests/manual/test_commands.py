@@ -29,6 +29,7 @@ RUN_BY_OTHER_TESTS = {
     "kvctl demo backup": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo scale": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo lock": "tests/apps/test_contended.py::test_the_demo_of_the_lock_keeps_its_claims",
+    "kvctl demo dynamodb": "tests/apps/test_dynamodb.py::test_the_demo_keeps_its_claims",
     "kvctl demo --dashboard": (
         "tests/console/test_live.py::test_a_story_is_told_while_the_console_shows_it"
     ),

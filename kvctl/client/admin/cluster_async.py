@@ -41,7 +41,7 @@ class AsyncAdmin:
     async def explain(self, key: Key) -> m.Explained:
         """Ask which nodes own a key, and what each of them holds."""
         raw = requests.key_bytes(key)
-        return self.ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
+        return await self.ask(m.Explained, lambda rid, ms: m.Explain(rid, raw, ms, self._db))
 
     async def strays(self, timeout: float = 2.0) -> tuple[list[bytes], bytes]:
         """Find the strong keys that have values of mode `eventual`, too (`convert` resolves them).
@@ -51,7 +51,7 @@ class AsyncAdmin:
         keys: list[bytes] = []
         left, after = Budget(timeout), b""
         while True:
-            page = self.ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
+            page = await self.ask(m.Scanned, partial(_ask_for_strays, self._db, after), 2 * EACH_S)
             keys += page.strays
             after = page.after if page.more and not page.rows else b""  # an old node sends rows
             if not after or left.over:
@@ -60,7 +60,7 @@ class AsyncAdmin:
     async def status(self, timeout: float = 1.0, *, roots: bool = False) -> m.ClusterReport:
         """Ask for a report of every node. It is None for a node that does not answer in time."""
         ms = requests.milliseconds(timeout)
-        return self.ask(m.ClusterReport, lambda rid, _: m.Status(rid, ms, roots))
+        return await self.ask(m.ClusterReport, lambda rid, _: m.Status(rid, ms, roots))
 
     async def ask_each(
         self,
@@ -110,15 +110,15 @@ class AsyncAdmin:
     async def stage(self, kind: m.ChangeKind, node: str, new: str = "") -> m.StagedNow:
         """Stage a change of the members, and return all that is staged."""
         name = NodeId(node)
-        return self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
+        return await self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
 
     async def clear_staged(self) -> m.StagedNow:
         """Drop every staged change."""
-        return self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
+        return await self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
 
     async def plan(self) -> m.Plan:
         """Ask what a commit of the staged changes would do."""
-        planned = self.ask(m.Planned, lambda rid, _: m.AskPlan(rid))
+        planned = await self.ask(m.Planned, lambda rid, _: m.AskPlan(rid))
         return planned.plan
 
     async def commit(self, plan: m.Plan, timeout: float) -> int:
@@ -127,7 +127,7 @@ class AsyncAdmin:
         Raises `Conflict` if the cluster has changed since the plan was made.
         """
         try:
-            committed = self.ask(
+            committed = await self.ask(
                 m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms), timeout
             )
         except Conflict:
@@ -141,7 +141,7 @@ class AsyncAdmin:
 
     async def cancel(self, timeout: float) -> int:
         """Cancel the pending moves, and return the epoch from which on there are none."""
-        committed = self.ask(m.Committed, m.CancelMoves, timeout)
+        committed = await self.ask(m.Committed, m.CancelMoves, timeout)
         return committed.epoch
 
     async def events(self, after: Mapping[str, int] | None = None) -> list[m.Event]:

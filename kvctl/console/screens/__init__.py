@@ -8,7 +8,7 @@ repair.py      how replicas are compared and repaired
 faults.py      faults, active and past
 events.py      the events of all nodes
 plots.py       latency, throughput, errors and hints over time
-keys.py        a search for keys; `key.py` for one
+keys.py        a search for keys; `key.py` for one, `item.py` for an item of a table
 plan.py        changes of members
 gossip.py      how news spreads; it has no number, like the next one
 vnodes.py      four ways to place the same keys

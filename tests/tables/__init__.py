@@ -1,0 +1,1 @@
+"""The DynamoDB door. `tests/apps` has the clients of others, and `tests/suites` the conformance suite."""
