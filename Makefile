@@ -156,6 +156,7 @@ test-detection: setup
 
 test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
+	ACCOUNT_KILLS=10 $(BIN)/pytest tests/live/test_accounts.py -s
 
 # 2,000 hostile seeds (or FOR=COUNT): half an hour.
 test-seeds: setup

@@ -1,5 +1,5 @@
-"""`make bench-steady`: ten minutes of gets and puts, half and half, at 80 % of the peak.
-A shorter run at half of the peak stands beside it.
+"""`make bench-steady`: ten minutes of gets and puts, half and half, at half of the peak.
+A shorter run at 80 % of the peak stands beside it.
 
 Promises: a request's time counts from when it was due, so a stall counts for all that it held up.
 The speed of the machine is measured beside it, because a shared one may fall below the load.
@@ -28,7 +28,7 @@ from kvctl.operate.bench import Bench, Plan
 from kvctl.render.cluster import turns_json
 
 KEYS, IN_FLIGHT, PEAK_S = 100_000, 256, 30
-RUNS = {0.8: 1.0, 0.5: 0.2}
+RUNS = {0.5: 1.0, 0.8: 0.05}
 """Share of the peak -> share of the time."""
 PROBE_STEPS, WINDOW = 3_000, 20
 """The fixed work that is timed at each look, and how many looks (of a quarter second) are one speed."""

@@ -57,6 +57,10 @@ BUSY_ROUNDS, PREPARED_AGAIN_MS = 8, 2_000
 """A node with so many rounds and batches under way prepares a ballot for a command of a front door only
 if it has written that key itself, no longer ago than this."""
 
+GATHER_ROUNDS, GATHER_MS = 16, 40
+"""A node with more rounds under way than the first number begins further ones once they are two thirds as
+many, or once the oldest request among them is so old."""
+
 PREPARED_DELETE_MS = 500
 """Greatest age of a prepared ballot that may delete its key, as the release of a lock does."""
 

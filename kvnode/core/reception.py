@@ -158,9 +158,9 @@ class Reception:
         return self._on_request(self._local.me, ask)
 
     def _on_request(self, sender: Address, ask: Get | Put) -> None:
-        if isinstance(ask, Get):
-            return self.on_get(sender, ask)
-        return self.on_put(sender, ask)
+        if isinstance(ask, Put):
+            return self.on_put(sender, ask)
+        return self.on_get(sender, ask)
 
     def on_answer(self, sender: NodeId, answer: Got | Written | Failed) -> None:
         """The answer to a request of this node's own, or to one that it has forwarded."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, final
 
 from msgspec import Struct
 
@@ -25,6 +25,7 @@ NEEDS_CONVERSION = f"ERR {EVENTUAL_KEY}"
 """How the error begins for a command that has to be atomic, on a key of mode `eventual`."""
 
 
+@final
 class Run(Struct, frozen=True, gc=False):
     """Apply a function of `kvnode.core.functions` to one key."""
 
@@ -38,6 +39,7 @@ class Run(Struct, frozen=True, gc=False):
     """Of a write in a weaker mode: act on the versions, whatever mode the key has."""
 
 
+@final
 class Together(Struct, frozen=True, gc=False):
     """Runs in mode `strong` as one transaction. The answer is a tuple of their replies, a problem, or
     null if a watched key has changed.

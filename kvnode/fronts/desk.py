@@ -69,9 +69,9 @@ class Lookups(Struct):
         """Count the replies to runs that were asked together."""
         if type(replies) is not tuple:
             return
-        for run, reply in zip(runs, replies, strict=False):
+        for place, run in enumerate(runs[: len(replies)]):
             if run.function in LOOKUPS:
-                self.count_one(run, reply)
+                self.count_one(run, replies[place])
 
     def count_gets(self, replies: Sequence[Reply]) -> None:
         """Count the replies to GETs."""
@@ -144,7 +144,7 @@ class Desk:
             if len(lone) > 1:
                 return m.Transact(rid, (), timeout + 2 * len(lone), {}, True, STORED, lone)
             return m.Get(rid, lone[0], DEFAULT, STRONG, timeout, self._remembers, False, 0, True)
-        message = self._run(rid, lone, wall) if isinstance(lone, Run) else self._transact(rid, lone)
+        message = self._run(rid, lone, wall) if type(lone) is Run else self._transact(rid, lone)
         return message if rid in self._asked else None  # type: ignore[return-value]
 
     def hear_alone(self, message: Any, wall: WallMillis) -> bytes | None:
@@ -211,9 +211,9 @@ class Desk:
             output += due.output
             known = False
             for number, question in due.questions:
-                if isinstance(question, Run):
+                if type(question) is Run:
                     message = self._run(number + 1, question, wall)
-                elif isinstance(question, Together):
+                elif type(question) is Together:
                     message = self._transact(number + 1, question)
                 else:
                     message = self._message(number + 1, question, wall)

@@ -29,8 +29,12 @@ ANSWERED_S = 20.0
 reads yet."""
 
 
+def is_strong(key: bytes) -> bool:
+    return key[-1] % 2 == 1
+
+
 class Load:
-    """New keys, each written once; which were acknowledged."""
+    """New keys, each written once, every second one in mode `strong`; which were acknowledged."""
 
     def __init__(self, client: Client) -> None:
         self._pump = client.admin.pump()
@@ -61,7 +65,7 @@ class Load:
     def _start(self) -> None:
         self._number += 1
         key, value = b"k%09d" % self._number, b"v%d" % self._number
-        ask = put(self._pump.session, 2000, key, value)
+        ask = put(self._pump.session, 2000, key, value, mode="strong" if is_strong(key) else None)
 
         def ended(call: Call) -> None:
             if isinstance(call.outcome, KvError):
@@ -95,6 +99,10 @@ def test_sigkill_of_any_node_or_of_all_loses_nothing_acknowledged(tmp_path: Path
             cluster.wait_up()
         load.drain()
         assert len(load.acknowledged) > ROUNDS * 10
-        found = read_back(client, load.acknowledged, patience_s=ANSWERED_S, mode="quorum")
-        print(f"{load.unknown} puts unknown; acknowledged: {found.counts}")
-        assert found.whole, f"seed {SEED}: {found}"
+        for mode in ("quorum", "strong"):
+            written = {
+                k: v for k, v in load.acknowledged.items() if is_strong(k) == (mode == "strong")
+            }
+            found = read_back(client, written, patience_s=ANSWERED_S, mode=mode)
+            print(f"{mode}: {load.unknown} puts unknown in all; acknowledged: {found.counts}")
+            assert written and found.whole, f"seed {SEED}: {found}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from hashlib import blake2b
+from typing import final
 
 import msgspec
 from msgspec import Struct
@@ -29,6 +30,7 @@ Step = tuple[bytes, bytes, tuple[bytes, ...], tuple[bytes, ...]]
 """A `KeyStep`: key, function, arguments, further keys."""
 
 
+@final
 class ScriptJob(Struct, array_like=True, gc=False):
     """Transactions with scripts, to be carried out one after the other on copies of their keys."""
 

@@ -369,6 +369,11 @@ class RoundBatches:
         return [one for batch in (*self._sent.values(), *self.filling) for one in batch.waiting()]
 
     @property
+    def sent_rounds(self) -> int:
+        """The keys of the batches under way."""
+        return sum([len(batch.rounds) for batch in self._sent.values()])
+
+    @property
     def busy(self) -> bool:
         """Whether a batch is under way."""
         return bool(self._sent or self.filling)

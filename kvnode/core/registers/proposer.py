@@ -111,6 +111,8 @@ class Proposer:
         self.lanes = Lanes()
         self.filling: list[Round] = []
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
+        self._gathered: list[Round] = []
+        """Rounds that wait for more, until a batch has been chosen or the next tick."""
         self.prepared = PreparedBallots()
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
@@ -158,13 +160,25 @@ class Proposer:
     def seal(self) -> None:
         """The turn ends: look at this node's own registers, all at once, and send the batches."""
         while self.filling or self.batches.filling:
-            rounds = self.filling.copy()
+            rounds, self._gathered = self._gathered + self.filling, []
             self.filling.clear()
-            if keys := [one.ask.key for one in rounds]:
+            if self._gathers(rounds):
+                self._gathered = rounds
+            elif keys := [one.ask.key for one in rounds]:
                 kept = [register or NO_REGISTER for register in self._outbox.registers_of(keys)]
                 promised = self._local.promises.of(keys, kept, self._local.routes)
                 list(map(self._start, rounds, kept, promised))
             self.batches.seal()
+
+    def _gathers(self, rounds: list[Round]) -> bool:
+        """Whether these are too few beside those under way. A batch costs as much as ten rounds in it."""
+        now, sent = self._local.now, self.batches.sent_rounds if rounds else 0
+        few = sent > config.GATHER_ROUNDS and 2 * sent > 3 * len(rounds)
+        young = few and now < min([one.started for one in rounds]) + config.GATHER_MS
+        return young and min([one.deadline for one in rounds]) > now + config.HURRIED_MS
+
+    def _release(self) -> None:
+        self.filling[:0], self._gathered = self._gathered, []
 
     def _start(self, one: Round, own: bytes, promised: PackedBallot) -> None:
         """Take the first step of a ballot. own, promised: what this node's acceptor has."""
@@ -258,6 +272,7 @@ class Proposer:
     def chosen(self, rounds: list[Round]) -> None:
         """A majority has accepted the proposal of each of these."""
         written = []
+        self._release()
         for one in rounds:
             key = one.ask.key
             if one.next is not NO_BALLOT:
@@ -379,6 +394,7 @@ class Proposer:
             refuse(local, one.client, one.ask, Error.UNAVAILABLE, text)
         while self.open_prepares.yielding:
             self.filling += self.open_prepares.yielding.popitem()[1]
+        self._release()
         self.batches.on_tick(now)
         self.reads.on_tick(now, self.lanes.writing)
         if self.waiters.count:
@@ -387,7 +403,7 @@ class Proposer:
     @property
     def rounds(self) -> list[Round]:
         """The rounds under way: they wait neither for their key's queue nor for an intent."""
-        yielding = chain.from_iterable(self.open_prepares.yielding.values())
+        yielding = chain(self._gathered, *self.open_prepares.yielding.values())
         return [*self.filling, *yielding, *self.reads.rounds.values(), *self.batches.rounds]
 
     @property
@@ -404,7 +420,7 @@ class Proposer:
     def busy(self) -> bool:
         """Whether anything here has a deadline."""
         waiting = self.filling or self.open_prepares.yielding or self.reads.rounds
-        return bool(waiting or self.waiters.count) or self.batches.busy
+        return bool(waiting or self._gathered or self.waiters.count) or self.batches.busy
 
     @property
     def wake_at(self) -> Millis:

@@ -35,7 +35,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import islice
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -52,6 +52,7 @@ Due = tuple[Callable[[Any], object] | None, Any]
 
 
 T = TypeVar("T")
+_records_of = itemgetter(1)
 
 
 class Turn(Struct, gc=False):
@@ -323,7 +324,9 @@ class Outbox:
     @property
     def any_records(self) -> bool:
         """False means that no key has a record here, as where only Redis clients write."""
-        return self._store.any_records or any(self._layers())
+        if self._store.any_records or self._writes:
+            return True
+        return any(map(_records_of, self._committing))
 
     def read(self, key: bytes) -> Held | None:
         """What is held of the key, writes of this turn included; sets `volatile`."""

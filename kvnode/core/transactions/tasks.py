@@ -76,7 +76,7 @@ class Tasks:
         task.given_up = self._local.now + 2 * config.BALLOT_LIFE_MS
         for ask in asks:
             self._asked[ask.rid] = task
-            if isinstance(ask, ScriptJob):
+            if type(ask) is ScriptJob:
                 self.jobs.append(ask)
             else:
                 self._request(ask)

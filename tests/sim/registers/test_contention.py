@@ -8,10 +8,13 @@ from functools import partial
 import pytest
 
 from kvnode import config
-from kvnode.protocol.messages import Error
+from kvnode.protocol.consensus import Prepare
+from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.transactions import KeyStep, Transact
+from kvnode.protocol.types import STRONG
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.world import World
+from tests.harness.core.hand import CLIENT, N2, Hand, one
 from tests.harness.sim.dialogue import ask, send
 from tests.harness.sim.scripts import SimLua
 
@@ -156,3 +159,15 @@ def test_a_queued_transaction_has_its_watch_checked_after_those_before_it():
     world.run_until(lambda: first and second and len(last) == 4)
 
     assert last[-1] is None and ask(world, "n2", "MGET w b") == [[b"1", None]]
+
+
+@pytest.mark.parametrize(("under_way", "waits"), [(config.GATHER_ROUNDS, False), (40, True)])
+def test_a_write_beside_many_that_are_stuck_waits_for_a_moment_only(under_way, waits):
+    hand = Hand()
+    hand.wait(1)
+    for n in range(under_way):
+        hand.hear(CLIENT, Put(n, b"%d" % n, b"v", 0, STRONG, 900))
+    at_once = hand.hear(CLIENT, Put(99, b"last", b"v", 0, STRONG, 2_000))
+    later = hand.wait(config.GATHER_MS + config.TICK_MS)
+
+    assert one(N2, later if waits else at_once, Prepare).key == b"last"

@@ -1,0 +1,85 @@
+"""Transfers between accounts on five real nodes: the total holds, and each counts once."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from random import Random
+from threading import Event
+
+import pytest
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from tests.conftest import eventually
+from tests.suites.servers import HOST, Nodes
+
+KILLS = int(os.environ.get("ACCOUNT_KILLS", "2"))
+ACCOUNTS = [f"account:{number}" for number in range(8)]
+
+
+def door(port):
+    return redis.Redis(HOST, port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
+
+
+def transfer(client, rng):
+    """Move an amount, and count that in one hot key. Returns the count."""
+    (source, target), amount = rng.sample(ACCOUNTS, 2), rng.randint(1, 9)
+    return client.pipeline().incr("hot").decrby(source, amount).incrby(target, amount).execute()[0]
+
+
+def total(client, rng=None):
+    return sum(int(balance or 0) for balance in client.mget("hot", *ACCOUNTS)[1:])
+
+
+@contextmanager
+def clients(ports, operation):
+    """One client at each port repeats an operation. Yields their replies, and their errors."""
+    replies, errors, over = [], [], Event()
+
+    def repeat(number):
+        with door(ports[number]) as client:
+            rng = Random(number)
+            while not over.is_set():
+                try:
+                    replies.append(operation(client, rng))
+                except redis.RedisError as error:
+                    errors.append(error)
+                    over.wait(0.2)
+
+    with ThreadPoolExecutor(len(ports)) as pool:
+        running = [pool.submit(repeat, number) for number in range(len(ports))]
+        try:
+            yield replies, errors
+        finally:
+            over.set()
+        for each in running:
+            each.result()
+
+
+def go_on(counts, totals):
+    enough = len(counts) + 30, len(totals) + 3
+    assert eventually(lambda: len(counts) >= enough[0] and len(totals) >= enough[1], 90)
+
+
+@pytest.mark.timeout(120 + 60 * KILLS)
+def test_transfers_keep_their_total_while_nodes_are_killed(kvctl):
+    kvctl.up(5, "--fronts")
+    nodes = Nodes(kvctl)
+    ports = nodes.ports("redis")
+    with clients(ports * 2, transfer) as (counts, failed), clients(ports, total) as (totals, _):
+        go_on(counts, totals)
+        for kill in range(KILLS):
+            for line in ("fault kill n%d --yes", "fault restart n%d"):
+                nodes.do(line % (kill % 5 + 1))
+                go_on(counts, totals)
+    with clients(ports[:1], transfer) as (last, also_failed):
+        assert eventually(lambda: last, 60)
+    print(f"{len(counts)} transfers, {len(failed)} errors, {len(totals)} readings")
+
+    assert set(totals) == {0}
+    assert max(Counter(counts).values()) == 1
+    assert max(counts) < last[0] <= len(counts + failed + also_failed) + 1
