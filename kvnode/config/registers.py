@@ -54,7 +54,7 @@ PREPARED_BYTES_MAX = 32 * 1024 * 1024
 """Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
 
 BUSY_ROUNDS, PREPARED_AGAIN_MS = 8, 2_000
-"""A node with so many rounds and batches under way prepares a ballot for a command of a front door only
+"""A node with so many rounds under way prepares a ballot for a command of a front door only
 if it has written that key itself, no longer ago than this."""
 
 GATHER_ROUNDS, GATHER_MS = 16, 40

@@ -86,7 +86,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
         """
-        return min(asked_ms or self.deadline_ms, self.write_deadline_ms)
+        ms = asked_ms or self.deadline_ms
+        return ms if ms < self.write_deadline_ms else self.write_deadline_ms
 
     def problems(self) -> list[str]:
         """What is wrong with these values, one sentence each; empty when they can be used."""

@@ -166,7 +166,8 @@ def _framed(name: bytes, function: Function, least: int, most: int | None) -> Fu
             outcome = function(content, args, now)
         except Refused as refused:
             return Outcome(refused.problem)
-        return outcome if outcome.content is None else _written(outcome, outcome.content, now)
+        new = outcome.content
+        return outcome if new is None or new is GONE else _written(outcome, new, now)
 
     return framed
 

@@ -114,6 +114,7 @@ class RoundBatches:
         self.filling: list[RoundBatch] = []
         """The batches of this turn. Invariant: none between turns."""
         self._sent: dict[int, RoundBatch] = {}
+        self._busy = False
 
     # ---- asking ----------------------------------------------------------------------------
 
@@ -137,7 +138,7 @@ class RoundBatches:
     def _batch_for(self, one: Round, phase: Phase) -> RoundBatch:
         local = self._local
         poll, left = local.routes.poll(one.partition), one.deadline - local.now
-        group = phase, poll.members, poll.sides, frexp(left)[1], one.thorough
+        group = phase, id(poll), frexp(left)[1], one.thorough
         batch = self._open.get(group)
         if (
             batch is None
@@ -160,6 +161,7 @@ class RoundBatches:
         batches = self.filling.copy()
         self.filling.clear()
         self._open.clear()
+        self._busy = self.sent_rounds + sum([len(b.rounds) for b in batches]) >= config.BUSY_ROUNDS
         for batch in batches:
             if batch.rounds:
                 self._send(batch)
@@ -207,11 +209,10 @@ class RoundBatches:
 
     def _accept(self, batch: RoundBatch, rounds: list[Round]) -> Callable[..., AcceptRegisters]:
         following, registers = NO_BALLOT, []
-        busy = len(rounds) + len(self._sent) >= config.BUSY_ROUNDS
         for one, value in zip(rounds, batch.values, strict=True):
             accepted = promised = pack_ballot(one.ballot)
             one.next = NO_BALLOT
-            if one.prepares_next(busy=busy):
+            if one.prepares_next(busy=self._busy):
                 following = self._ballots.above(NO_BALLOT) if following is NO_BALLOT else following
                 if one.ballot.time < following.time:
                     one.next, promised = following, pack_ballot(following)

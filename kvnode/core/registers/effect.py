@@ -47,12 +47,10 @@ def effect_of(
             content = content._replace(cas=ballot.time)
         if content.kind and len(asks) > 1:
             content = ready_for(ask.function, ask.args, content, limit - len(ask.key))
-        reply, after = within(
-            limit, ask.key, apply(ask.function, ask.args, content, wall, ballot.time)
-        )
-        if after is not None:
-            written = content = after
-        replies.append(pack_reply(reply))
+        outcome = within(limit, ask.key, apply(ask.function, ask.args, content, wall, ballot.time))
+        if outcome.content is not None:
+            written = content = outcome.content
+        replies.append(pack_reply(outcome.reply))
     if written is not None and written.kind:
         written = as_stored(written)
     return None if written is None else version_of(ballot, stored(written)), tuple(replies)

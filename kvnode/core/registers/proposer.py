@@ -65,6 +65,7 @@ from kvnode.core.values.consensus import (
     PREPARE,
     VALUED,
     PackedBallot,
+    Poll,
     pack_ballot,
     unpack_ballot,
 )
@@ -113,6 +114,8 @@ class Proposer:
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
         self._gathered: list[Round] = []
         """Rounds that wait for more, until a batch has been chosen or the next tick."""
+        self._heard: Poll | None = None
+        """Owners of whom this turn has found enough to be there."""
         self.prepared = PreparedBallots()
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
@@ -159,6 +162,7 @@ class Proposer:
 
     def seal(self) -> None:
         """The turn ends: look at this node's own registers, all at once, and send the batches."""
+        self._heard = None
         while self.filling or self.batches.filling:
             rounds, self._gathered = self._gathered + self.filling, []
             self.filling.clear()
@@ -210,8 +214,9 @@ class Proposer:
     def _can_skip_prepare(self, one: Round) -> bool:
         """If the owners seem to be away, a Prepare is better: unanswered, it has left no trace."""
         poll = self._local.routes.poll(one.partition)
-        heard = list(filterfalse(self._silent, poll.members))
-        return poll.suffice(heard)
+        if poll is not self._heard and poll.suffice(list(filterfalse(self._silent, poll.members))):
+            self._heard = poll
+        return poll is self._heard
 
     def _use(self, one: Round, prepared: PreparedBallot) -> None:
         """Propose under a ballot that the owners have promised already."""

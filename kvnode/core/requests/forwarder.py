@@ -61,7 +61,7 @@ class Forwarder:
     def on_request(self, client: Address, ask: Get | Put) -> None:
         """Send a client's request on to an owner of its key."""
         local = self._local
-        if isinstance(ask, Put):
+        if type(ask) is Put:
             if overdue(ask, local.steady, local.wall, local.settings.write_deadline_ms):
                 text = "it came after its deadline, by this node's clock"
                 return local.outbox.send(client, self._failed(ask, Error.REFUSED, text))
@@ -77,7 +77,7 @@ class Forwarder:
         if len(self._pending) >= config.PENDING_MAX:
             text = f"{config.PENDING_MAX} requests are being forwarded here"
             return local.outbox.send(client, self._failed(ask, Error.OVERLOADED, text))
-        if isinstance(ask, Put) and not ask.author and ask.mode != STRONG:
+        if ask.mode != STRONG and isinstance(ask, Put) and not ask.author:
             name = self._author.name(ask.key, local.wall)
             ask = msgspec.structs.replace(ask, author=name.author, number=name.number)
         timeout = local.settings.lasts(ask.timeout_ms)
@@ -105,23 +105,16 @@ class Forwarder:
             )
         assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
         rid = self._rids.next()
-        remaining = max(1, int(deadline - local.now))
+        remaining = int(deadline - local.now) if deadline > local.now + 1 else 1
         epoch = local.routes.epoch_of(ask.key)
         onward: Get | Put = msgspec.structs.replace(
             ask, rid=rid, forwarded=True, timeout_ms=remaining, epoch=epoch
         )
-        if isinstance(onward, Put):
+        if type(onward) is Put:
             until = local.until(owner, remaining)
             onward = msgspec.structs.replace(onward, retry=ask.retry or bool(tried), deadline=until)  # type: ignore[union-attr]
-        self._pending[rid] = Forwarded(
-            client=client,
-            ask=ask,
-            owner=owner,
-            tried=(*tried, owner),
-            sent=local.now,
-            deadline=deadline,
-            patient_until=local.now + patience_ms(remaining) + config.TICK_MS,
-        )
+        patient, tried = local.now + patience_ms(remaining) + config.TICK_MS, (*tried, owner)
+        self._pending[rid] = Forwarded(client, ask, owner, tried, local.now, deadline, patient)
         self._deadlines.add(rid, deadline)
         local.counters["forwarded"] += 1
         return local.outbox.send(owner, onward)
@@ -141,17 +134,13 @@ class Forwarder:
         forwarded = self._pending.get(reply.rid)
         if forwarded is None or forwarded.owner != sender:
             return self._local.ignore("forwarded_reply")
-        if isinstance(reply, Written if isinstance(forwarded.ask, Get) else Got):
+        if type(reply) is (Written if type(forwarded.ask) is Get else Got):
             return self._local.ignore("forwarded_reply")  # it answers another kind of request
         del self._pending[reply.rid]
         self._local.peers.served[sender] = forwarded.sent
         assert forwarded.tried[-1] == sender, f"{sender} answers, and was not the last one asked"
         passed = msgspec.structs.replace(reply, rid=forwarded.ask.rid)
-        if (
-            isinstance(passed, Failed)
-            and isinstance(forwarded.ask, Put)
-            and len(forwarded.tried) > 1
-        ):
+        if type(passed) is Failed and isinstance(forwarded.ask, Put) and len(forwarded.tried) > 1:
             # This owner left no trace, but the one before it may have.
             passed = msgspec.structs.replace(passed, maybe_applied=True)
         return self._local.outbox.send(forwarded.client, passed)

@@ -13,19 +13,17 @@ carry instead.
 
 from __future__ import annotations
 
-from functools import lru_cache
-
 import msgspec
 
 from kvnode.core.state.outbox import Outbox
-from kvnode.core.values.consensus import Register, decode_register
+from kvnode.core.values.consensus import PackedBallot, Register, decode_register, pack_ballot
 from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, time_to_wall
 
 FLOOR = "floor:"
 """The name of the fact that keeps a partition's floor, before the partition's number."""
 REAPED = "reaped:"
 """The same for the time of the last deletion whose register was dropped."""
-_decode_ballot = lru_cache(1024)(msgspec.msgpack.Decoder(Ballot).decode)
+_decode_ballot = msgspec.msgpack.Decoder(Ballot).decode
 
 
 def floor_of(outbox: Outbox, partition: int) -> Ballot:
@@ -34,9 +32,17 @@ def floor_of(outbox: Outbox, partition: int) -> Ballot:
     return _decode_ballot(kept) if kept else NO_BALLOT
 
 
+def floors_of(outbox: Outbox, partitions: list[int]) -> list[PackedBallot]:
+    """The floor of each of these partitions."""
+    for partition in set(partitions).difference(outbox.floors):
+        outbox.floors[partition] = pack_ballot(floor_of(outbox, partition))
+    return [outbox.floors[partition] for partition in partitions]
+
+
 def raise_floor(outbox: Outbox, partition: int, ballot: Ballot) -> None:
     """Raise the floor to this ballot, if it is lower."""
     if ballot > floor_of(outbox, partition):
+        outbox.floors.pop(partition, None)
         outbox.note(f"{FLOOR}{partition}", msgspec.msgpack.encode(ballot))
 
 

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import repeat
 
 from kvnode import config
-from kvnode.core.state.floors import floor_of
+from kvnode.core.state.floors import floor_of, floors_of
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import (
@@ -65,15 +65,13 @@ class Promises:
         if self.ballots:
             pairs = zip(promised, map(self.ballots.get, keys, promised), strict=True)
             promised = [kept if kept > row else row for row, kept in pairs]  # `max` is slower
-        if self.unverified or min(registers) < VALUED:
-            for place, register in enumerate(registers):
-                if register >= VALUED and not self.unverified:
-                    continue
-                partition = routes.partition(keys[place])
-                if partition in self.unverified:
-                    promised[place] = max(promised[place], self._at_start)
-                if register < VALUED and (floor := floor_of(self._outbox, partition)).time:
-                    promised[place] = max(promised[place], pack_ballot(floor))
+        for place, partition in enumerate(routes.partitions(keys)) if self.unverified else ():
+            if partition in self.unverified:
+                promised[place] = max(promised[place], self._at_start)
+        if min(registers) < VALUED:
+            for place, floor in enumerate(floors_of(self._outbox, routes.partitions(keys))):
+                if floor > promised[place] and registers[place] < VALUED:
+                    promised[place] = floor
         return promised
 
     def register(self, key: bytes, partition: int, kept: bytes) -> Register:

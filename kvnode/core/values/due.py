@@ -18,6 +18,7 @@ from kvnode.core.values.consensus import (
     PROMISED,
     VALUED,
     expiry_of,
+    unpack_ballot,
 )
 from kvnode.core.values.store import HOLE
 from kvnode.core.values.versions import Held
@@ -52,11 +53,11 @@ def register_due(kept: bytes) -> DueTime | None:
 
 
 def _wall_of(ballot: bytes) -> WallMillis:
-    return time_to_wall(int.from_bytes(ballot[:8]))
+    return time_to_wall(unpack_ballot(ballot).time)
 
 
 def _bounded(wall: int) -> WallMillis:
-    return max(0, min(wall, config.FOREVER_MS))
+    return 0 if wall < 0 else wall if wall < config.FOREVER_MS else config.FOREVER_MS
 
 
 def due_in_memory(

@@ -54,7 +54,8 @@ class ScriptKeys:
         if short and allowed and command[1] in self._held:
             # The short way for nearly all commands; what follows would come to the same.
             name, key, args = command[0].upper(), command[1], command[2:]
-            self._held[key] = held = ready_for(name, args, self._held[key], self._limit - len(key))
+            if (held := self._held[key]).kind:
+                self._held[key] = held = ready_for(name, args, held, self._limit - len(key))
             reply, after = FUNCTIONS[name](held, args, self._wall)
             return (
                 self._checked(key, reply) if after is None else self._write({key: after}) or reply
@@ -115,8 +116,8 @@ class ScriptKeys:
         for key, content in changes.items():
             if len(key) + len(content.value or b"") > self._limit:
                 return self._too_large(key, content.kind)
-        self._held.update(changes)
-        self._changes.update(changes)
+        self._held |= changes
+        self._changes |= changes
         return None
 
     def _checked(self, key: bytes, reply: Reply) -> Reply:

@@ -8,7 +8,8 @@ key, or a batch under another number. Never: uses pickle.
     hint row    flags | since | crc32 | record, zlib where flags say so
     fact row    crc32 | fact
     register    crc32 | register
-    leaves      crc32 | a page of the hash tree, or msgpack [what stands between its empty leaves]
+    leaves      crc32 | a page of the hash tree, or msgpack [its words of 64 bits]; up to format 3,
+                msgpack [what stands between its empty leaves]
     filter      crc32 | zlib of a bit for each leaf that may have a register
     meta        0 | crc32 | text; in format 1, and for `format` itself, the text alone
 
@@ -22,6 +23,7 @@ The digest, the live bytes and the expiry are computed from the record when it i
 
 from __future__ import annotations
 
+import struct
 import zlib
 from collections.abc import Iterator, Sequence
 from itertools import repeat
@@ -31,7 +33,7 @@ from struct import Struct
 import msgspec
 
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.core.values.hashtree import LEAVES, NOTHING, PAGE_BYTES
+from kvnode.core.values.hashtree import HASH_BYTES, LEAVES, NOTHING, PAGE_BYTES
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.ring import SLOTS
@@ -52,6 +54,7 @@ _REGISTER_CRC = zlib.crc32(b"register\0")
 _encoder = msgspec.msgpack.Encoder()
 _batch = msgspec.msgpack.Decoder(list[bytes])
 _register = msgspec.msgpack.Decoder(Register)
+_WORDS = Struct(f"<{PAGE_BYTES // 8}Q")
 _MSGPACK = b"\x93"
 """How a register of formats 1 to 3 begins. Every kind of today's is lower."""
 
@@ -199,8 +202,8 @@ def encode_page(slot: int, page: bytes) -> bytes:
 
     Below a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
     """
-    sparse = _encoder.encode(page.split(NOTHING))
-    payload = sparse if len(sparse) < len(page) else page
+    sparse = page[::HASH_BYTES].count(0) > 16 and _encoder.encode(_WORDS.unpack(page))
+    payload = sparse if sparse and len(sparse) < len(page) else page
     return _CRC.pack(zlib.crc32(payload, zlib.crc32(b"%d" % slot))) + payload
 
 
@@ -209,8 +212,9 @@ def decode_page(slot: int, row: bytes) -> bytes:
     page = _opened(b"%d" % slot, row, 0)[1]
     if 0 < len(page) < PAGE_BYTES:
         try:
-            page = NOTHING.join(_batch.decode(page))
-        except msgspec.MsgspecError as error:
+            parts = msgspec.msgpack.decode(page)
+            page = _WORDS.pack(*parts) if len(parts) == PAGE_BYTES // 8 else NOTHING.join(parts)
+        except (msgspec.MsgspecError, struct.error, TypeError) as error:
             raise Damaged("the row is no page") from error
     if len(page) not in (0, PAGE_BYTES):
         raise Damaged("the page has the wrong size")

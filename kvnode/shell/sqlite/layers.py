@@ -277,10 +277,10 @@ class Layers:
         found = self.cache.registers(keys, self.frozen.registers, self.memtable.registers)
         if all(found):
             return found
-        for place in [place for place, kept in enumerate(found) if kept is None]:
-            key = keys[place]
+        places = [place for place, kept in enumerate(found) if kept is None]
+        for place, leaf in zip(places, leaves_of([keys[place] for place in places]), strict=True):
             try:
-                found[place] = self.register(key) if self.register_filter[leaf_of(key)] else b""
+                found[place] = self.register(keys[place]) if self.register_filter[leaf] else b""
             except Unreadable:
                 continue
         return found

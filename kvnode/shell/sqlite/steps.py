@@ -235,7 +235,7 @@ def _entries(keys: list[bytes], rows: list[bytes], dues: Iterable[DueTime | None
 def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
     """Change the index of due records, or of due registers."""
     for keys in slices(entries, lambda: None):
-        if timed := [(registers, *due, key) for key in keys if (due := entries[key])]:
+        if timed := [(+registers, +due[0], due[1], key) for key in keys if (due := entries[key])]:
             head = "INSERT OR REPLACE INTO due (register, dead, at, key)"
             yield from _inserts(head, list(zip(*timed, strict=True)))
         if lasting := [key for key in keys if not entries[key]]:
@@ -263,7 +263,8 @@ def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]
     elif count:
         args: list[object] = [None] * (count * width)
         for place, column in enumerate(columns):
-            args[place::width] = column
+            # sqlite3 binds a bytearray at once, but first looks for an adapter of each `bytes` or `bool`.
+            args[place::width] = map(bytearray, column) if type(column[0]) is bytes else column
         row = f"({','.join('?' * width)})"
         yield Statement(f"{head} VALUES {','.join([row] * count)}", tuple(args))
 
