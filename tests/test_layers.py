@@ -123,6 +123,7 @@ WINGS = (
     "healing",
     "liveness",
     "topology",
+    "transfer",
     "operations",
 )
 BELOW = {

@@ -1,7 +1,6 @@
-"""Limits of a change of shape: the choice of the next ring, the move of partitions, what is left
-over.
+"""Limits of a change of shape: the choice of the next ring, and what a move leaves over.
 
-Promises: clients hardly notice a move: copying slows down while others wait for the disk.
+Promises: clients hardly notice a cleanup: it slows down while others wait for the disk.
 Never: loses anything to a limit: what was refused or did not come is asked for again.
 """
 
@@ -74,9 +73,6 @@ waits twice as long."""
 SOURCE_PATIENCE_MS = 30_000
 """How long a source may be out of the taker's reach alone before the other owners take its place."""
 
-LEAF_PART_BYTES = 4 * 1024 * 1024
-"""How much of one leaf goes into one batch of a move, about. The rest follows in the next one."""
-
 CLAIM_MS, CLAIM_LAPSE_MS = 200, 1_000
 """How often a member at a new address claims it, and how long one claim counts."""
 
@@ -100,30 +96,6 @@ OUTSIDER_LAPSE_MS = 5_000
 
 OUTSIDERS_MAX = 1_024
 """Nodes outside that a member remembers."""
-
-# ---- copying partitions to their new owners ----------------------------------------------------
-
-TRANSFER_KEYS_MAX = 48
-"""Keys in one batch of a copy. The source looks up one leaf after the other, and other requests
-wait for it."""
-
-TRANSFER_BATCH_MIN, TRANSFER_BATCH_MAX = 64 * 1024, 256 * 1024
-"""Bytes in one batch of a copy. The size follows from how quickly the last batch went."""
-
-TRANSFER_QUICK_MS = 25.0
-"""If a batch was asked for, came and was durable within this time, the next is twice as large. If
-it took twice this time, the next is half as large."""
-
-TRANSFER_SLOW_TIMES, TRANSFER_SLOW_MS = 4.0, 30.0
-"""Copying slows down after a batch that took 4 times as long as the best one, and at least 30 ms
-longer: it found others waiting."""
-
-TRANSFER_RATE_MIN, TRANSFER_RATE_MAX = 256 * 1024.0, 1e9
-"""Copying never gets slower than the first number of bytes a second, unless the operator allows
-less. The second number stands for no bound."""
-
-TRANSFER_REST = 2.0
-"""How long a partition rests after each batch, as a multiple of the time that the batch took."""
 
 # ---- copies that nobody needs any more ---------------------------------------------------------
 

@@ -65,5 +65,5 @@ TRANSFER_RETRY_MS = 250
 """Everything else that a move waits for is looked for again after this time, and so is an exchange
 that was given up."""
 
-REFILL_TRIES = 3
-"""How often each owner is asked for the files of a partition before exchanges refill it alone."""
+REFILL_TRIES = 6
+"""How often its owners are asked for the files of a partition before exchanges refill it alone."""

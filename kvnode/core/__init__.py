@@ -24,6 +24,7 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners
+    transfer       rows in bulk: for moves, refills and lost votes
     operations     what operators ask of a node: status, explain, faults, backups
 
 They use four more, which hold no mechanism:

@@ -76,6 +76,7 @@ class Judge:
                 rule(m.WriteBatch, self._write_batch),
                 rule(m.PrepareBatch, self._prepare_batch),
                 rule(m.AcceptBatch, self._accept_batch),
+                rule(m.SpanFile, self._span_file),
                 rule(m.Batch, self._batch),
                 rule(m.VotesKnown, self._votes_known),
             ]
@@ -181,6 +182,9 @@ class Judge:
         rows = [max(row.accepted, row.promised) for row in told.rows]
         halves = (half_a_value(row.accepted, row.record) for row in told.rows)
         return self._dated(NO_BALLOT, *floors, *rows) or next(filter(None, halves), "")
+
+    def _span_file(self, _: Address, file: m.SpanFile) -> str:
+        return self._dated(file.floor)  # its rows are checked outside the loop
 
     def _batch(self, _: Address, told: m.Batch) -> str:
         if told.leaf > LEAVES:

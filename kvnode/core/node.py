@@ -44,6 +44,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
+from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Partition, Ring
@@ -89,9 +90,7 @@ class Node:
         self.differing = Differing(local)
         """With whom this node differs, as far as it knows; the simulator looks."""
         self.hints = Hints(
-            local,
-            missed=self.differing.missed,
-            heal=lambda key: self._healer.heal_found(key),
+            local, missed=self.differing.missed, heal=lambda key: self._healer.heal_found(key)
         )
         """What it keeps for others; the simulator looks."""
         ballots = Ballots(local)
@@ -104,7 +103,7 @@ class Node:
         quick = self._reader, self._writer, self._forwarder, self._scanner, self._proposer
         slow = (
             *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
-            *(self.rounds, self._registering.repair, self.shaping, self.tables),
+            *(self.transfers, self.rounds, self._registering.repair, self.shaping, self.tables),
         )
         self._ticking = (self._glances, *quick, *slow)
         self._at_tick = local.peers, self._admission, self._glances, *quick
@@ -134,6 +133,12 @@ class Node:
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
         self._replica, self._scanner = requesting.replica, requesting.scanner
         self._healer = requesting.healer
+        self.transfers = Transfers(
+            self._local,
+            self._healer.heal,
+            lacking=lambda: set() if self.rounds.paused else self._recovery.lost(),
+            snapshot_open=lambda: self.snapshots.open,
+        )
 
     def _wire_liveness(self, *, founded: bool, moved: bool) -> None:
         local = self._local
@@ -165,6 +170,7 @@ class Node:
         self._registering = Registering(
             self._local,
             ballots,
+            self.transfers.receiver,
             vouched=self._recovery.vouched,
             heard=self._tenures.heard_by,
             waive_more=self._waive,
@@ -211,7 +217,7 @@ class Node:
             hints=self.hints,
             as_member=as_member,
             keys=keys,
-            heal=self._healer.heal,
+            transfers=self.transfers,
             answering=self._answering.answering,
             unchecked=self._tenures.unchecked,
             heard=self._tenures.heard_by,
@@ -304,15 +310,9 @@ class Node:
             from_node(m.KeepHint, self.hints.on_keep_hint),
             from_node(m.HintKept, self._writer.on_hint_kept),
             from_node(m.ReadHint, self.hints.on_read_hint),
-            from_node(m.CompareTree, self._answering.on_compare_tree),
-            from_node(m.TreeCompared, self.exchanges.on_tree_compared),
-            from_node(m.CompareKeys, self._answering.on_compare_keys),
-            from_node(m.KeysCompared, self.exchanges.on_keys_compared),
-            from_node(m.ExchangeDone, self._answering.on_exchange_done),
-            from_node(m.RootsTold, self._roots.on_roots_told),
-            from_node(m.Reap, self._reaper.on_reap),
-            from_node(m.ReapAnswer, self._reaper.on_reap_answer),
             from_node(m.Stale, self._rerouting.on_stale),
+            *self._healing.rows(),
+            *self.transfers.rows(),
             *self._registering.rows(),
             *self.tables.rows(),
             *self.shaping.rows_for_nodes(),

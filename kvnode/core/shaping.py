@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
+from kvnode import config
 from kvnode.core.healing.antientropy import AntiEntropy
 from kvnode.core.healing.hints import Hints
 from kvnode.core.liveness.membership import DOWN, UP, Membership
@@ -28,11 +29,11 @@ from kvnode.core.topology.heldring import HeldRing
 from kvnode.core.topology.leftovers import Leftovers
 from kvnode.core.topology.lostring import LostRing
 from kvnode.core.topology.outsiders import Outsiders
-from kvnode.core.topology.source import Source
 from kvnode.core.topology.staged import Staging
 from kvnode.core.topology.steward import Steward, Word
 from kvnode.core.topology.taker import Taker
 from kvnode.core.topology.voter import Voter
+from kvnode.core.transfer.wiring import Transfers
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId
@@ -51,7 +52,7 @@ class Shaping:
         hints: Hints,
         as_member: Member,
         keys: Callable[[], int],
-        heal: Callable[[bytes, tuple[NodeId, ...]], None],
+        transfers: Transfers,
         answering: Callable[[int], bool],
         heard: Callable[[Collection[NodeId]], bool],
         unchecked: Callable[[], bool],
@@ -99,14 +100,14 @@ class Shaping:
             on_superseded=on_superseded,
             stewards=self.steward.stewards,
         )
-        self.giving = Source(local, heal)
+        self._transfers = transfers
         self.taking = Taker(
             local,
             epoch_of=membership.epoch_of,
             down=self._down,
             prove=self._exchange,
             stewards=self.steward.stewards,
-            heal=heal,
+            fetcher=transfers.receiver,
         )
         self.leftovers = Leftovers(local, down=self._down, exchange=self._exchange)
 
@@ -143,9 +144,11 @@ class Shaping:
         return Word(membership.epoch_of(node), oldest, state == UP, state == DOWN)
 
     def oldest_kept(self) -> int:
-        """Since when this node has kept records that others may lack, as hints or leftovers. 0 if it
-        keeps none.
+        """Since when this node has kept records that others may lack, as hints, leftovers or files
+        on their way. 0 if it keeps none.
         """
+        if self._transfers.receiver.may_undo_deletes:
+            return config.UNKNOWN_AGE
         return min(filter(None, (self._hints.kept.oldest(), self.leftovers.oldest)), default=0)
 
     # ---- the door --------------------------------------------------------------------------
@@ -177,8 +180,6 @@ class Shaping:
             from_node(m.DecreeOutbid, self.decree.on_outbid),
             from_node(m.AskVotes, self.voter.on_ask_votes),
             from_node(m.VotesKnown, self.voter.on_votes_known),
-            from_node(m.AskBatch, self.giving.on_ask_batch),
-            from_node(m.Batch, self.taking.on_batch),
             from_node(m.MovesReady, self.steward.on_moves_ready),
         )
 
@@ -188,7 +189,7 @@ class Shaping:
             self.staging.tell(sender)
 
     def _on_throttle(self, client: Address, ask: m.ThrottleMoves) -> None:
-        self.taking.pace.set_limit(ask.bytes_per_s)
+        self._transfers.pace.set_limit(ask.bytes_per_s)
         self._local.outbox.send(client, m.Done(ask.rid, ask.bytes_per_s))
 
     # ---- another ring ----------------------------------------------------------------------
@@ -196,6 +197,7 @@ class Shaping:
     def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
         """This node has another ring."""
         self._lost_ring.look()
+        self._transfers.receiver.on_ring(changed)
         self._rerouted(before, changed)
         self.taking.on_ring()
         self.leftovers.look()
@@ -233,13 +235,13 @@ class Shaping:
 
     def view(self) -> m.MovesView:
         """Transfers on this node."""
-        taking, pace = self.taking, self.taking.pace
+        taking, pace = self.taking, self._transfers.pace
         left = taking.bytes_left
         return m.MovesView(
             partitions_left=taking.left,
             partitions_taken=taking.finished,
             bytes_received=pace.bytes,
-            bytes_sent=self.giving.bytes_sent,
+            bytes_sent=self._transfers.source.bytes_sent,
             bytes_left=left,
             bytes_per_s=round(pace.per_s, 1),
             left_ms=int(left * 1_000 / pace.per_s) if pace.per_s else None,
@@ -258,6 +260,7 @@ class Shaping:
         self.voter.check_invariants()
         self.decree.check_invariants()
         self.steward.check_invariants()
+        self._transfers.check_invariants()
         self.taking.check_invariants()
         self.leftovers.check_invariants()
 

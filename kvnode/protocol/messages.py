@@ -134,6 +134,7 @@ from kvnode.protocol.requests import (
 )
 from kvnode.protocol.topology import (
     AskBatch,
+    AskFile,
     AskRing,
     AskVotes,
     Batch,
@@ -149,6 +150,7 @@ from kvnode.protocol.topology import (
     Knock,
     MovesReady,
     RingTold,
+    SpanFile,
     Staged,
     StagedTold,
     Stale,
@@ -223,6 +225,8 @@ Message: TypeAlias = (
     | DecreeOutbid
     | AskVotes
     | VotesKnown
+    | AskFile
+    | SpanFile
     | AskBatch
     | Batch
     | MovesReady
@@ -248,6 +252,7 @@ __all__ = [
     "Answer",
     "AskBatch",
     "AskDisk",
+    "AskFile",
     "AskPlan",
     "AskRing",
     "AskVotes",
@@ -357,6 +362,7 @@ __all__ = [
     "ScanReplica",
     "Scanned",
     "SetFault",
+    "SpanFile",
     "SpanHash",
     "StageChange",
     "Staged",

@@ -7,15 +7,16 @@ partition. Never: spread a ring that was not chosen.
     client ── StageChange, AskPlan ──► any node ── Planned ──► client ── CommitPlan ──► Committed
     member ── DecreePrepare, DecreeAccept ──► the members of epoch e: most of them choose the ring of e+1
     member ── AskRing ──► RingTold         a member that is behind fetches it
-    taker  ── AskBatch ──► Batch           it copies a partition, leaf by leaf, from an old owner
+    taker  ── AskFile ──► SpanFile         it copies a partition; in protocol 2 by AskBatch and Batch
     taker  ── MovesReady ──► the member that proposes the flip
 """
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 
 from kvnode import config
 from kvnode.protocol.liveness import DoorAddress, Wall
@@ -171,6 +172,73 @@ class VotesKnown(Wire, frozen=True, tag=88):
 
 
 # ---- moving partitions -----------------------------------------------------------------------
+
+
+LOST_VOTES = "its registers were lost, and are not here again"
+"""A reason with which a source refuses."""
+KeyCursor = Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
+
+
+class Purpose(IntEnum):
+    """Why a node asks for row files."""
+
+    MOVE = 0
+    REFILL = 1
+    RECORDS = 2
+    """A refill without registers."""
+    VOTES = 3
+    """Registers alone, for an owner that has lost its votes."""
+
+    def needs_promises(self, copies: int) -> bool:
+        """Whether every promise has to travel. They are in no leaf, so then none may be skipped."""
+        return self is Purpose.MOVE or (self is Purpose.VOTES and copies >= config.MANY_OWNERS)
+
+
+class AskFile(Wire, frozen=True, tag=150):
+    """Asks an owner for the next rows of a partition (docs/internals/transfer.md)."""
+
+    rid: Rid
+    epoch: Count
+    """Epoch of the partition."""
+    partition: Count
+    purpose: Purpose
+    leaf: Count
+    after: KeyCursor
+    """The cursor: the rows begin in this leaf, after this key."""
+    end: Count
+    """They end before this leaf at the latest."""
+    bytes_max: Count
+    pages: Annotated[
+        dict[
+            Annotated[int, Meta(ge=0, le=config.SLOTS_MAX - 1)],
+            Annotated[bytes, Meta(max_length=1_024)],
+        ],
+        Meta(max_length=config.FILE_PAGES_MAX),
+    ] = field(default_factory=dict)
+    """Slot -> the sender's leaves there. Those that are alike are left out."""
+
+
+class SpanFile(Wire, frozen=True, tag=151):
+    """All that is held, durably, from the cursor of a request up to the next one."""
+
+    rid: Rid
+    data: Blob
+    """A row file (`core/values/rowfile.py`)."""
+    rows: Count
+    leaf: Count
+    after: KeyCursor
+    runs: Annotated[list[tuple[Count, Count]], Meta(max_length=64 * config.FILE_PAGES_MAX)]
+    """The ranges of leaves that were not left out for being alike."""
+    floor: Ballot
+    """The ballot below which this partition accepts nothing for a register that is not there."""
+    damaged: list[WireKey] = field(default_factory=list)
+    """Keys whose registers the source cannot read."""
+    thinned: bool = False
+    """Whether a register that is missing here may have been chosen all the same."""
+    stored_bytes: Count = 0
+    """About what one partition takes on the source's disk."""
+    serving: bool = False
+    """Whether the source serves clients."""
 
 
 class KeptRegister(Struct, frozen=True, array_like=True, gc=False):

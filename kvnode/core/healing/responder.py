@@ -135,10 +135,11 @@ class Responder:
             )
 
     def _busy(self, sender: NodeId, partition: int) -> bool:
-        """Whether this partition is being exchanged with a third owner. One after the other costs
-        less.
+        """Whether this partition is being refilled, or exchanged with a third owner. One after the
+        other costs less.
         """
-        return self._exchanging(partition) or self.answering(partition, sender)
+        refilling = partition in self._local.standing.refilling
+        return refilling or self._exchanging(partition) or self.answering(partition, sender)
 
     def on_compare_keys(self, sender: NodeId, ask: CompareKeys) -> None:
         """Send the records that the sender lacks, and say which of its keys this node wants."""

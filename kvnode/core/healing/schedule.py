@@ -92,7 +92,7 @@ class Schedule:
         self._next_pair: Millis = 0.0
         """When the next pair has its turn. Invariant: at most one round from now."""
         self._next_urgent: Millis = 0.0
-        self._paused = False
+        self.paused = False
         self._routes = local.routes
         self._mine: list[Pair] = self._pairs()
         """The same pairs, in the order of the ring."""
@@ -116,7 +116,7 @@ class Schedule:
 
     def on_pause(self, client: Address, ask: PauseRepair) -> None:
         """An operator pauses or resumes exchanges."""
-        self._paused = ask.paused
+        self.paused = ask.paused
         self._local.event(
             "repair", "paused by an operator" if ask.paused else "resumed by an operator"
         )
@@ -133,7 +133,7 @@ class Schedule:
     @property
     def wake_at(self) -> Millis:
         """At once while an exchange waits to begin."""
-        return AT_ONCE if self._queue and not self._paused else NO_TIMER
+        return AT_ONCE if self._queue and not self.paused else NO_TIMER
 
     @property
     def busy(self) -> bool:
@@ -177,10 +177,10 @@ class Schedule:
             for partition, peer in self._urgent():
                 if peer in (self._local.routes.peers[partition] or ()):
                     self._queue.setdefault((Partition(partition), peer))
-        if not self._paused:
+        if not self.paused:
             for pair in self._differing.due():
                 self._queue.setdefault(pair)
-        if self._queue and not self._paused and self._local.standing.known:
+        if self._queue and not self.paused and self._local.standing.known:
             self._fill()
 
     def _look_again(self) -> None:
@@ -220,6 +220,8 @@ class Schedule:
         for pair in list(self._queue):
             if self._exchanges.answered >= config.EXCHANGES_ACTIVE_MAX:
                 return
+            if pair[0] in self._local.standing.refilling:
+                continue
             if self._exchanges.exchanging(pair[0]) or self._answering(pair[0]):
                 continue  # one after the other: the second has less to do after the first
             del self._queue[pair]
@@ -242,6 +244,6 @@ class Schedule:
         active = self._exchanges.views()
         waiting = len(self._queue)
         view = self._exchanges.totals.view(
-            active, waiting=waiting, oldest=oldest, paused=self._paused
+            active, waiting=waiting, oldest=oldest, paused=self.paused
         )
         return msgspec.structs.replace(view, since_ms=self._since)

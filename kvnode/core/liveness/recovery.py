@@ -207,6 +207,10 @@ class Recovery:
         self._set(self.partitions | partitions)
         self.on_confirmed()
 
+    def lost(self) -> set[int]:
+        """The partitions in which this disk is known to have lost something."""
+        return self.partitions - self._held if self._amnesiac else set()
+
     def wanted(self) -> list[tuple[int, NodeId]]:
         """The exchanges that are still needed to prove this node complete."""
         lacking = self.partitions - self._held

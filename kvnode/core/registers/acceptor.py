@@ -3,7 +3,7 @@
 Promises: no acceptance leaves before it is durable, and no promise before it or a ceiling above it is
 (`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
 this node may have lost a vote, or with a damaged register; decodes a value: its proposer has made it, and
-a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ReadRegister, CopyRegisters.
+a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ReadRegister.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -16,7 +16,7 @@ from collections.abc import Callable
 from kvnode import config
 from kvnode.core.registers.round import is_recent
 from kvnode.core.registers.waiting import OpenPrepares, Waiters
-from kvnode.core.state.floors import floor_of, with_floor
+from kvnode.core.state.floors import with_floor
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import newest_version
 from kvnode.core.state.room import DISK_FULL, register_fits
@@ -32,22 +32,18 @@ from kvnode.core.values.consensus import (
     pack_ballot,
     unpack_ballot,
 )
-from kvnode.core.values.store import EXHAUSTED, Unreadable, is_hole
+from kvnode.core.values.store import EXHAUSTED
 from kvnode.protocol.consensus import (
     AcceptRegisters,
-    CopyRegisters,
-    Floor,
     KeyVote,
     PrepareRegisters,
     ReadRegister,
     RegisterRead,
-    RegisterRow,
-    RegistersCopied,
     Verdict,
     Votes,
 )
 from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
-from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time
+from kvnode.protocol.types import NO_BALLOT, NodeId, Time
 
 
 class Acceptor:
@@ -196,68 +192,3 @@ class Acceptor:
         """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
         vacant = kept < VALUED or kept[0] & (DELETED | LOCKED) == DELETED
         return newest_version(self._local, key) if vacant and self._outbox.any_records else 0
-
-    # ---- for nodes that lost their registers -----------------------------------------------
-
-    def on_copy_registers(self, sender: NodeId, ask: CopyRegisters) -> None:
-        """Send a page of the registers that the sender owns as well, once they are durable."""
-        local = self._local
-        shared = {
-            p for p, peers in enumerate(local.routes.peers) if peers is not None and sender in peers
-        }
-        if not shared.issuperset(ask.partitions):
-            # One of the two lacks a ring. To leave them out would say that there is nothing.
-            text = f"some of these are not ours together at epoch {local.routes.epoch}"
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, text))
-        asked = shared.intersection(ask.partitions) if ask.partitions else shared
-        standing = local.standing
-        if asked & standing.unheard:
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, RECOVERING))
-        telling = asked - (standing.voteless - standing.telling)
-        lost = tuple(sorted(asked - telling))
-        try:
-            page = self._outbox.registers(ask.after, b"", config.REGISTERS_PAGE) if telling else []
-        except Unreadable:
-            return self._outbox.send(sender, ReplicaRefused(ask.rid, UNREADABLE))
-        rows: list[RegisterRow] = []
-        damaged: list[bytes] = []
-        size, last = 0, b""
-        many = local.routes.ring.n >= config.MANY_OWNERS
-        bare: list[Floor] = []
-        for key, kept in page:
-            last = key
-            if local.routes.partition(key) not in telling:
-                continue
-            if kept is None or is_hole(kept):
-                damaged.append(key)
-                continue
-            register = local.promises.register(key, local.routes.partition(key), kept)
-            if register.accepted != NO_BALLOT:
-                promised = register.promised if many else NO_BALLOT
-                rows.append(RegisterRow(key, register.accepted, register.value, promised))
-                size += len(key) + len(register.value)
-                if size >= config.EXCHANGE_BYTES_TARGET:
-                    break
-            elif many:
-                bare.append(Floor(local.routes.partition(key), register.promised))
-        done = not page or (last == page[-1][0] and len(page) < config.REGISTERS_PAGE)
-        assert done or last > ask.after, f"{sender} would ask for this page for ever"
-        floors = [Floor(p, self._floor(p)) for p in sorted(telling) if done or many]
-        told = tuple(floor for floor in floors + bare if floor.ballot != NO_BALLOT)
-        after = b"" if done else last
-        return self._outbox.ack(
-            sender,
-            RegistersCopied(
-                rid=ask.rid,
-                rows=tuple(rows),
-                after=after,
-                floors=told,
-                lost=lost,
-                damaged=tuple(damaged),
-                thinned=tuple(sorted(asked & standing.telling)),
-            ),
-        )
-
-    def _floor(self, partition: int) -> Ballot:
-        """What a node that lost its registers is to take as promised for those that are not here."""
-        return max(floor_of(self._outbox, partition), self._local.promises.forgotten(partition))

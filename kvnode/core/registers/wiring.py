@@ -20,7 +20,7 @@ from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
-from kvnode.core.state.ports import Redirect
+from kvnode.core.state.ports import Fetcher, Redirect
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Millis, NodeId
 
@@ -32,6 +32,7 @@ class Registering:
         self,
         local: Local,
         ballots: Ballots,
+        fetcher: Fetcher,
         *,
         vouched: Callable[[int], bool],
         heard: Callable[[Collection[NodeId]], bool],
@@ -48,6 +49,7 @@ class Registering:
         self.holes = Holes(local)
         self.rejoin = Rejoin(
             local,
+            fetcher,
             vouched=vouched,
             heard=heard,
             give_up_holes=self.holes.give_up,
@@ -86,8 +88,6 @@ class Registering:
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),
             from_node(m.ReapRegister, self.reaper.on_reap_register),
             from_node(m.RegisterReapAnswer, self.reaper.on_register_reap_answer),
-            from_node(m.CopyRegisters, self.acceptor.on_copy_registers),
-            from_node(m.RegistersCopied, self.rejoin.on_registers_copied),
         )
 
     def on_ring(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:

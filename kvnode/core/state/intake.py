@@ -21,7 +21,7 @@ from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
 from kvnode.core.values.rowfile import NO_ROWS, FileRows
-from kvnode.core.values.store import Store, Unreadable
+from kvnode.core.values.store import OVERFULL, Store, Unreadable
 from kvnode.protocol.types import Time
 
 INTAKE = "intake"
@@ -94,6 +94,11 @@ class FileIntake:
             if not self._merges:
                 self._merge_some()
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert bool(self._given) == (self._job is not None), "files wait for no job of the engine"
+        assert self._merges == bool(self._merging), "rows wait, and no commit will merge them"
+
     def _begin(self, latest: Time, *, direct: bool) -> None:
         files, size = [], 0
         while self._queued and size < self._bytes_max:
@@ -120,7 +125,7 @@ class FileIntake:
             sound = rows is not None and delivery.wanted()
             if sound and rows is not None and (rows.records or rows.registers):
                 some, room = _first_rows(rows, room)
-                if not self._store.fullness and delivery.merge(some):
+                if self._store.fullness < OVERFULL and delivery.merge(some):
                     continue
                 sound = False
             self._merging.popleft()

@@ -1,4 +1,4 @@
-"""Ports: what one mechanism needs of another, without knowing which it is. Protocols only.
+"""Ports: what one mechanism needs of another, without knowing which it is.
 
 Promises: types. Never: behaviour.
 """
@@ -8,9 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol, TypeAlias
 
+from msgspec import Struct
+
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import Change, Error, Get, Put
-from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.ring import Member, Partition, Ring
+from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import Address, Millis, NodeId
 
 Redirect: TypeAlias = Callable[[Address, Get | Put, Millis], None]
@@ -105,4 +108,47 @@ class Newcomers(Protocol):
 
     def lag_of(self, member: Member) -> str:
         """Why it must wait a moment."""
+        ...
+
+
+NO_ANSWER = "it does not answer"
+
+
+class Fetch(Struct, kw_only=True, eq=False):
+    """The copy of one partition from one source, by row files."""
+
+    partition: Partition
+    source: NodeId
+    purpose: Purpose
+    cursor: tuple[int, bytes]
+    """A leaf, and the last key in it: all up to there is durable here."""
+    admit: Callable[[AskFile, SpanFile], str]
+    """Sees each file before it is stored. Returns why it may not be; empty if it may."""
+    stored: Callable[[AskFile, SpanFile], None]
+    """Told of each file that the cursor has passed."""
+    active: bool = False
+    done: bool = False
+    problem: str = ""
+    """Why it has stopped early: `NO_ANSWER`, or a refusal."""
+    ended: Millis = 0.0
+
+
+class Fetcher(Protocol):
+    """Whoever carries out fetches."""
+
+    @property
+    def throttled(self) -> bool:
+        """Whether the operator's limit holds files back."""
+        ...
+
+    def start(self, fetch: Fetch) -> None:
+        """Go on with a fetch at its cursor."""
+        ...
+
+    def cancel(self, fetch: Fetch) -> None:
+        """Ask and store no more."""
+        ...
+
+    def fetching(self, partition: int) -> bool:
+        """Whether rows of this partition may still arrive, also of a cancelled fetch."""
         ...

@@ -9,6 +9,7 @@ each field has one mechanism that writes it.
     refusal             the reasons given     liveness                may it coordinate requests?
     known               itself                liveness/tenures.py     may it bring others up to date?
     maybe_flipped       itself                topology/lostring.py    may its ring name former owners?
+    refilling           itself                transfer/refill.py      should exchanges wait for files?
     restoring           itself                operations/restore.py   does it hold half of a backup?
 """
 
@@ -24,6 +25,7 @@ class Standing:
         "known",
         "maybe_flipped",
         "recovering",
+        "refilling",
         "refusal",
         "restoring",
         "telling",
@@ -39,6 +41,8 @@ class Standing:
         """When others last heard of a write to this disk before this boot, by its steady clock."""
         self.recovering: set[int] = set()
         """Partitions in which this node may lack acknowledged writes."""
+        self.refilling: set[int] = set()
+        """Those whose files are yet to come. An exchange would bring the same rows, slowly."""
         self.voteless: set[int] = set()
         """Partitions in which this node casts no ballot."""
         self.unheard: set[int] = set()

@@ -6,7 +6,7 @@ an operator stages changes ─► staged.py   gossips them; they bind nobody
 it is put to the vote      ─► decree.py   decides: one ring for each epoch
 the members vote           ─► voter.py    casts this member's vote, unless its disk may have lost one
 all members learn it       ─► heldring.py keeps it durably, and helps members that are behind
-the new owners copy        ─► taker.py    from `source.py` on an old owner, at the speed of `pace.py`
+the new owners copy        ─► taker.py    from an old owner, by way of `core/transfer`
 ... and are ready          ─► steward.py  proposes the ring in which they own the partition
 
 Who should own what in the next ring is arithmetic: `core/placement` computes it. The node that an

@@ -59,6 +59,7 @@ class Leftovers:
         self._exchange = exchange
         self._leaves = config.LEFTOVER_LEAVES_MIN
         self._alone = False
+        self._intakes = 0
         self._next_drop: Millis = 0.0
         """When the next part may be dropped; `NO_TIMER` until the last one is durable."""
         self._next_look: Millis = 0.0
@@ -116,7 +117,9 @@ class Leftovers:
 
     def on_tick(self, now: Millis) -> None:
         """Begin the next exchange; drop leaves that the owners have."""
-        if now >= self._next_look:
+        # An intake may have added rows of a move that is cancelled.
+        if now >= self._next_look or self._intakes != self._local.intake.finished:
+            self._intakes = self._local.intake.finished
             self._next_look = now + config.LEFTOVER_LOOK_MS
             self.look()
         if not self._left:

@@ -3,14 +3,12 @@
 Promises: a partition is reported as ready only after all that its source held is durable here, and
 after an exchange with the source has proven it. If the source is dead, every old owner that is up,
 and at least a majority, takes its place. After a crash of either side the copy goes on where it was.
-Never: takes more bytes a second than the limit; gets in the way of clients: the slower batches
-arrive, the fewer it asks for. Input: Batch, ReplicaRefused, finished exchanges, rings, ticks. The
-other side is `source.py`.
+Never: begins to store what will not fit. Input: files (`core/transfer`), finished exchanges, rings, ticks.
 
     state     what happens                                       until
     fence     nothing is copied yet                              the source, and a majority of the old
                                                                  owners, hold the ring with the move
-    copy      AskBatch ─► Batch ─► merged ─► durable ─► next     the last leaf has arrived
+    copy      row files are fetched, and stored                  the last leaf has arrived
     prove     an exchange with the source                        it ends
     noted     "all of it is here" is on its way to the disk      the commit
     ready     MovesReady ─► the steward, three times a second    the next ring makes this node an owner
@@ -29,22 +27,20 @@ docs/internals/topology.md "The fence".
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from math import ceil
 
 import msgspec
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.dispatch import from_node
-from kvnode.core.state.floors import raise_floor
 from kvnode.core.state.local import Local
-from kvnode.core.topology.pace import Pace
-from kvnode.core.values.consensus import acceptable, hole_of, learn
+from kvnode.core.state.ports import NO_ANSWER, Fetch, Fetcher
 from kvnode.core.values.hashtree import span_of
-from kvnode.core.values.store import Unreadable
-from kvnode.protocol.messages import AskBatch, Batch, KeptRegister, MovesReady, ReplicaRefused, Row
+from kvnode.protocol.messages import MovesReady
 from kvnode.protocol.ring import Partition, majority
-from kvnode.protocol.types import NO_BALLOT, Millis, NodeId
+from kvnode.protocol.topology import AskFile, Purpose, SpanFile
+from kvnode.protocol.types import Millis, NodeId
 
 TAKE = "take:"
 """Fact: how far a partition has come."""
@@ -76,22 +72,12 @@ class Taken(Struct, gc=False):
     """Source -> the next leaf to copy from it."""
     proven: set[NodeId]
     """Sources whose copy an exchange has proven to be here."""
-    after: dict[NodeId, bytes] = {}
-    """Source -> its last key here of the leaf that is being copied, if that takes several batches."""
-    rid: int = 0
-    """The request id of the batch that is under way; 0 if none is."""
-    source: NodeId | None = None
-    """The node that was asked for that batch."""
-    first: int = 0
-    """The first leaf in that batch."""
-    asked_at: Millis = 0
+    fetch: Fetch | None = None
+    """The copy that is under way, or has stopped early."""
     proving: NodeId | None = None
     """The source that an exchange is under way with."""
     due: Millis = 0
     """When the next step begins, or the present one is tried again."""
-    received: int = 0
-    """Its bytes that have come in this boot."""
-    bytes_left: int = 0
     mended_by: Millis = 0
     """Until when a source may take to mend the registers that it cannot read; 0 if it named none."""
     noted: bool = False
@@ -116,21 +102,20 @@ class Taker:
         down: Callable[[NodeId], bool],
         prove: Callable[[Partition, NodeId], bool],
         stewards: Callable[[], list[NodeId]],
-        heal: Callable[[bytes, tuple[NodeId, ...]], None],
+        fetcher: Fetcher,
     ) -> None:
         """`epoch_of`: the epoch that a member is known to hold durably. `down`: whether a member is
         down, by more than one opinion. `prove` begins an exchange of a partition with a member, and
         returns False where one of that partition is under way. `stewards`: who proposes what is
-        ready. `heal` fetches a damaged copy from all owners of its key.
+        ready.
         """
         self._local = local
         self._outbox = local.outbox
-        self.pace = Pace(local.settings.transfer_bytes_per_s)
-        self._rids = local.questions.asker(from_node(ReplicaRefused, self._on_refused))
+        self._fetcher = fetcher
+        self._received = self._leaves_received = 0
+        """Bytes and leaves of all files of the present moves."""
         self._taken: dict[int, Taken] = {}
         """Invariant: exactly the partitions that move to this node."""
-        self._asked: dict[int, Taken] = {}
-        """Request id -> the partition that a batch is under way for. Invariant: its `rid` is that."""
         self._next_ready: Millis = 0.0
         self.finished = 0
         """How many partitions were taken over in this boot."""
@@ -138,7 +123,6 @@ class Taker:
         self._down = down
         self._prove = prove
         self._stewards = stewards
-        self._heal = heal
         self._not_before: Millis = 0.0
         """When copying may begin. What a lost disk had helped to decide must have come to the
         sources by then."""
@@ -165,7 +149,7 @@ class Taker:
         self._not_before = local.now + wait_ms
         self._note_wait(wait_ms)
         for p, taken in list(self._taken.items()):
-            self._asked.pop(taken.rid, None)
+            self._cancel(taken)
             self._outbox.note(f"{TAKE}{p}", b"")
             self._taken[p] = self._anew(taken.partition, taken.since)
         self._withdrawn, self._next_ready = bool(self._taken), 0.0
@@ -190,7 +174,7 @@ class Taker:
         wanted = {p: routes.since[p] for p in routes.pending if local.me in routes.takers(p)}
         for p, taken in list(self._taken.items()):
             if wanted.get(p) != taken.since:
-                self._asked.pop(taken.rid, None)
+                self._cancel(taken)
                 self.finished += p not in wanted and local.me in routes.owners[p]
                 del self._taken[p]
                 self._outbox.note(f"{TAKE}{p}", b"")
@@ -275,18 +259,24 @@ class Taker:
         if self.wait_ms:
             self._wait(now)
         if not self._taken:
-            self._busy_since = None
+            self._busy_since, self._received, self._leaves_received = None, 0, 0
             return
         # One that is down for everybody gets new patience when it is back.
         self._unheard = {node: at for node, at in self._unheard.items() if not self._down(node)}
         active = 0 if now >= self._not_before else config.TRANSFERS_ACTIVE_MAX
+        proofs = 0
         for taken in self._taken.values():
             if active >= config.TRANSFERS_ACTIVE_MAX:
                 break
             if not taken.noted:
                 active += not taken.waiting
                 if now >= taken.due:
-                    self._step(taken, now)
+                    self._step(taken, now, may_prove=proofs < config.PROOFS_ACTIVE_MAX)
+                proofs += (
+                    taken.proving is not None
+                    and taken.proving not in self._unheard
+                    and not taken.waiting
+                )
         if self._busy_since is not None:
             self._measure(ms=round(now) - round(self._busy_since))
         self._busy_since = now if active and now >= self._not_before else None
@@ -303,7 +293,7 @@ class Taker:
         """Count work and time of the copying, from which `kvctl` estimates the next move. What the
         throttle holds back says nothing of this node's speed.
         """
-        if not self.pace.throttled:
+        if not self._fetcher.throttled:
             for name, amount in amounts.items():
                 self._local.counters[f"moved_{name}"] += amount
 
@@ -331,26 +321,33 @@ class Taker:
             withdrawn = True
         return withdrawn
 
-    def _step(self, taken: Taken, now: Millis) -> None:
-        if taken.rid and taken.source is not None:  # it has not answered
-            self._unheard.setdefault(taken.source, taken.asked_at)
-        self._asked.pop(taken.rid, None)
-        taken.rid = 0
+    def _step(self, taken: Taken, now: Millis, *, may_prove: bool) -> None:
+        if (fetch := taken.fetch) is not None and fetch.problem and not fetch.active:
+            problem, fetch.problem = fetch.problem, ""
+            if problem != NO_ANSWER:
+                self._unheard.pop(fetch.source, None)
+                taken.due = now + config.TRANSFER_REFUSED_MS
+                taken.waiting = f"{fetch.source}: {problem}"
+                return
+            self._unheard.setdefault(fetch.source, now - config.TRANSFER_STEP_MS)
         sources = self._sources(taken)
         if self._local.store.fullness:
             sources, taken.waiting = [], "the disk of this node is full"
-        if not sources:
+        if fetch is not None and fetch.source not in sources:
+            self._cancel(taken)
+        if not sources or self._fetcher.fetching(taken.partition):
             taken.due = now + config.TRANSFER_RETRY_MS
             return
         start = span_of(taken.partition, self._local.routes.ring.q).start
         for source in sources:
             if taken.leaves.get(source, start) < taken.end:
-                taken.proving = None
-                if self.pace.may(now):
-                    self._ask(taken, source, taken.leaves.get(source, start))
+                taken.proving, taken.due = None, now + config.TRANSFER_RETRY_MS
+                self._copy(taken, source, taken.leaves.get(source, start))
                 return
         for source in sources:
             if source not in taken.proven:
+                if not may_prove:
+                    return
                 # Tried again until an exchange ends. While one is under way, no other one begins.
                 taken.due = now + config.TRANSFER_RETRY_MS
                 if self._prove(taken.partition, source):
@@ -363,22 +360,22 @@ class Taker:
         taken.noted = True
         self._outbox.when_durable(self._on_noted, taken)
 
-    def _ask(self, taken: Taken, source: NodeId, leaf: int) -> None:
-        now = self._local.now
-        taken.rid, taken.asked_at, taken.due = self._rids.next(), now, now + config.TRANSFER_STEP_MS
-        taken.source, taken.first = source, leaf
-        self._asked[taken.rid] = taken
-        self._outbox.send(
-            source,
-            AskBatch(
-                rid=taken.rid,
-                epoch=taken.since,
+    def _copy(self, taken: Taken, source: NodeId, leaf: int) -> None:
+        if taken.fetch is None or taken.fetch.source != source:
+            taken.fetch = Fetch(
                 partition=taken.partition,
-                leaf=leaf,
-                bytes_max=self.pace.batch,
-                after=taken.after.get(source, b""),
-            ),
-        )
+                source=source,
+                purpose=Purpose.MOVE,
+                cursor=(leaf, b""),
+                admit=partial(self._admit, taken, source),
+                stored=partial(self._on_stored, taken, source),
+            )
+        self._fetcher.start(taken.fetch)
+
+    def _cancel(self, taken: Taken) -> None:
+        if taken.fetch is not None:
+            self._fetcher.cancel(taken.fetch)
+        taken.fetch = None
 
     def _note(self, taken: Taken, *, held: bool) -> None:
         kept = Progress(taken.since, taken.leaves, held, tuple(sorted(taken.proven)))
@@ -386,34 +383,28 @@ class Taker:
 
     # ---- what arrives ----------------------------------------------------------------------
 
-    def on_batch(self, sender: NodeId, batch: Batch) -> None:
-        """A source sends some leaves."""
-        taken = self._asked.get(batch.rid)
-        if taken is None or taken.source != sender or not self._goes_on(taken, batch):
-            return self._local.ignore("batch")
-        assert taken.rid == batch.rid, f"partition {taken.partition} waits for another batch"
-        self._unheard.pop(sender, None)
-        del self._asked[batch.rid]
-        taken.rid = 0
-        now = self._local.now
-        if batch.damaged and self._awaits_mending(taken):
-            taken.due = now + config.TRANSFER_REFUSED_MS
-            taken.waiting = f"{sender}: it learns a damaged register again"
-            return None
-        if not self._take_in(taken, batch):
-            taken.due = now + config.TRANSFER_RETRY_MS
-            return None
-        size = sum(len(row.key) + len(row.record) for row in batch.rows)
-        size += sum(len(row.key) + len(row.record) for row in batch.registers)
-        self.pace.count(now, size, now - taken.asked_at)
-        self._measure(rows=len(batch.rows) + len(batch.registers), bytes=size)
-        taken.received += size
-        taken.bytes_left = batch.bytes_left
-        taken.leaves[sender], taken.after[sender] = batch.leaf, batch.after
+    def _admit(self, taken: Taken, source: NodeId, _: AskFile, file: SpanFile) -> str:
+        """Why a file may not be stored; empty if it may."""
+        self._unheard.pop(source, None)
+        if file.damaged and self._awaits_mending(taken):
+            return "it learns a damaged register again"
+        room = self._local.store.space()[1]
+        if not taken.leaves and file.stored_bytes * len(self._taken) > room:
+            needed = file.stored_bytes * sum(not other.leaves for other in self._taken.values())
+            if needed > room:
+                return (
+                    f"the partitions need about {needed / 1e6:,.0f} MB, and the disk of "
+                    f"{self._local.me} has room for {room / 1e6:,.0f} MB"
+                )
+        return ""
+
+    def _on_stored(self, taken: Taken, source: NodeId, request: AskFile, file: SpanFile) -> None:
+        """A file is durable: a restart goes on after it."""
+        self._measure(rows=file.rows, bytes=len(file.data))
+        self._received += len(file.data)
+        self._leaves_received += file.leaf - request.leaf
+        taken.leaves[source], taken.due = file.leaf, self._local.now
         self._note(taken, held=taken.held)
-        # The next batch follows once this one is durable: no faster than this disk.
-        self._outbox.when_durable(self._on_taken_in, taken)
-        return None
 
     def _awaits_mending(self, taken: Taken) -> bool:
         """Whether to wait a while for registers that a source cannot read. Where the number of owners
@@ -422,72 +413,6 @@ class Taker:
         step, now = self._local.routes.pending[taken.partition], self._local.now
         taken.mended_by = taken.mended_by or now + 2 * config.BALLOTS_DEAD_MS
         return None in (step.gained, step.lost) and now < taken.mended_by
-
-    def _goes_on(self, taken: Taken, batch: Batch) -> bool:
-        """Whether a batch brings something new, so that copying ends some time."""
-        assert taken.source is not None
-        if batch.leaf == taken.first:
-            return batch.after > taken.after.get(taken.source, b"")
-        return taken.first < batch.leaf <= taken.end
-
-    def _on_taken_in(self, taken: Taken) -> None:
-        """A batch is durable. The next one waits longer than this one took, so that clients get their
-        turn.
-        """
-        if self._taken.get(taken.partition) is taken and not taken.rid:
-            took = self._local.now - taken.asked_at
-            self.pace.durable(took)
-            taken.due = self._local.now + config.TRANSFER_REST * took
-
-    def _take_in(self, taken: Taken, batch: Batch) -> bool:
-        """Merge versions and take over registers. False if a copy here is damaged: it must be mended
-        first.
-        """
-        partition = self._local.routes.partition
-        try:
-            for row in batch.rows:
-                if partition(row.key) == taken.partition:
-                    self._merge(row)
-            for register in batch.registers:
-                if partition(register.key) == taken.partition:
-                    self._adopt(register)
-            for key in batch.damaged:
-                if partition(key) == taken.partition:
-                    self._outbox.keep_register(key, hole_of(self._outbox.register(key)))
-                    self._outbox.on_hole(key)
-        except Unreadable:
-            self._local.counters["unreadable"] += 1
-            return False
-        except msgspec.MsgspecError:
-            self._local.counters["malformed_records"] += 1
-            return False
-        if batch.floor != NO_BALLOT:
-            raise_floor(self._outbox, taken.partition, batch.floor)
-        return True
-
-    def _merge(self, row: Row) -> None:
-        """Merge a record. If a write has brought one before, and that copy is damaged, it is healed
-        first. Raises `Unreadable`.
-        """
-        try:
-            self._outbox.merge(row.key, row.record)
-        except Unreadable:
-            self._heal(
-                row.key, self._local.routes.other_owners(self._local.routes.partition(row.key))
-            )
-            raise
-
-    def _adopt(self, theirs: KeptRegister) -> None:
-        """Take over what the source promised and accepted for a register: this node will stand in
-        its place.
-        """
-        if theirs.record and not acceptable(theirs.accepted, theirs.record):
-            self._local.counters["malformed_records"] += 1
-            return
-        mine = self._outbox.register(theirs.key)
-        learned = learn(mine, theirs.promised, theirs.accepted, theirs.record)
-        if learned != mine:
-            self._outbox.keep_register(theirs.key, learned)
 
     def on_exchanged(self, partition: int, peer: NodeId) -> None:
         """An exchange has ended: it proves the copy, if this partition waited for it."""
@@ -505,24 +430,8 @@ class Taker:
             taken.ready = taken.held = True
             self._next_ready = 0.0
 
-    def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
-        """A source cannot send a batch now."""
-        taken = self._asked.get(refused.rid)
-        if taken is None or taken.source != sender:
-            return self._local.ignore("replica_refused")
-        assert taken.rid == refused.rid, f"partition {taken.partition} waits for another batch"
-        self._unheard.pop(sender, None)
-        del self._asked[refused.rid]
-        taken.rid, taken.due = 0, self._local.now + config.TRANSFER_REFUSED_MS
-        taken.waiting = f"{sender}: {refused.reason}"
-        return None
-
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        self.pace.check_invariants()
-        for rid, taken in self._asked.items():
-            assert taken.rid == rid, f"partition {taken.partition} waits for another batch"
-            assert self._taken.get(taken.partition) is taken, f"{taken.partition} moves elsewhere"
         pending = self._local.routes.pending
         for p, taken in self._taken.items():
             assert p in pending, f"partition {p} is still taken, and does not move"
@@ -539,14 +448,12 @@ class Taker:
 
     @property
     def bytes_left(self) -> int:
-        """About how many bytes are still to come. Sources tell that only of partitions that have
-        begun, so those that were copied stand for the rest.
-        """
-        left = [taken for taken in self._taken.values() if not taken.ready]
-        copied = self.finished + len(self._taken) - len(left)
-        theirs = self.pace.bytes - sum(taken.received for taken in left)
-        mean = theirs // copied if copied else 0
-        return sum(taken.bytes_left if taken.received else mean for taken in left)
+        """About how many bytes are still to come. The leaves that were copied stand for the rest."""
+        size = span_of(Partition(0), self._local.routes.ring.q).size
+        left = sum(
+            t.end - max(t.leaves.values()) if t.leaves else size for t in self._taken.values()
+        )
+        return left * self._received // max(1, self._leaves_received)
 
     @property
     def waiting(self) -> str:

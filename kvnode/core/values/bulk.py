@@ -54,6 +54,8 @@ class MadeFile(Struct, frozen=True, kw_only=True):
     after: bytes = b""
     damaged: list[bytes] = []
     """Keys with a row that could not be read, and is left out."""
+    lacks_records: bool = False
+    """Whether any of those rows may be a record."""
 
 
 class IncomingFile(Struct, frozen=True):

@@ -81,11 +81,12 @@ def build_file(
     registers: dict[bytes, bytes] = {}
     damaged: list[bytes] = []
     room, promises, promised = request.bytes_max, request.promises, request.promised
-    cursor = request.end, b""
+    cursor, lacks = (request.end, b""), False
     for count, (leaf, key, record, register) in enumerate(span, 1):
         room -= len(key) + config.FILE_ROW_BYTES
         if record is None or register is None or register >= HOLE:
             damaged.append(key)
+            lacks = lacks or (record is None and request.records)
         if record:
             records[key] = record
             room -= len(record)
@@ -96,7 +97,9 @@ def build_file(
             cursor = leaf, key
             break
     data, rows = encode_rows(FileRows(records, registers)), len(records) + len(registers)
-    return MadeFile(data=data, rows=rows, leaf=cursor[0], after=cursor[1], damaged=damaged)
+    return MadeFile(
+        data=data, rows=rows, leaf=cursor[0], after=cursor[1], damaged=damaged, lacks_records=lacks
+    )
 
 
 def check_file(file: IncomingFile, rest: Callable[[], object]) -> CheckedRows | None:

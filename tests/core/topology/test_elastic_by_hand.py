@@ -374,16 +374,17 @@ def test_a_silent_member_is_told_the_ring_without_asking() -> None:
 
 
 def test_registers_are_asked_for_anew_when_a_partition_is_not_shared_any_more() -> None:
-    """n2 refuses a question that names one which it has given away, and n1 went on asking it: it never
-    voted again (seed 260303).
-    """
-    hand = Hand(three_of_four(), founded=False)
+    """n2 has given one partition away. It is asked for the others, and no more for that one."""
+    hand = Hand(three_of_four(), founded=False, protocol=3)
     hand.wait(10)
 
     def asked_of_n2() -> tuple[int, ...]:
-        sent = hand.wait(config.BALLOTS_DEAD_MS)
-        (ask,) = (x for who, x in sent if who == N2 and isinstance(x, m.CopyRegisters))
-        return ask.partitions
+        sent, asked = to(N2, hand.wait(config.BALLOTS_DEAD_MS)), set()
+        while sent:
+            if isinstance(ask := sent.pop(), m.AskFile):
+                asked.add(ask.partition)
+                sent += to(N2, hand.say(N2, m.ReplicaRefused(ask.rid, "not now")))
+        return tuple(sorted(asked))
 
     assert 0 in asked_of_n2()
     ring = hand.ring
@@ -402,11 +403,11 @@ def test_a_taker_that_lost_its_disk_waits_in_its_next_boot_too() -> None:
     for waits in (True, True, False):
         hand.wait(1)
         hand.commit()
-        hand = Hand(hand.ring, me=N4, store=hand.store)
+        hand = Hand(hand.ring, me=N4, store=hand.store, protocol=3)
         hand.wait(1)
         for owner in (N1, N2, N3):
             hand.say(owner, m.Beat(m.Alive(owner, 1, 1, wall_ms=WALL, steady_ms=WALL, epoch=1)))
         sent = to(N3, hand.wait(config.TRANSFER_RETRY_MS))
-        assert any(isinstance(said, m.AskBatch) for said in sent) != waits
+        assert any(isinstance(said, m.AskFile) for said in sent) != waits
         assert ("for late writes" in hand.node.shaping.view().waiting) == waits
         hand.wait(hand.local.settings.write_deadline_ms / 2)

@@ -92,6 +92,7 @@ ANSWERS: dict[type, tuple[type[m.Wire], ...]] = {
     m.DecreePrepare: (m.DecreePromised, m.DecreeOutbid, m.DecreeAccepted),
     m.DecreeAccept: (m.DecreeAccepted, m.DecreeOutbid),
     m.AskVotes: (m.VotesKnown,),
+    m.AskFile: (m.SpanFile,),
     m.AskBatch: (m.Batch,),
 }
 """Question -> what an honest member might say to it. `ReplicaRefused` answers any of them."""
@@ -227,6 +228,7 @@ class Babbler:
             return rng.choice([edge for edge in (low, high, *EDGES) if low <= edge <= high])
         if kind is bytes:
             fits = [x for x in (*KEYS, b"", b"\xc1") if (bounds.min_length or 0) <= len(x)]
+            fits += [bytes(bounds.min_length)] if (bounds.min_length or 0) > 1 else []
             return rng.choice(
                 [x for x in fits if bounds.max_length is None or len(x) <= bounds.max_length]
             )

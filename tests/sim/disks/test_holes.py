@@ -11,6 +11,7 @@ import pytest
 
 from kvnode import config
 from kvnode.core.registers.recovery.rejoin import VOTELESS
+from kvnode.core.values.consensus import hole_of
 from kvnode.core.values.store import is_hole
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.messages import (
@@ -114,6 +115,7 @@ def test_what_no_majority_of_the_others_can_tell_is_not_learned(world: World) ->
 
 def test_one_damaged_register_and_one_lost_disk_cost_the_votes_for_one_key(world: World) -> None:
     """The new disk votes again on all others, and scans go on; that one waits for an operator."""
+    world.disk("n2").write_registers({BAD.encode(): hole_of(b"")})  # its leaf tells nothing
     world.disk("n2").damage_register(BAD.encode())
     world.wipe("n3")
     world.restart("n3")

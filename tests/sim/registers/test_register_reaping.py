@@ -17,10 +17,12 @@ from kvnode.core.registers import reaper as regreaper
 from kvnode.core.registers.reaper import RegisterReaper, died_at
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.state.floors import floor_of, for_ballots, raise_floor
+from kvnode.core.transfer.receiver import Receiver
 from kvnode.core.values.consensus import Register, decode_register, encode_register
-from kvnode.protocol.consensus import AcceptRegisters, ReapRegister, RegistersCopied, Votes
+from kvnode.protocol.consensus import AcceptRegisters, ReapRegister, Votes
 from kvnode.protocol.messages import Condition, Error, Written
 from kvnode.protocol.ring import partition_of
+from kvnode.protocol.topology import SpanFile
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
@@ -285,21 +287,19 @@ def late_page(world: World) -> list[bytes]:
     world.wipe("n5")
     world.restart("n5")
     node = world.node("n5").node
-    pages: list[tuple[NodeId, RegistersCopied]] = []
+    pages: list[tuple[NodeId, SpanFile]] = []
     table = node._from_node
-    copied = table[RegistersCopied]
+    copied = table[SpanFile]
 
-    def hold(sender: NodeId, page: RegistersCopied) -> object:
-        if sender == "n1":
+    def hold(sender: NodeId, page: SpanFile) -> object:
+        if sender == "n1" and page.rows and not node.local.standing.refilling:
             pages.append((sender, page))
             return None
         return copied(sender, page)
 
-    table[RegistersCopied] = hold
+    table[SpanFile] = hold
     world.run_until(lambda: bool(pages) and not node.local.standing.voteless, within_ms=60_000)
-    world.converge()
     put(world, None, "n2")
-    world.settle()
     world.run_until(lambda: gone(world), within_ms=120_000)
     copied(*pages[0])
     world.run(10_000)
@@ -373,15 +373,9 @@ def there_is_no_floor(patch: pytest.MonkeyPatch) -> None:
 
 
 def late_pages_are_taken(patch: pytest.MonkeyPatch) -> None:
-    copied = Rejoin.on_registers_copied
-
-    def any_time(self: Rejoin, sender: NodeId, told: RegistersCopied) -> None:
-        votes = self._local.standing.voteless
-        self._local.standing.voteless = set(range(self._local.routes.ring.q))
-        copied(self, sender, told)
-        self._local.standing.voteless = votes
-
-    patch.setattr(Rejoin, "on_registers_copied", any_time)
+    patch.setattr(config, "TRANSFER_STEP_MS", 10**6)
+    patch.setattr(Rejoin, "_cancel", lambda *_: None)
+    patch.setattr(Receiver, "fetching", lambda *_: False)
 
 
 def test_reaping_with_a_majority_brings_back_what_was_deleted(

@@ -137,7 +137,7 @@ def test_a_copy_begins_only_under_the_fence() -> None:
     partitions = shaping.view().partitions_left
     world.run_until(lambda: shaping.view().partitions_left < partitions)
     world.run(2 * config.TRANSFER_RETRY_MS)
-    assert shaping.view().partitions_left > config.TRANSFERS_ACTIVE_MAX
+    assert shaping.view().partitions_left > config.FILES_ASKED_MAX
     assert not shaping.view().waiting, "those that only wait for their turn are not held up"
     until_shaped(world)
     read_back(world, "n4")
@@ -172,7 +172,7 @@ def test_the_proof_of_a_quiet_copy_finds_nothing_to_mend() -> None:
     until_shaped(world)
     taking, exchanges = world.node("n4").node.shaping.taking, world.node("n4").node.exchanges
     assert taking.finished == world.ring.places(NodeId("n4"))[0]
-    assert taking.pace.bytes > 0
+    assert world.node("n4").node.transfers.pace.bytes > 0
     assert exchanges.totals.keys_repaired == 0
 
 
@@ -412,6 +412,7 @@ def test_a_taker_counts_partitions_that_have_not_begun_among_what_is_left() -> N
     """The console showed 45 ms to go where 18 s were left."""
     world = joined_by_n4(4_000)
     shaping = world.node("n4").node.shaping
+    world.node("n4").node.transfers.pace.set_limit(20_000)
     world.run_until(lambda: shaping.view().partitions_left == 8)
     then = shaping.view()
     until_shaped(world)

@@ -235,7 +235,8 @@ def test_a_source_that_was_away_for_long_is_asked_again(dies: bool) -> None:
     world.run(4_000)
     committed(world, "n1", (REPLACE, "n2", "n4"))
     taker = world.node("n4").node.shaping.taking
-    world.run_until(lambda: any(taken.source == "n3" for taken in taker._asked.values()))
+    receiver = world.node("n4").node.transfers.receiver
+    world.run_until(lambda: any(receiver.request_to("n3", rid) for rid in receiver._asked))
     world.partition({"n3"}, {"n4"})
     if dies:
         world.crash("n3")

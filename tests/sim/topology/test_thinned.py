@@ -7,8 +7,9 @@ from __future__ import annotations
 import pytest
 
 from kvnode import config
-from kvnode.core.registers.acceptor import Acceptor
+from kvnode.core.transfer.source import Source
 from kvnode.protocol.messages import Failed, WaiveVotes
+from kvnode.protocol.replication import BUSY, ReplicaRefused
 from kvnode.sim.world.world import World
 from tests.harness.sim.reshaping import FORCE, committed
 
@@ -84,13 +85,15 @@ def test_what_one_owner_alone_holds_is_not_dropped_as_never_chosen(restored, mon
     """That two owners lack it proves nothing: the other witnesses were removed. They copy from the
     holder only once it has heard them, or they would not lack it any more.
     """
-    copy, late = Acceptor.on_copy_registers, set()
+    copy, late = Source.on_ask_file, set()
 
-    def last(acceptor, sender, ask):
-        if not (acceptor._local.me in late and acceptor._local.standing.voteless):
-            copy(acceptor, sender, ask)
+    def last(source, sender, ask):
+        if source._local.me in late and source._local.standing.voteless:
+            source._outbox.send(sender, ReplicaRefused(ask.rid, BUSY))
+        else:
+            copy(source, sender, ask)
 
-    monkeypatch.setattr(Acceptor, "on_copy_registers", last)
+    monkeypatch.setattr(Source, "on_ask_file", last)
     monkeypatch.setattr("kvnode.core.registers.repair.RegisterRepair.want", lambda *_, **__: None)
     world, holder, lacking = thinned("strong")
     late.add(holder)

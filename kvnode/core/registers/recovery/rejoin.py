@@ -3,9 +3,9 @@
 Promises: in a partition where this disk may lack a vote, the node casts no ballot before all ballots
 that the vote could have been for are past their deadlines, and before it holds the registers of a
 majority of the other owners. Each partition is judged by itself. Never: keeps the node from serving
-other modes. Input: RegistersCopied, WaiveVotes, rings, ticks.
+other modes. Input: files (`core/transfer`), WaiveVotes, rings, ticks.
 
-    votes lost ─ wait for twice the longest life of a ballot ─► CopyRegisters ─► each other owner
+    votes lost ─ wait for twice the longest life of a ballot ─► fetch from each other owner
                ─ a majority of them has sent all its registers ─► vote again
 
 Theory. A promise and an acceptance are a node's word, and all of consensus rests on nobody taking
@@ -37,20 +37,23 @@ without it (`kvctl repair waive`). Then the owners that still have anything are 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
 
 import msgspec
-from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.registers.reaper import died_at
-from kvnode.core.state.floors import floor_of, raise_floor
+from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import acceptable, decode_register, hole_of, known_of, learn
+from kvnode.core.state.ports import Fetch, Fetcher
+from kvnode.core.values.consensus import decode_register, known_of, learn
+from kvnode.core.values.hashtree import span_of
+from kvnode.core.values.rowfile import BadFile, decode_rows
 from kvnode.core.values.store import Unreadable, is_hole
-from kvnode.protocol.consensus import CopyRegisters, RegistersCopied
 from kvnode.protocol.requests import Done, WaiveVotes
-from kvnode.protocol.ring import majority
+from kvnode.protocol.ring import Partition, majority
+from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
 from kvnode.protocol.types import NO_BALLOT, Address, Ballot, Millis, NodeId
 
 VOTELESS = "voteless"
@@ -64,24 +67,13 @@ THINNED = "thinned"
 """The fact that names the partitions that lack votes only because owners were removed by force."""
 
 
-class Copying(Struct, gc=False):
-    """A member that is sending its registers, page by page."""
-
-    rid: int
-    partitions: frozenset[int]
-    """The partitions it was asked for: those that lacked votes here when it was asked."""
-    lost: set[int]
-    """Those among them whose registers that member has lost as well."""
-    after: bytes = b""
-    """The key after which the next page begins."""
-
-
 class Rejoin:
     """The partitions in which this node votes, and those in which it does not yet."""
 
     def __init__(
         self,
         local: Local,
+        fetcher: Fetcher,
         *,
         vouched: Callable[[int], bool],
         heard: Callable[[Collection[NodeId]], bool],
@@ -101,7 +93,7 @@ class Rejoin:
         self._heard = heard
         self._give_up_holes = give_up_holes
         self._waive_more = waive_more
-        self._rids = local.questions.asker()
+        self._fetcher = fetcher
         self._told: dict[NodeId, set[int]] = {}
         """Member -> partitions of which it has sent all its registers."""
         self._without: dict[NodeId, set[int]] = {}
@@ -113,8 +105,8 @@ class Rejoin:
         """Keys whose registers a member could not read. It has sent all others."""
         self._silent: frozenset[NodeId] = frozenset()
         """Members that were down when an operator gave up what was lost. Nobody waits for them."""
-        self._asked: dict[NodeId, Copying] = {}
-        """Members that are being asked."""
+        self._fetches: dict[tuple[int, NodeId], Fetch] = {}
+        """Partition and owner -> the copy of its registers, until that is done."""
         self._next: Millis = 0.0
         self._from: Millis = 0.0
         """When the votes were lost; 0 if that was before this boot."""
@@ -158,7 +150,7 @@ class Rejoin:
         self._told.clear()
         self._without.clear()
         self._alone.clear()
-        self._asked.clear()
+        self._cancel(lambda partition, peer: True)
         self._silent = frozenset()
         self._from = self._local.now
 
@@ -176,9 +168,7 @@ class Rejoin:
         self._holes = {
             key for key in self._holes if local.routes.peers[local.routes.partition(key)]
         }
-        for peer, asked in list(self._asked.items()):
-            if any(peer not in (local.routes.peers[p] or ()) for p in asked.partitions):
-                del self._asked[peer]  # it would refuse this question for ever
+        self._cancel(lambda partition, peer: peer not in (local.routes.peers[partition] or ()))
         if unproven - before:
             self._begin_anew()
         self._waive({p for p in self._waived if local.routes.peers[p]})
@@ -208,97 +198,95 @@ class Rejoin:
         if now < self._next or not self._standing.lost_votes:
             return
         self._next = now + config.COPY_RETRY_MS
+        for (p, peer), fetch in list(self._fetches.items()):
+            if fetch.problem == LOST_VOTES:
+                self._without.setdefault(peer, set()).add(p)
+                self._fetcher.cancel(self._fetches.pop((p, peer)))
         self.vote_where_sure()
         if not self._waited:
             return
-        lacking: dict[NodeId, set[int]] = {}
-        for p in self._standing.lost_votes:
-            for peer in local.routes.peers[p] or ():
-                if p not in self._told.get(peer, ()):
-                    lacking.setdefault(peer, set()).add(p)
-        for peer in sorted(lacking.keys() - local.peers.suspected):
-            if peer not in self._asked:
-                self._asked[peer] = Copying(self._rids.next(), frozenset(lacking[peer]), set())
-            self._ask(peer, self._asked[peer])
+        for p in sorted(self._standing.lost_votes - self._standing.refilling):
+            for peer in () if self._copied(p) else local.routes.peers[p] or ():
+                if p not in self._told.get(peer, ()) and peer not in local.peers.suspected:
+                    self._fetch(Partition(p), peer)
 
     @property
     def _waited(self) -> bool:
         """Whether all ballots from before the loss are dead."""
         return self._local.now - (self._from or self._local.started) >= config.BALLOTS_DEAD_MS
 
-    def _ask(self, peer: NodeId, asked: Copying) -> None:
-        assert asked.partitions, f"{peer} is asked for no partition, and would send all registers"
-        self._outbox.send(
-            peer, CopyRegisters(asked.rid, asked.after, tuple(sorted(asked.partitions)))
-        )
+    def _fetch(self, partition: Partition, peer: NodeId) -> None:
+        fetch = self._fetches.get((partition, peer))
+        if fetch is None:
+            fetch = self._fetches[partition, peer] = Fetch(
+                partition=partition,
+                source=peer,
+                purpose=Purpose.VOTES,
+                cursor=(span_of(partition, self._local.routes.ring.q).start, b""),
+                admit=partial(self._note_absent, peer),
+                stored=partial(self._on_stored, peer),
+            )
+        if not fetch.active:
+            self._fetcher.start(fetch)
 
-    def on_registers_copied(self, sender: NodeId, told: RegistersCopied) -> None:
-        """A member sends a page of its registers."""
-        local = self._local
-        asked = self._asked.get(sender)
-        if asked is None or asked.rid != told.rid:
-            return local.ignore("registers_copied")
-        asked.lost |= asked.partitions.intersection(told.lost)
-        # In a partition where this node votes again by now, the page may be older than a tombstone
-        # that has been reaped since: it must not bring the deleted value back.
-        wanted = asked.partitions & self._standing.lost_votes
-        for floor in told.floors:
-            if floor.partition in asked.partitions:
-                raise_floor(self._outbox, floor.partition, floor.ballot)
-        for row in told.rows:
-            if local.routes.partition(row.key) not in wanted or not acceptable(
-                row.accepted, row.record
-            ):
-                local.ignore("register_row")
-                continue
-            kept = self._kept(row.key)
-            learned = learn(kept, row.promised, row.accepted, row.record)
-            if learned != kept:
-                self._outbox.keep_register(row.key, learned)
-                self._promise_floor(row.key, learned)
-        self._note_absent(sender, asked.after, told, frozenset(wanted - asked.lost))
-        for key in told.damaged:
-            if local.routes.partition(key) in wanted:
-                self._outbox.keep_register(key, hole_of(self._kept(key)))
-                self._holes.add(key)
-        if told.after:
-            asked.rid, asked.after = self._rids.next(), told.after
-            return self._ask(sender, asked)
-        del self._asked[sender]
-        self._told.setdefault(sender, set()).update(asked.partitions - asked.lost)
-        self._without[sender] = asked.lost
-        return self.vote_where_sure()
+    def _cancel(self, which: Callable[[int, NodeId], bool]) -> None:
+        for pair in [pair for pair in self._fetches if which(*pair)]:
+            self._fetcher.cancel(self._fetches.pop(pair))
 
-    def _note_absent(
-        self, sender: NodeId, after: bytes, told: RegistersCopied, wanted: frozenset[int]
-    ) -> None:
-        """Note which registers of this disk should have been on a page, and were not."""
-        there = {row.key for row in told.rows} | set(told.damaged)
-        while True:
-            page = self._outbox.registers(after, b"", config.REGISTERS_PAGE)
-            for key, kept in page:
-                if told.after and key > told.after:
-                    return
-                if key in there or not kept or is_hole(kept):
-                    continue
-                partition = self._local.routes.partition(key)
-                if partition in wanted:
-                    accepted = decode_register(kept).accepted
-                    if partition not in told.thinned:
-                        self._alone.setdefault(key, (accepted, set()))[1].add(sender)
-                    self._promise_floor(key, kept)
-            if len(page) < config.REGISTERS_PAGE:
+    def _own(self, request: AskFile, file: SpanFile) -> Iterator[tuple[bytes, bytes]]:
+        """This disk's registers in the leaves that a file covers. Raises `Unreadable`."""
+        store = self._local.store
+        for start, end in file.runs:
+            for leaf in store.register_leaves(max(start, request.leaf), min(end, file.leaf + 1)):
+                for key, kept in store.registers_in(leaf):
+                    if kept and (request.leaf, request.after) < (leaf, key) <= (
+                        file.leaf,
+                        file.after,
+                    ):
+                        yield key, kept
+
+    def _note_absent(self, sender: NodeId, request: AskFile, file: SpanFile) -> str:
+        """Note which registers of this disk should have been in a file, and are not. Returns why
+        that cannot be told.
+        """
+        self._without.get(sender, set()).discard(request.partition)
+        partition_of = self._local.routes.partition
+        self._holes.update(key for key in file.damaged if partition_of(key) == request.partition)
+        try:
+            there = {*decode_rows(file.data).registers, *file.damaged}
+            for key, kept in () if file.thinned else self._own(request, file):
+                if key not in there and not is_hole(kept):
+                    self._alone.setdefault(key, (decode_register(kept).accepted, set()))[1].add(
+                        sender
+                    )
+        except (BadFile, Unreadable):
+            return "its file, or a leaf here, cannot be read"
+        return ""
+
+    def _on_stored(self, sender: NodeId, request: AskFile, file: SpanFile) -> None:
+        """Some registers of a member are here."""
+        pair = request.partition, sender
+        if self._local.routes.ring.n >= config.MANY_OWNERS:
+            try:
+                for key, _ in list(self._own(request, file)):
+                    self._promise_floor(key, self._kept(key))
+            except Unreadable:
+                self._fetcher.cancel(self._fetches.pop(pair))
                 return
-            after = page[-1][0]
+        if self._fetches[pair].done:
+            del self._fetches[pair]
+            self._told.setdefault(sender, set()).add(request.partition)
+            self._next = min(self._next, self._local.now + config.COPY_RETRY_MS / 5)
 
     def _promise_floor(self, key: bytes, kept: bytes) -> None:
         """An owner without this register has its promise for it in its floor. A deletion needs none:
         it says what that owner said, and would never be reaped.
         """
         routes = self._local.routes
-        if routes.ring.n >= config.MANY_OWNERS and died_at(known_of(kept)) is None:
+        if kept and died_at(known_of(kept)) is None:
             floor = floor_of(self._outbox, routes.partition(key))
-            self._outbox.keep_register(key, learn(kept, floor, NO_BALLOT, b""))
+            if (learned := learn(kept, floor, NO_BALLOT, b"")) != kept:
+                self._outbox.keep_register(key, learned)
 
     def _drop_forgotten(self, partition: int) -> None:
         """Drop what only this disk has, although a majority of the other owners has told all. It was
@@ -377,6 +365,9 @@ class Rejoin:
         sure = {p for p in standing.lost_votes - self._thinned if self._vouched(p)}
         sure |= {p for p in standing.lost_votes if self._copied(p)}
         sure -= standing.maybe_flipped
+        # A file that is stored once this node votes may be older than a tombstone that is reaped by then.
+        self._cancel(lambda partition, peer: partition in sure)
+        sure = {p for p in sure if not self._fetcher.fetching(p)}
         if self._alone:
             for p in sure:
                 self._drop_forgotten(p)

@@ -1,0 +1,197 @@
+"""The source: an owner that sends its copy of a partition, file by file.
+
+Promises: a file has everything that is held in its leaves, with all promises that the receiver needs, and
+leaves once that is durable. It names registers that cannot be read here. Never: sends a partition
+that this node does not own, or may not hold completely; leaves out a damaged record.
+Input: AskFile, ticks. The other side is `receiver.py`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.core.state.local import Local
+from kvnode.core.transfer.pace import Pace
+from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
+from kvnode.core.values.consensus import pack_ballot
+from kvnode.core.values.hashtree import (
+    HASH_BYTES,
+    PAGE_BYTES,
+    SLOT_LEAVES,
+    HashTree,
+    leaf_of,
+    span_of,
+)
+from kvnode.core.values.rowfile import NO_ROWS
+from kvnode.core.values.store import Unreadable, is_hole
+from kvnode.protocol.messages import Message
+from kvnode.protocol.replication import BUSY, RECOVERING, UNREADABLE, ReplicaRefused
+from kvnode.protocol.ring import Partition
+from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
+from kvnode.protocol.types import Ballot, NodeId
+
+
+class Export(Struct, frozen=True, kw_only=True):
+    """A file that the engine is making."""
+
+    receiver: NodeId
+    request: AskFile
+    runs: list[tuple[int, int]]
+    since: int
+    floor: Ballot
+    """Epoch and floor of the partition when it was asked for."""
+    job: EngineJob[MadeFile]
+    as_message: Callable[[SpanFile], Message]
+
+
+class Source:
+    """Answers requests for row files."""
+
+    def __init__(
+        self, local: Local, pace: Pace, heal: Callable[[bytes, tuple[NodeId, ...]], None]
+    ) -> None:
+        self._local = local
+        self._outbox = local.outbox
+        self._pace = pace
+        self._heal = heal
+        self.exports: deque[Export] = deque()
+        self.bytes_sent = 0
+
+    def on_ask_file(self, sender: NodeId, request: AskFile) -> None:
+        """Begin the next file of a partition."""
+        self.export(sender, request, lambda file: file)
+
+    def export(
+        self, sender: NodeId, request: AskFile, as_message: Callable[[SpanFile], Message]
+    ) -> None:
+        """The same, for a receiver that is to get the file in another message."""
+        local, partition = self._local, request.partition
+        busy = BUSY if len(self.exports) >= config.FILES_MADE_MAX else ""
+        if why := self._refusal(sender, request) or busy:
+            return self._outbox.send(sender, ReplicaRefused(request.rid, why))
+        runs = differing_runs(local.store.tree, request)
+        promises = request.purpose.needs_promises(local.routes.ring.n)
+        wanted = FileRequest(
+            runs=runs,
+            end=request.end,
+            bytes_max=min(request.bytes_max, config.FILE_BYTES_MAX),
+            after=request.after if runs and runs[0][0] == request.leaf else b"",
+            records=request.purpose is not Purpose.VOTES,
+            registers=request.purpose is not Purpose.RECORDS,
+            promised=pack_ballot(local.promises.forgotten(partition)) if promises else b"",
+            promises=dict(local.promises.ballots) if promises else {},
+            gentle=self._pace.serving,
+        )
+        nothing = EngineJob(MadeFile(data=NO_ROWS, leaf=request.end))
+        export = Export(
+            receiver=sender,
+            request=request,
+            runs=runs,
+            since=local.routes.since[partition],
+            floor=local.promises.floor(partition, local.routes),
+            job=local.store.make_file(wanted) if self._holds_any(wanted) else nothing,
+            as_message=as_message,
+        )
+        if export.job.result is None:
+            return self.exports.append(export)
+        return self._answer(export, export.job.result)
+
+    def _holds_any(self, wanted: FileRequest) -> bool:
+        """Whether the engine has to look. A register that has only promised is not in the tree."""
+        store = self._local.store
+        return any(
+            (wanted.records and store.tree.slots_in(*run))
+            or next(store.register_leaves(*run), None) is not None
+            for run in wanted.runs
+        )
+
+    def _refusal(self, sender: NodeId, request: AskFile) -> str:
+        """Why this node cannot give that file; empty if it can."""
+        routes, standing, partition = self._local.routes, self._local.standing, request.partition
+        peers = routes.peers[partition] if partition < routes.ring.q else None
+        start, size = span_of(Partition(partition), routes.ring.q)
+        if peers is None or not start <= request.leaf <= request.end <= start + size:
+            return "not an owner of that partition"
+        if request.purpose is not Purpose.MOVE and sender not in peers:
+            return f"that partition is not ours together at epoch {routes.epoch}"
+        if request.purpose is Purpose.VOTES:
+            if partition in standing.unheard:
+                return RECOVERING
+            return "" if standing.votes(partition) or partition in standing.telling else LOST_VOTES
+        if not standing.counts(partition):
+            return RECOVERING
+        return "" if standing.votes(partition) else LOST_VOTES
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert len(self.exports) <= config.FILES_MADE_MAX, f"{len(self.exports)} files are made"
+
+    def on_tick(self) -> None:
+        """Send the files that are made."""
+        while self.exports and (made := self.exports[0].job.result) is not None:
+            self._answer(self.exports.popleft(), made)
+
+    def _answer(self, export: Export, made: MadeFile) -> None:
+        local, request, partition = self._local, export.request, export.request.partition
+        why = self._refusal(export.receiver, request)
+        if local.routes.since[partition] != export.since:
+            why = "its owners have changed"
+        if why := why or self._damage(request, made):
+            return self._outbox.send(export.receiver, ReplicaRefused(request.rid, why))
+        self.bytes_sent += len(made.data) - len(NO_ROWS)
+        file = SpanFile(
+            rid=request.rid,
+            data=made.data,
+            rows=made.rows,
+            leaf=made.leaf,
+            after=made.after,
+            runs=export.runs,
+            # A register that was dropped meanwhile has left its promise in the floor.
+            floor=max(export.floor, local.promises.floor(partition, local.routes)),
+            damaged=made.damaged,
+            thinned=partition in local.standing.telling,
+            stored_bytes=local.store.space()[0] // len(local.routes.held),
+            serving=self._pace.serving,
+        )
+        # An ack, because the rows may not be durable yet.
+        return self._outbox.ack(export.receiver, export.as_message(file))
+
+    def _damage(self, request: AskFile, made: MadeFile) -> str:
+        """Have damaged rows mended. Returns why the file may not leave; empty if it lacks only
+        registers, and those are still damaged.
+        """
+        store, sound = self._local.store, bool(made.data)
+        for key in made.damaged:
+            try:
+                records, registers = store.leaf(leaf_of(key)), store.registers_in(leaf_of(key))
+            except Unreadable:
+                return UNREADABLE
+            if (key, None) in records:
+                self._heal(key, self._local.routes.peers[request.partition] or ())
+            if lost := is_hole(dict(registers).get(key, b"")):
+                self._outbox.on_hole(key)
+            sound = sound and lost
+        return "" if sound and not made.lacks_records else UNREADABLE
+
+
+def differing_runs(tree: HashTree, request: AskFile) -> list[tuple[int, int]]:
+    """The ranges of the leaves that are asked for, less those that the receiver has alike."""
+    alike: list[tuple[int, int]] = []
+    for slot, theirs in sorted(request.pages.items()):
+        ours, first = tree.page(slot) or bytes(PAGE_BYTES), slot * SLOT_LEAVES
+        if ours == theirs:
+            alike.append((first, first + SLOT_LEAVES))
+            continue
+        for leaf, at in enumerate(range(0, PAGE_BYTES, HASH_BYTES), first):
+            if ours[at : at + HASH_BYTES] == theirs[at : at + HASH_BYTES]:
+                alike.append((leaf, leaf + 1))
+    runs, start = [], request.leaf
+    for first, end in (*alike, (request.end, request.end)):
+        if start < min(first, request.end):
+            runs.append((start, min(first, request.end)))
+        start = max(start, end)
+    return runs
