@@ -138,7 +138,7 @@ class RoundBatches:
     def _batch_for(self, one: Round, phase: Phase) -> RoundBatch:
         local = self._local
         poll, left = local.routes.poll(one.partition), one.deadline - local.now
-        group = phase, id(poll), frexp(left)[1], one.thorough
+        group = phase, poll.members, poll.sides, frexp(left)[1], one.thorough
         batch = self._open.get(group)
         if (
             batch is None
