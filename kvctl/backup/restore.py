@@ -3,7 +3,7 @@
 Promises: nothing is written into a cluster that has live keys. No node serves a client until every
 node has every block. The same call goes on after any interruption, by what the nodes have noted.
 
-    AskRestore ─► BeginRestore ─► both again ─► RestoreBlock, ... ─► EndRestore     each to all members
+    AskRestore ─► BeginRestore ─► both again ─► RestoreRows, ... ─► EndRestore     each to all members
 
 The second pair dates the restore once no node serves, so that it is later than all that clients have
 done, and finds what they have written meanwhile.
@@ -22,6 +22,8 @@ from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, re
 from kvctl.client.errors import Invalid, KvError, Refused, Unavailable
 from kvctl.output import tally
 from kvnode import config
+from kvnode.core.values.restored import restored_rows
+from kvnode.core.values.rowfile import FileRows, encode_rows
 from kvnode.protocol.backup.restores import (
     STAMP_BITS,
     AskRestore,
@@ -30,17 +32,18 @@ from kvnode.protocol.backup.restores import (
     EndRestore,
     RestoreBlock,
     RestoreProgress,
+    RestoreRows,
     RestoreState,
 )
 from kvnode.protocol.requests import Done
-from kvnode.protocol.ring import Ring, hash_slot, shift_of
+from kvnode.protocol.ring import Ring, hash_slots, shift_of
 from kvnode.protocol.types import NodeId, WallMillis, time_to_wall
 
 if TYPE_CHECKING:
     from kvctl.client.admin.cluster import Make
 
 Reply = TypeVar("Reply")
-LOOK_S = 0.25
+LOOK_S, POLL_S = 0.25, 0.03
 RESTORED = "this backup has been restored into it"
 WIPE = "start its nodes on empty data directories"
 
@@ -53,6 +56,8 @@ class RestorePlan(NamedTuple):
     """Its `blocks` are those that every node has already."""
     wall_ms: WallMillis
     """Keys that have expired by then are left out."""
+    as_rows: bool
+    """Whether all nodes take row files. Those of 0.2.0 take entries."""
 
 
 def plan_restore(
@@ -78,9 +83,11 @@ def plan_restore(
         progress = progress or _fresh(members, states, manifest, ring)
         _check_size(states, manifest)
         waiting = {node: state.waiting for node, state in states.items() if state.waiting}
+        waiting |= {n: "it is still storing blocks" for n, state in states.items() if state.queued}
         if not waiting:
             earliest = min(state.time for state in states.values())
-            return RestorePlan(ring, progress, time_to_wall(earliest))
+            as_rows = all(state.queued is not None for state in states.values())
+            return RestorePlan(ring, progress, time_to_wall(earliest), as_rows)
         if members.now() >= deadline:
             raise Unavailable(f"the cluster is not ready. {reasons(waiting)}", "kvctl check")
         members.sleep(LOOK_S)
@@ -149,20 +156,24 @@ def restore(
 ) -> int:
     """Load these blocks, and have the nodes serve. Returns how many keys had expired.
 
-    `done` is told the keys of each block that is stored. Raises `KvError`.
+    `done` is told the keys of each block that the nodes have taken. Raises `KvError`.
     """
     ring, progress = plan.ring, plan.progress
     if not progress.finished:
         plan = _begin(members, plan)
-    limit, expired = RateLimit(members, bytes_per_s), 0
+    limit, expired, sent = RateLimit(members, bytes_per_s), 0, 0
     try:
         for number, block in enumerate(blocks):
             wanted = [entry for entry in block if not has_expired(entry, plan.wall_ms)]
             expired += len(block) - len(wanted)
             if number >= progress.blocks:
                 _send(members, plan, number, wanted)
-                members.sleep(limit.pause(sum(map(entry_bytes, wanted))))
+                sent = number + 1
+                if bytes_per_s:
+                    members.sleep(limit.pause(sum(map(entry_bytes, wanted))))
             done(len(block))
+        if sent:
+            _confirm(members, plan, sent)
         _ask_all(members, ring, Done, lambda rid, _: EndRestore(rid, progress.stamp))
     except KvError as error:
         error.message = f"the restore is not finished. {error.message}"
@@ -193,14 +204,66 @@ def _send(
     members: MemberAccess, plan: RestorePlan, number: int, entries: list[BackupEntry]
 ) -> None:
     """Send each member its keys of a block, also if it has none: it notes the block."""
-    ring, shift = plan.ring, shift_of(plan.ring.q)
-    shares: list[list[BackupEntry]] = [[] for _ in ring.members]
-    for entry in entries:
-        for owner in ring.owners[hash_slot(entry.key) >> shift]:
-            shares[owner].append(entry)
-    share = {member.id: tuple(own) for member, own in zip(ring.members, shares, strict=True)}
-    stamp = plan.progress.stamp
-    _ask_all(members, ring, Done, lambda rid, node: RestoreBlock(rid, stamp, number, share[node]))
+    ring, shift, stamp = plan.ring, shift_of(plan.ring.q), plan.progress.stamp
+    keys = [entry.key for entry in entries]
+    shares: list[list[bytes]] = [[] for _ in ring.members]
+    for key, slot in zip(keys, hash_slots(keys), strict=True):
+        for owner in ring.owners[slot >> shift]:
+            shares[owner].append(key)
+    share = {member.id: own for member, own in zip(ring.members, shares, strict=True)}
+    if not plan.as_rows:
+        entry_of = dict(zip(keys, entries, strict=True)).__getitem__
+        blocks = {node: tuple(map(entry_of, own)) for node, own in share.items()}
+        _ask_all(members, ring, Done, lambda rid, n: RestoreBlock(rid, stamp, number, blocks[n]))
+        return
+    rows = restored_rows(entries, plan.progress)
+    whole = encode_rows(rows)
+    files = {n: whole if own == keys else _file_of(rows, own) for n, own in share.items()}
+    states = _ask_all(
+        members,
+        ring,
+        RestoreState,
+        lambda rid, n: RestoreRows(rid, stamp, number, len(share[n]), files[n]),
+    )
+    if any(map(_is_full, states.values())):
+        _wait_while(members, ring, _is_full)
+
+
+def _file_of(rows: FileRows, keys: list[bytes]) -> bytes:
+    records, registers = (
+        {k: of[k] for k in keys if k in of} for of in (rows.records, rows.registers)
+    )
+    return encode_rows(FileRows(records, registers))
+
+
+def _is_full(state: RestoreState) -> bool:
+    return state.full or (state.queued or 0) >= config.RESTORE_QUEUED_MAX // 2
+
+
+def _wait_while(
+    members: MemberAccess, ring: Ring, busy: Callable[[RestoreState], object]
+) -> dict[NodeId, RestoreState]:
+    """The states of all members once none is busy. Raises `KvError` if one could not store a block."""
+    deadline = members.now() + config.RESTORE_STALL_S
+    while True:
+        members.sleep(POLL_S)
+        states = _ask_all(members, ring, RestoreState, lambda rid, _: AskRestore(rid))
+        if failures := {node: state.failure for node, state in states.items() if state.failure}:
+            raise Refused(reasons(failures))
+        late = {node: "its disk does not keep up" for node, state in states.items() if busy(state)}
+        if not late:
+            return states
+        if members.now() >= deadline:
+            raise Unavailable(reasons(late))
+
+
+def _confirm(members: MemberAccess, plan: RestorePlan, blocks: int) -> None:
+    """Wait until every member has all blocks on disk. One that has restarted has lost its queue."""
+    for node, state in _wait_while(members, plan.ring, lambda state: state.queued).items():
+        noted = state.progress
+        stored = noted.blocks if noted and noted.stamp == plan.progress.stamp else 0
+        if stored < blocks:
+            raise Unavailable(f"{node}: it lacks block {stored}")
 
 
 def _ask_all(

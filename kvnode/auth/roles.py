@@ -39,7 +39,12 @@ Action: TypeAlias = type | tuple[str, str]
 REDIS, MEMCACHED, DYNAMODB = "redis", "memcached", "dynamodb"
 
 UNLOGGED = (
-    *(snapshots.ReadSnapshot, snapshots.ReleaseSnapshot, restores.RestoreBlock),
+    *(
+        snapshots.ReadSnapshot,
+        snapshots.ReleaseSnapshot,
+        restores.RestoreBlock,
+        restores.RestoreRows,
+    ),
     *(snapshots.ReadLeaves, snapshots.SelectLeaves, snapshots.NoteBackup),
 )
 """The further steps of a backup or a restore. Only its beginning is logged. They also need the random

@@ -32,7 +32,7 @@ BACKUP_CHAIN_MAX = 100
 """Files of a chain, of each of which a reader holds one block. Then `--since` is refused."""
 
 BACKUP_BLOCK_KEYS_MAX, BACKUP_BLOCK_BYTES = 2_000, 1024 * 1024
-"""Where a block of a backup ends. A restore writes one block in one commit."""
+"""Where a block of a backup ends."""
 
 BACKUP_BLOCK_BYTES_MAX = 96 * 1024 * 1024
 """Largest block that is read, compressed or not: one whose last key fills a frame. A larger one counts
@@ -48,3 +48,9 @@ stops."""
 RESTORE_WAIT_S = 60.0
 """How long a restore waits for nodes that have just started, or refill their disks. Then it is
 refused."""
+
+RESTORE_QUEUED_MAX = 256
+"""Blocks that a node has taken and not stored. kvctl waits at half of this, or once the intake is full."""
+
+RESTORE_STALL_S = 300.0
+"""How long a node that answers may take to store what it has taken. Then the restore stops."""

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from io import BytesIO
+
 import pytest
 
+from kvctl.backup.file import BackupReader
+from kvctl.backup.restore import plan_restore, restore
 from kvctl.client.errors import Invalid, Refused, Unavailable
+from kvctl.scenarios.tools import file_of
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol.backup.restores import (
@@ -12,7 +17,7 @@ from kvnode.protocol.backup.restores import (
     BackupValue,
     BeginRestore,
     EndRestore,
-    RestoreBlock,
+    RestoreRows,
 )
 from kvnode.protocol.messages import Written
 from kvnode.protocol.types import pack_meta
@@ -49,7 +54,7 @@ def interrupt() -> None:
 def at_block(number: int, act):
     def before(requests):
         request = next(iter(requests.values()))
-        if isinstance(request, RestoreBlock) and request.number == number:
+        if isinstance(request, RestoreRows) and request.number == number:
             act()
 
     return before
@@ -185,6 +190,7 @@ def test_after_an_interruption_nothing_is_served_and_the_same_call_goes_on() -> 
     world = world_of(3)
     with pytest.raises(Interrupted):
         load(SimMembers(world, at_block(2, interrupt)), ENTRIES)
+    world.run(200)
     world.crash(*world.names)
     world.restart(*world.names)
     world.run(1_000)
@@ -216,6 +222,35 @@ def test_a_node_that_dies_stops_it_until_the_node_is_back(wiped: bool) -> None:
 
     world.converge()
     assert back_up(world) == ENTRIES
+
+
+def test_a_node_that_restarts_with_the_last_block_in_its_queue_keeps_all_from_serving() -> None:
+    class Restarting(SimMembers):
+        def ask(self, make, nodes, seconds):
+            replies = super().ask(make, nodes, seconds)
+            if isinstance(make(0, "n2"), RestoreRows):
+                world.crash("n2")
+                world.restart("n2")
+            return replies
+
+    world = world_of(3)
+    with pytest.raises(Unavailable, match="n2: it lacks block 0"):
+        load(Restarting(world), ENTRIES[:2])
+    assert "a backup is being restored" in str(ask(world, "n1", "GET k00")[0])
+
+    load(world, ENTRIES[:2])
+    assert back_up(world) == ENTRIES[:2]
+
+
+def test_the_last_release_sends_and_takes_blocks_as_entries() -> None:
+    world, reader = world_of(4), BackupReader(BytesIO(file_of(ENTRIES)), "file")
+    members = SimMembers(world, at_block(0, interrupt))
+
+    restore(
+        members, plan_restore(members, reader.manifest)._replace(as_rows=False), reader.blocks()
+    )
+
+    assert world.converged and back_up(world) == ENTRIES
 
 
 def test_an_end_that_reached_only_some_nodes_is_finished_and_undoes_no_write() -> None:

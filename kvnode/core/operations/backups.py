@@ -27,5 +27,6 @@ def backup_rows(local: Local, opened: OpenSnapshots, keys: Callable[[], int]) ->
         from_client(restores.AskRestore, restorer.on_ask),
         from_client(restores.BeginRestore, restorer.on_begin),
         from_client(restores.RestoreBlock, restorer.on_block),
+        from_client(restores.RestoreRows, restorer.on_block),
         from_client(restores.EndRestore, restorer.on_end),
     ]

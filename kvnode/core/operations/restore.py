@@ -1,9 +1,9 @@
 """Restores: this node stores its share of a backup, block by block, straight from kvctl.
 
 Promises: from the beginning of a restore to its end the node serves no client, whatever restarts come
-between. A block and the note of it are one commit. Every owner makes the same versions of a key, however
-often it is sent. A block is stored whole, or refused. Never: begins on a node that has live keys.
-Input: AskRestore, BeginRestore, RestoreBlock, EndRestore.
+between. A block is noted once all its rows are durable. Every owner makes the same versions of a key, however
+often it is sent. Never: begins on a node that has live keys.
+Input: AskRestore, BeginRestore, RestoreRows, RestoreBlock, EndRestore.
 
 No round of consensus chooses a restored register. None is needed: all owners accept the same value,
 and nobody proposes another one before they have. The versions are dated by the restore, so they stand
@@ -14,41 +14,55 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.state.floors import for_ballots
+from kvnode.core.state.intake import Delivery
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import vacant
 from kvnode.core.state.room import DISK_FULL
-from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.consensus import HEAD_BYTES, Register, encode_register
+from kvnode.core.values.restored import restored_ballot, restored_rows
+from kvnode.core.values.rowfile import FileRows, decode_rows, encode_rows
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import FAMILY_BITS, held_of
 from kvnode.protocol.backup.restores import (
     AskRestore,
-    BackupEntry,
-    BackupValue,
     BeginRestore,
     EndRestore,
     RestoreBlock,
     RestoreProgress,
+    RestoreRows,
     RestoreState,
 )
 from kvnode.protocol.messages import Done, Error, Failed
 from kvnode.protocol.redis.databases import client_key
-from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.ring import SLOTS, hash_slot
 from kvnode.protocol.types import Ballot, ClientId, Version, decode_record, encode_record
 
 RESTORE = "restore"
 """The name of the fact that keeps the progress, and of the reason for which clients are refused."""
 UNFINISHED = "a backup is being restored; if that was interrupted, run kvctl backup restore again"
-NO_VALUE = BackupValue(None, 0, 0)
 
 
 class WrittenMeanwhile(Exception):
     """A client has written a key since the restore began, by way of a node that knew nothing of it."""
+
+
+class RestoreRun:
+    """The blocks since one `BeginRestore`, or since the start."""
+
+    def __init__(self, progress: RestoreProgress, local: Local) -> None:
+        self.progress = progress
+        self.taken = progress.blocks
+        """The number of the next block."""
+        self.failure = ""
+        """Why a block was not stored. No later one is, either."""
+        peers, shift = local.routes.peers, local.routes.shift
+        self.slots = {slot for slot in range(SLOTS) if peers[slot >> shift] is not None}
 
 
 class Restorer:
@@ -61,9 +75,11 @@ class Restorer:
         self._keys = keys
         kept = local.store.fact(RESTORE)
         self._progress = msgspec.msgpack.decode(kept, type=RestoreProgress) if kept else None
+        self._run: RestoreRun | None = None
+        self._queued = 0
         self._refuse_clients()
 
-    def on_ask(self, client: ClientId, ask: AskRestore) -> None:
+    def on_ask(self, client: ClientId, ask: AskRestore | RestoreRows) -> None:
         """Tell whether a restore can begin or go on here."""
         local = self._local
         state = RestoreState(
@@ -73,6 +89,9 @@ class Restorer:
             max_pair_bytes=local.settings.max_pair_bytes,
             waiting=self._waiting(),
             progress=self._progress,
+            queued=self._queued,
+            full=local.intake.full,
+            failure=self._run.failure if self._run else "",
         )
         self._outbox.ack(client, state)
 
@@ -98,87 +117,118 @@ class Restorer:
             return self._refuse(client, ask.rid, "it is not empty")
         if self._local.clock.too_far_ahead(progress.time):
             return self._refuse(client, ask.rid, "its clock is more than a minute behind another")
+        self._run = None
         self._note(progress)
         self._local.event("backup", f"a restore begins at block {progress.blocks}")
         return self._outbox.ack(client, Done(ask.rid, 0))
 
-    def on_block(self, client: ClientId, ask: RestoreBlock) -> None:
-        """Store the keys of a block."""
-        local, progress = self._local, self._progress
+    def on_block(self, client: ClientId, ask: RestoreRows | RestoreBlock) -> None:
+        """Hand the rows of a block to the intake."""
+        progress, promises = self._progress, self._local.promises
         if progress is None or progress.stamp != ask.stamp or progress.finished:
             return self._refuse(client, ask.rid, "it does not take part in this restore")
-        if why := self._block_problem(ask, progress):
+        run = self._run = self._run or RestoreRun(progress, self._local)
+        if why := self._problem(run):
             return self._refuse(client, ask.rid, why)
-        try:
-            self._store(ask.entries, progress)
-        except Unreadable:
-            return self._refuse(client, ask.rid, "its disk has a damaged row")
-        except WrittenMeanwhile as error:
-            why = f"a client has written {client_key(error.args[0])!r} since the restore began"
-            return self._refuse(client, ask.rid, f"{why}: start all nodes on empty directories")
-        local.counters["restored"] += len(ask.entries)
-        self._note(replace(progress, blocks=max(progress.blocks, ask.number + 1), loading=True))
-        return self._outbox.ack(client, Done(ask.rid, len(ask.entries)))
+        if ask.number > run.taken:
+            return self._refuse(client, ask.rid, f"it lacks block {run.taken}")
+        if self._queued > config.RESTORE_QUEUED_MAX:
+            return self._refuse(client, ask.rid, "too many blocks wait for its disk")
+        if not progress.loading:
+            self._note(replace(progress, loading=True))
+        data = (
+            ask.rows
+            if isinstance(ask, RestoreRows)
+            else encode_rows(restored_rows(ask.entries, progress))
+        )
+        unpromised = None if promises.ballots else promises.batches
 
-    def _block_problem(self, ask: RestoreBlock, progress: RestoreProgress) -> str:
-        routes = self._local.routes
+        def then(stored: bool) -> None:
+            # The engine does not see promises in memory, whose rounds have found no value here.
+            if stored and promises.batches != unpromised and not self._problem(run):
+                self._merge(run, decode_rows(data))
+            self._on_stored(run, client, ask, stored=stored)
+
+        delivery = Delivery(
+            data=data,
+            slots=run.slots,
+            merge=partial(self._merge, run),
+            wanted=lambda: not self._problem(run),
+            then=then,
+        )
+        run.taken, self._queued = max(run.taken, ask.number + 1), self._queued + 1
+        # Rows go past the log. Without `loading` on disk they would count as those of clients.
+        self._outbox.when_durable(self._local.intake.add, delivery)
+        return self.on_ask(client, ask) if isinstance(ask, RestoreRows) else None
+
+    def _on_stored(
+        self, run: RestoreRun, client: ClientId, ask: RestoreRows | RestoreBlock, *, stored: bool
+    ) -> None:
+        self._queued -= 1
+        run.failure = self._problem(run) or ("" if stored else f"block {ask.number} was not stored")
+        if not run.failure and (progress := self._progress) is not None:
+            self._note(replace(progress, blocks=max(progress.blocks, ask.number + 1)))
+            self._local.counters["restored"] += (
+                ask.keys if isinstance(ask, RestoreRows) else len(ask.entries)
+            )
+        if isinstance(ask, RestoreBlock) and run.failure:
+            self._refuse(client, ask.rid, run.failure)
+        elif isinstance(ask, RestoreBlock):
+            self._outbox.ack(client, Done(ask.rid, len(ask.entries)))
+
+    def _problem(self, run: RestoreRun) -> str:
+        """Why no block of this run can be stored."""
+        if run is not self._run:
+            return "the restore has ended, or begun again"
         if self._local.store.fullness:
             return DISK_FULL
-        if routes.epoch != progress.epoch:
+        if self._local.routes.epoch != run.progress.epoch:
             return "the ring has changed"
-        if ask.number > progress.blocks:
-            return f"it lacks block {progress.blocks}"
-        if any(routes.peers[hash_slot(entry.key) >> routes.shift] is None for entry in ask.entries):
-            return "it does not own all keys of this block"
-        return self._waiting()
+        return run.failure or self._waiting()
 
-    def _store(self, entries: tuple[BackupEntry, ...], progress: RestoreProgress) -> None:
-        """Write entries. Mostly their keys have no rows yet, and nothing need be read."""
-        outbox = self._outbox
-        keys = sorted([entry.key for entry in entries])
-        unpromised = self._local.promises.ballots.keys().isdisjoint(keys)
-        new = bool(keys) and unpromised and self._local.store.are_new(keys)
-        for entry in entries:
-            if siblings := entry.siblings:
-                held = held_of(tuple([_version(v, progress, n) for n, v in enumerate(siblings)]))
-                if new:
-                    outbox.write(entry.key, held)
-                else:
-                    outbox.merge(entry.key, held.blob)
-            # It is dated after the key's siblings: a deleted register has to hide them.
-            value = entry.register
-            version = None if value is None else _version(value, progress, config.SIBLINGS_CAP)
-            if not new:
-                self._replace_register(entry.key, version, progress)
-            elif version is not None:
-                ballot, record = Ballot(version.time, version.actor), encode_record((version,))
-                outbox.keep_register(entry.key, encode_register(Register(ballot, ballot, record)))
+    def _merge(self, run: RestoreRun, rows: FileRows) -> bool:
+        """Write rows whose keys may have a tombstone, a lock or a promise. False if that fails."""
+        try:
+            for key in rows.records | rows.registers:
+                if hash_slot(key) not in run.slots:
+                    continue
+                if key in rows.records:
+                    self._outbox.merge(key, rows.records[key])
+                self._replace_register(key, rows.registers.get(key, b"")[HEAD_BYTES:], run.progress)
+        except Unreadable:
+            run.failure = "its disk has a damaged row"
+        except WrittenMeanwhile as error:
+            why = (
+                f"a client has written {client_key(error.args[0])[:100]!r} since the restore began"
+            )
+            run.failure = f"{why}: start all nodes on empty directories"
+        return not run.failure
 
-    def _replace_register(
-        self, key: bytes, version: Version | None, progress: RestoreProgress
-    ) -> None:
-        """Accept a value over a tombstone, a lock or a promise. Without a version the key is eventual,
+    def _replace_register(self, key: bytes, record: bytes, progress: RestoreProgress) -> None:
+        """Accept a value over a tombstone, a lock or a promise. Without a record the key is eventual,
         and nothing in its register may hide or lock it. Raises `WrittenMeanwhile`.
         """
         register = for_ballots(self._outbox, self._local.routes.partition(key), key)
         promised = max(register.promised, self._local.promises.in_memory(key))
         old = decode_record(register.value)[0] if register.value else None
-        own = _version(NO_VALUE, progress, config.SIBLINGS_CAP)
-        if old and old.value is not None and old.time > progress.time and old.actor != own.actor:
+        time, actor = own = restored_ballot(progress)
+        if old and old.value is not None and old.time > progress.time and old.actor != actor:
             raise WrittenMeanwhile(key)
-        if version is None and (old is None or (old.time < progress.time and vacant((old,)))):
+        if not record and (old is None or (old.time < progress.time and vacant((old,)))):
             return
-        record = encode_record((version or Version(0, 0, {}, None),))
+        record = record or encode_record((Version(0, 0, {}, None),))
+        above = Ballot(max(time, promised.time + 1), actor)
         if record != register.value:
             # All owners accept under one ballot: a higher one here would win over the next write.
-            above = Ballot(max(own.time, promised.time + 1), own.actor)
-            restored = Register(above, Ballot(own.time, own.actor), record)
-            self._outbox.keep_register(key, encode_register(restored))
+            self._outbox.keep_register(key, encode_register(Register(above, own, record)))
+        elif promised > register.accepted:
+            self._outbox.keep_register(key, encode_register(replace(register, promised=above)))
 
     def on_end(self, client: ClientId, ask: EndRestore) -> None:
         """Serve clients again. A restore that has stored nothing anywhere ends in the same way."""
         progress = self._progress
         if progress is not None and progress.stamp == ask.stamp and not progress.finished:
+            self._run = None
             self._note(replace(progress, finished=True))
             self._local.event("backup", f"a restore has ended after {progress.blocks} blocks")
         self._outbox.ack(client, Done(ask.rid, 0))
@@ -195,15 +245,3 @@ class Restorer:
 
     def _refuse(self, client: ClientId, rid: int, why: str) -> None:
         self._outbox.send(client, Failed(rid, self._local.routes.epoch, Error.REFUSED, why))
-
-
-def _version(value: BackupValue, progress: RestoreProgress, place: int) -> Version:
-    """A restored value. Each place among the siblings has an actor of its own."""
-    return Version(
-        actor=(progress.stamp + place) << FAMILY_BITS,
-        time=progress.time + place,
-        past={},
-        value=value.value,
-        expires_at=value.expires_at,
-        meta=value.meta,
-    )

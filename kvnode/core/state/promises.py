@@ -45,6 +45,8 @@ class Promises:
         self._outbox = outbox
         self.ballots: dict[bytes, PackedBallot] = {}
         """Key -> its promise. Invariant: each is below the ceiling that was noted last."""
+        self.batches = 0
+        """How often promises were added to those."""
         self._noted = self._durable = int(outbox.fact(CEILING) or b"0")
         self._noted_in = 0
         """The turn that noted the ceiling."""
@@ -108,6 +110,7 @@ class Promises:
             outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
             return False
         self.ballots.update(zip(registers, repeat(packed)))
+        self.batches += 1
         if outbox.durable >= self._noted_in:
             self._durable = self._noted
         if ballot.time + _time(config.CEILING_STEP_MS // 2) >= self._noted:

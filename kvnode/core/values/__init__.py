@@ -6,6 +6,7 @@ message, no time.
     clock.py       the hybrid logical clock that dates versions
     hashtree.py    the Merkle tree over all that a node holds
     leafsets.py    sets of its leaves, and their short hashes, for backups
+    restored.py    the rows that a restore makes of a backup
     scratch.py     sorted rows that may outgrow memory
     consensus.py   a register, its ballots, and how a proposer counts votes
     marks.py       what a register is to the hash tree

@@ -78,10 +78,6 @@ class Contents:
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Nothing to do: all is in memory."""
 
-    def are_new(self, keys: Sequence[bytes]) -> bool:
-        """Whether none of these keys has a record or a register."""
-        return not any(key in self.records or key in self.kept_registers for key in keys)
-
     def scan(self, after: bytes, prefix: bytes, limit: int) -> list[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order."""
         keys = self._order.page(after, prefix, limit)

@@ -104,12 +104,6 @@ class Store(Protocol):
         """These keys will be read in a moment. It changes nothing that `get` shows or raises."""
         ...
 
-    def are_new(self, keys: Sequence[bytes]) -> bool:
-        """True only if none of these sorted keys has a record or a register. It takes one look at
-        their range, and spares their writes one each. Raises `Unreadable`.
-        """
-        ...
-
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:
         """Up to `limit` keys above `after` that start with `prefix`, in byte order.
 

@@ -3,7 +3,7 @@
 Promises: each message may be sent twice. Keys, values and `meta` are opaque here. Never: passes between
 members.
 
-    AskRestore ─► RestoreState        BeginRestore, RestoreBlock, EndRestore ─► Done
+    AskRestore, RestoreRows ─► RestoreState    BeginRestore, RestoreBlock, EndRestore ─► Done
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.types import TIME_MAX, Time, Value, WireKey
-from kvnode.protocol.wire import Count, Rid, Text, Wire
+from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
 
 STAMP_BITS = 58
 """Of the random number from which a restore makes its actors."""
@@ -73,6 +73,12 @@ class RestoreState(Wire, frozen=True, tag=116):
     """Why it cannot take blocks yet; empty if it can."""
     progress: RestoreProgress | None
     """The last restore that began here."""
+    queued: Count | None = None
+    """Blocks that it has taken and not yet stored. None from release 0.2.0, which knows no `RestoreRows`."""
+    full: bool = False
+    """Whether the next block has to wait."""
+    failure: Text = ""
+    """Why a block that it had taken was not stored."""
 
 
 class BeginRestore(Wire, frozen=True, tag=117):
@@ -91,6 +97,16 @@ class RestoreBlock(Wire, frozen=True, tag=118):
     entries: Annotated[tuple[BackupEntry, ...], Meta(max_length=config.BACKUP_BLOCK_KEYS_MAX)]
 
 
+class RestoreRows(Wire, frozen=True, tag=164):
+    """The same block as a row file. It is answered at once, and stored together with those that follow."""
+
+    rid: Rid
+    stamp: Count
+    number: Count
+    keys: Count
+    rows: Blob
+
+
 class EndRestore(Wire, frozen=True, tag=119):
     """Serve clients again."""
 
@@ -98,4 +114,4 @@ class EndRestore(Wire, frozen=True, tag=119):
     stamp: Count
 
 
-RestoreRequest: TypeAlias = AskRestore | BeginRestore | RestoreBlock | EndRestore
+RestoreRequest: TypeAlias = AskRestore | BeginRestore | RestoreBlock | RestoreRows | EndRestore

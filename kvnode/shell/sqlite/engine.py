@@ -176,18 +176,6 @@ class SqliteEngine:
         """Read by one statement those of these records that are not in memory."""
         self._layers.prefetch(keys)
 
-    def are_new(self, keys: Sequence[bytes]) -> bool:
-        """Whether the range of these sorted keys has no row. Raises `Unreadable`."""
-        layers, before = self._layers, keys[0][:-1]
-        if keys[0][-1]:
-            before += bytes([keys[0][-1] - 1]) + b"\xff" * config.STORED_KEY_BYTES_MAX
-        following = [row.key for row in layers.scan(before, b"", 1)]
-        following += [key for key, _ in layers.scan_registers(before, b"", 1)]
-        if any(key <= keys[-1] for key in following):
-            return False
-        layers.note_absent(keys)
-        return True
-
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
         `Unreadable`.

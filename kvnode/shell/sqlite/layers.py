@@ -163,13 +163,6 @@ class Layers:
             elif self.tree.is_empty(leaf_of(key)):  # else `get` looks for a row without its name
                 absent.add(key)
 
-    def note_absent(self, keys: Sequence[bytes]) -> None:
-        """These keys have neither a record nor a register, so their writes need not look."""
-        self._absent = set(keys)
-        for key, known in zip(keys, self.cache.registers(keys), strict=True):
-            if known is None and self.register_filter[leaf_of(key)]:
-                self.cache.put_register(key, b"")
-
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
         `Unreadable`.

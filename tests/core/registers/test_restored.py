@@ -24,6 +24,9 @@ def restored(promise):
     progress = RestoreProgress("0" * 64, 7, NOW.time, 1, loading=True)
     block = RestoreBlock(2, 7, 0, (BackupEntry(b"a", BackupValue(b"v", 0, 0), ()),))
     hand.say(CLIENT, BeginRestore(1, progress), block)
+    for _ in range(3):
+        hand.wait(20)
+        hand.commit()
     return decode_register(hand.store.register(b"a"))
 
 
