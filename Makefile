@@ -109,7 +109,7 @@ bench-keys: setup
 bench-metrics: setup
 	$(BIN)/python -m bench.metrics $(FOR)
 
-# A restore and a backup of a million keys, and clients beside a backup: three minutes (or FOR=KEYS).
+# Whole and incremental backups of two million keys and of 2.5 GB, and clients beside them: eight minutes (or FOR=KEYS).
 bench-backup: setup
 	$(BIN)/python -m bench.backup $(FOR)
 

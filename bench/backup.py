@@ -1,4 +1,4 @@
-"""`make bench-backup`: the time and memory of each direction, and what clients feel of a backup.
+"""`make bench-backup`: whole and incremental backups, and what clients feel of one.
 
 Promises: the commands are the real ones, and the backup that comes out of the cluster is the one that
 went in, by its checksum. Never: times a restore beside clients: the cluster refuses them meanwhile.
@@ -18,26 +18,31 @@ import psutil
 
 from bench.page import publish, table
 from bench.systems import Running, kvnode
-from kvctl import Client
+from kvctl import Client, KvError
 from kvctl.backup.file import BackupSource, new_backup, open_backup
 from kvctl.operate.bench import Bench, Plan
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
 
-KEYS, VALUE_BYTES = 1_000_000, 100
-LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=8)
-RATES = ("20MB/s", "1MB/s")
+SHAPES = ((2_000_000, 100), (500_000, 5_000))
+"""Keys, and the bytes of a value."""
+LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=5)
 LOOK_S = 0.05
 
 
-def write_backup(path: Path, keys: int) -> None:
-    """A backup in which every second key is strong. The values are random hex digits."""
+def key_of(number: int) -> bytes:
+    """The key with this number."""
+    return b"key:%010d" % number
+
+
+def write_backup(path: Path, keys: int, value_bytes: int) -> None:
+    """A backup in which every second key is strong. The values are random bytes."""
     rng = Random(1)
     source = BackupSource(
         cluster="bench", taken_ms=0, version="", max_pair_bytes=10_000, nodes=(), absent=()
     )
     with new_backup(path) as writer:
         for number in range(keys):
-            key, value = b"key:%010d" % number, rng.randbytes(VALUE_BYTES // 2).hex().encode()
+            key, value = key_of(number), rng.randbytes(value_bytes)
             stored = BackupValue(value, 0, 0)
             entry = (
                 BackupEntry(key, stored, ()) if number % 2 else BackupEntry(key, None, (stored,))
@@ -52,10 +57,8 @@ def start(cluster: Running, *words: object) -> subprocess.Popen[bytes]:
     return subprocess.Popen([*command, *map(str, words)], stdout=subprocess.DEVNULL)
 
 
-def timed(cluster: Running, keys: int, *words: object) -> list[str]:
-    """A row of the first table: one command, run to its end."""
-    nodes = [psutil.Process(pid) for pid in cluster.pids]
-    cpu_s = sum(sum(node.cpu_times()[:2]) for node in nodes)
+def timed(cluster: Running, *words: object) -> tuple[float, int]:
+    """The seconds of one command, and the most memory that it had."""
     began, process, peak = time.monotonic(), start(cluster, *words), 0
     watched = psutil.Process(process.pid)
     while process.poll() is None:
@@ -64,54 +67,80 @@ def timed(cluster: Running, keys: int, *words: object) -> list[str]:
         time.sleep(LOOK_S)
     took_s = time.monotonic() - began
     assert process.returncode == 0, words
-    cpu_s = sum(sum(node.cpu_times()[:2]) for node in nodes) - cpu_s
-    row = [f"`backup {words[0]}`", f"{took_s:.1f}", f"{keys / took_s:,.0f}", f"{peak / 1e6:.0f}"]
-    print(*row, f"{cpu_s:.1f}", sep=" | ", file=sys.stderr)
-    return [*row, f"{cpu_s:.1f}"]
+    print(f"{words[0]}: {took_s:.1f} s, {peak / 1e6:.0f} MB", file=sys.stderr)
+    return took_s, peak
 
 
-def beside(bench: Bench, what: str, process: subprocess.Popen[bytes] | None = None) -> list[str]:
-    """A row of the second table: the latency of clients while a command runs."""
+def change(client: Client, keys: int, value_bytes: int) -> None:
+    """Overwrite one key in a hundred."""
+    rng = Random(2)
+    for first, mode in enumerate(("eventual", "strong")):
+        numbers = rng.sample(range(first, keys, 2), keys // 200)
+        for at in range(0, len(numbers), 250):
+            pairs = {key_of(n): rng.randbytes(value_bytes) for n in numbers[at : at + 250]}
+            outcomes = client.put_many(pairs, mode=mode, timeout=30)
+            assert not any(isinstance(outcome, KvError) for outcome in outcomes.values())
+
+
+def latency(bench: Bench, process: subprocess.Popen[bytes] | None = None) -> str:
+    """The latency of clients while a command runs."""
     result = bench.run()
+    text = ", ".join(f"{ms:.1f} ms" for ms in result.latency.percentiles_ms((50, 99)))
     if process is not None:
-        if process.poll() is not None:
-            what += " (it ended earlier)"
+        text += " (it ended earlier)" * (process.poll() is not None)
         process.terminate()
         process.wait()
-    figures = (f"{ms:.1f}" for ms in result.latency.percentiles_ms((50, 99, 99.9)))
-    return [what, *figures, str(result.errors.total())]
+    return text + f"; {result.errors.total()} failed" * bool(result.errors)
+
+
+def measure(keys: int, value_bytes: int) -> dict[str, str]:
+    """One column of the table."""
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+        given, whole, later = (Path(directory, name) for name in ("given", "whole", "later"))
+        write_backup(given, keys, value_bytes)
+        cluster = kvnode(Path(directory, "home"), stack)
+        timed(cluster, "restore", given, "--yes")
+        column = backups(cluster, keys, value_bytes, whole, later)
+        with open_backup(str(given)) as first, open_backup(str(whole)) as second:
+            assert first.manifest.sha256 == second.manifest.sha256
+    return column
+
+
+def backups(
+    cluster: Running, keys: int, value_bytes: int, whole: Path, later: Path
+) -> dict[str, str]:
+    """The figures of a cluster that is filled."""
+    with Client(cluster.connect) as client:
+        whole_s, peak = timed(cluster, "create", whole, "--rate", "none")
+        change(client, keys, value_bytes)
+        later_s, _ = timed(cluster, "create", later, "--since", whole, "--rate", "none")
+        whole_mb, later_mb = (path.stat().st_size / 1e6 for path in (whole, later))
+        bench = Bench(client, LOAD)
+        bench.load()
+        return {
+            "a whole backup": f"{whole_s:.1f} s, {whole_mb:,.0f} MB",
+            "memory of kvctl": f"{peak / 1e6:.0f} MB",
+            "`--since`, after 1 % of the keys changed": f"{later_s:.1f} s, {later_mb:.1f} MB",
+            "its time and size, to the whole one": f"{later_s / whole_s:.2f}, {later_mb / whole_mb:.3f}",
+            "clients alone: p50, p99": latency(bench),
+            "beside a backup": latency(bench, start(cluster, "create", later, "--yes")),
+        }
 
 
 def main() -> None:
-    """Measure, and write the section. The argument is the number of keys."""
-    keys = int(sys.argv[1]) if len(sys.argv) > 1 else KEYS
-    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-        given, taken = Path(directory, "given"), Path(directory, "taken")
-        write_backup(given, keys)
-        cluster = kvnode(Path(directory, "home"), stack)
-        speeds = [
-            timed(cluster, keys, "restore", given, "--yes"),
-            timed(cluster, keys, "create", taken),
-            timed(cluster, keys, "verify", taken),
-        ]
-        with open_backup(str(given)) as first, open_backup(str(taken)) as second:
-            assert first.manifest.sha256 == second.manifest.sha256
-        bench = Bench(stack.enter_context(Client(cluster.connect)), LOAD)
-        bench.load()
-        latencies = [beside(bench, "nothing")]
-        for rate in RATES:
-            process = start(cluster, "create", taken, "--yes", "--rate", rate)
-            latencies.append(beside(bench, f"`backup create --rate {rate}`", process))
+    """Measure, and write the section. The argument is the number of small pairs."""
+    share = int(sys.argv[1]) / SHAPES[0][0] if len(sys.argv) > 1 else 1
+    shapes = [(round(keys * share), size) for keys, size in SHAPES]
+    columns = [measure(*shape) for shape in shapes]
     publish(
         "Backup and restore",
-        "bench-backup" + (f" FOR={keys}" if keys != KEYS else ""),
-        f"Three nodes with {keys:,} keys of {VALUE_BYTES} bytes, half of them strong: "
-        f"{first.manifest.counts.value_bytes / 1e6:.0f} MB, and a file of {first.size / 1e6:.0f} MB. "
-        "One run.",
-        table(("command", "seconds", "keys a second", "kvctl, MB", "CPU of the nodes, s"), speeds),
-        f"Gets and puts at {LOAD.rate:.0f} a second, for {LOAD.duration_s:.0f} s. During a restore "
-        "the cluster serves no clients.",
-        table(("beside", "p50 ms", "p99 ms", "p99.9 ms", "failed"), latencies),
+        "bench-backup" + "".join(f" FOR={word}" for word in sys.argv[1:]),
+        "Three nodes, random values, half of the keys strong; one run. Backups are timed with `--rate none`. "
+        f"Clients get and put {LOAD.rate:.0f} times a second for {LOAD.duration_s:.0f} s, beside the default rate.",
+        table(
+            ("", *(f"{keys:,} values of {size:,} B" for keys, size in shapes)),
+            ([name, *(column[name] for column in columns)] for name in columns[0]),
+        ),
     )
 
 
