@@ -135,8 +135,9 @@ def main() -> None:
     publish(
         "Backup and restore",
         "bench-backup" + "".join(f" FOR={word}" for word in sys.argv[1:]),
-        "Three nodes, random values, half of the keys strong; one run. Backups are timed with `--rate none`. "
-        f"Clients get and put {LOAD.rate:.0f} times a second for {LOAD.duration_s:.0f} s, beside the default rate.",
+        "Three nodes, random values, half of the keys strong; one run, with `--rate none`. "
+        f"Clients get and put {LOAD.rate:.0f} times a second for {LOAD.duration_s:.0f} s, "
+        "beside a backup at the default rate.",
         table(
             ("", *(f"{keys:,} values of {size:,} B" for keys, size in shapes)),
             ([name, *(column[name] for column in columns)] for name in columns[0]),

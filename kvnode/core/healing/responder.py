@@ -138,7 +138,7 @@ class Responder:
         """Whether this partition is being refilled, or exchanged with a third owner. One after the
         other costs less.
         """
-        refilling = partition in self._local.standing.refilling
+        refilling = self._local.awaits_files(partition)
         return refilling or self._exchanging(partition) or self.answering(partition, sender)
 
     def on_compare_keys(self, sender: NodeId, ask: CompareKeys) -> None:

@@ -220,7 +220,7 @@ class Schedule:
         for pair in list(self._queue):
             if self._exchanges.answered >= config.EXCHANGES_ACTIVE_MAX:
                 return
-            if pair[0] in self._local.standing.refilling:
+            if self._local.awaits_files(pair[0]):
                 continue
             if self._exchanges.exchanging(pair[0]) or self._answering(pair[0]):
                 continue  # one after the other: the second has less to do after the first

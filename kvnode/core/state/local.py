@@ -177,6 +177,11 @@ class Local:
         self.promises.check_invariants()
         self.standing.check_invariants()
 
+    def awaits_files(self, partition: int) -> bool:
+        """Whether a refill or a restore is bringing rows that an exchange would fetch one by one."""
+        standing = self.standing
+        return partition in standing.refilling or (standing.restoring and self.intake.active)
+
     def event(self, kind: str, text: str) -> None:
         """Remember that something happened."""
         self.events.add(self.clock.wall, kind, text)
