@@ -36,8 +36,10 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
     mode = "quorum" if "quorum" in how else "eventual"
-    clients = next((word for word in how if word in ("redis", "transactions", "mixed")), "native")
-    dense = {"seconds": 4, "rate": 32} if clients in ("transactions", "mixed") else {}
+    clients = next(
+        (word for word in how if word in ("redis", "transactions", "dynamodb", "mixed")), "native"
+    )
+    dense = {"seconds": 4, "rate": 32} if clients in ("transactions", "dynamodb", "mixed") else {}
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)
 
     def simulate(seed: int) -> list[Violation]:

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
 SEEDS_MAX = 1_000_000
 MINUTES_MAX, NODES_MAX, RATE_MAX = 24 * 60, 64, 10_000
-CLIENTS = ("native", "redis", "transactions", "mixed")
+CLIENTS = ("native", "redis", "transactions", "dynamodb", "mixed")
 MINUTES, RATE = 10, 20
-DENSE = ("transactions", "mixed")
+DENSE = ("transactions", "dynamodb", "mixed")
 DENSE_SECONDS, DENSE_RATE = 4, 32
 """The clients whose runs are short and dense, and their defaults."""
 
@@ -45,7 +45,8 @@ def simulate(
         int | None, typer.Option(metavar="N", help="Simulated minutes of work (default: 10).")
     ] = None,
     seconds: Annotated[
-        int | None, typer.Option(metavar="N", help="The same in seconds (transactions, mixed: 4).")
+        int | None,
+        typer.Option(metavar="N", help="The same in seconds (transactions, dynamodb, mixed: 4)."),
     ] = None,
     profile: Annotated[str, typer.Option(metavar="P", help="calm, rough or hostile.")] = "rough",
     mode: Annotated[
@@ -53,11 +54,13 @@ def simulate(
         typer.Option("--mode", metavar="MODE", help="eventual (default), quorum or strong."),
     ] = None,
     clients: Annotated[
-        str, typer.Option(metavar="C", help="native, redis, transactions or mixed.")
+        str, typer.Option(metavar="C", help="native, redis, transactions, dynamodb or mixed.")
     ] = "native",
     rate: Annotated[
         int | None,
-        typer.Option(metavar="N", help="Operations a second (20; transactions, mixed: 32)."),
+        typer.Option(
+            metavar="N", help="Operations a second (20; transactions, dynamodb, mixed: 32)."
+        ),
     ] = None,
     reshape: Annotated[
         bool, typer.Option("--reshape", help="Let nodes join, leave and be replaced.")

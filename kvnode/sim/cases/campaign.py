@@ -20,11 +20,21 @@ from kvnode.protocol.authors import Name
 from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_to_retry
 from kvnode.protocol.types import ALL, Record
 from kvnode.sim.cases.breaker import Breaker
-from kvnode.sim.cases.case import AN_OWNER, MIXED, REDIS, TRANSACTIONS, Case, Kind, PlannedOp
+from kvnode.sim.cases.case import (
+    AN_OWNER,
+    DYNAMODB,
+    MIXED,
+    REDIS,
+    TRANSACTIONS,
+    Case,
+    Kind,
+    PlannedOp,
+)
 from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
+from kvnode.sim.cases.tables import TableClients, short_limits
 from kvnode.sim.cases.transactions import TransactionClients
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
@@ -233,7 +243,7 @@ def world_of(case: Case, tell: Tell | None = None) -> World:
         n=case.n,
         settings=Settings(repair_interval_ms=case.repair_interval_ms),
         tell=tell,
-        upgrading=case.seed % 8 in (1, 7),
+        upgrading=case.seed % 8 in (1, 7) and case.load.speaks != DYNAMODB,
     )
 
 
@@ -254,6 +264,7 @@ def heal(world: World, case: Case, breaker: Breaker, operators: Operators) -> in
     return healed_ms
 
 
+@short_limits()
 def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
     world = world_of(case, tell)
@@ -303,8 +314,12 @@ def run(case: Case, tell: Tell | None = None) -> CaseReport:
     )
 
 
-def _clients(world: World, case: Case) -> Clients | RedisClients | TransactionClients:
+def _clients(
+    world: World, case: Case
+) -> Clients | RedisClients | TransactionClients | TableClients:
     assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
+    if case.load.speaks == DYNAMODB:
+        return TableClients(world, case.ops)
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)

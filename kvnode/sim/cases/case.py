@@ -17,6 +17,7 @@ from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
 ANY_NODE, AN_OWNER = "any", "owner"
 NATIVE, REDIS, TRANSACTIONS, MIXED = "native", "redis", "transactions", "mixed"
+DYNAMODB = "dynamodb"
 
 
 class PlannedFault(Struct, frozen=True, kw_only=True):
@@ -119,7 +120,7 @@ class Load(Struct, frozen=True, kw_only=True):
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
     library would send them."""
     speaks: str = NATIVE
-    """The clients: `native`, `redis` on single keys, Redis clients with `transactions`, or
+    """The clients: `native`, `redis` on single keys, Redis clients with `transactions`, `dynamodb`, or
     `mixed` ones that name no mode."""
 
 

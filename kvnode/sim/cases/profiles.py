@@ -17,6 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.sim.cases.case import (
+    DYNAMODB,
     MIXED,
     NATIVE,
     REDIS,
@@ -28,6 +29,7 @@ from kvnode.sim.cases.case import (
     plan,
 )
 from kvnode.sim.cases.redis import plan_commands
+from kvnode.sim.cases.tables import plan_calls
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
 from kvnode.sim.mixed.plan import RESTORED_FROM_MS, plan_mixed, second_act
 from kvnode.sim.world.clock import derive
@@ -82,7 +84,7 @@ PROFILES = {
         skews_ms=(-3_600_000, -5_000, -200, 200, 5_000, 3_600_000),
     ),
 }
-PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions}
+PLANS = {NATIVE: plan, REDIS: plan_commands, TRANSACTIONS: plan_transactions, DYNAMODB: plan_calls}
 """Clients -> how their operations are drawn."""
 DENSER = 6
 """Runs with transactions are short: their faults and changes come and go so many times as fast."""
@@ -104,7 +106,7 @@ def draw(
     says. `seconds` takes the place of `minutes`.
     """
     weather = PROFILES[profile]
-    pace = DENSER if clients in (TRANSACTIONS, MIXED) else 1
+    pace = DENSER if clients in (TRANSACTIONS, MIXED, DYNAMODB) else 1
     runs_ms = minutes * 60_000 if seconds is None else seconds * 1_000
     lasts_ms = runs_ms * pace
     shape = derive(seed, f"shape {profile}")
@@ -142,7 +144,7 @@ def draw(
         )
     faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
     ops = () if clients == MIXED else PLANS[clients](derive(seed, "operations"), load, runs_ms)
-    if clients == TRANSACTIONS and weather.kinds:
+    if clients in (TRANSACTIONS, DYNAMODB) and weather.kinds:
         faults += plan_strikes(derive(seed, "strikes"), ops, nodes)
     case = Case(
         name=profile,

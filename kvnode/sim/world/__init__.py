@@ -8,6 +8,7 @@ tree.py       the hash tree of that disk, which computes nothing twice
 network.py    delays, losses, copies and cuts between nodes
 clients.py    clients, and what they saw
 door.py       the front door of a node, and the connections of Redis clients
+sdk.py        a DynamoDB client, which retries as the AWS SDKs do
 lua.py        the Lua processes of the nodes
 timeline.py   what happens next, and the hash of all that happened
 clock.py      virtual time, and random numbers for each part of the world

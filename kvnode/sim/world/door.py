@@ -1,4 +1,4 @@
-"""The front door of a simulated node, and the wires on which Redis clients reach it.
+"""The front door of a simulated node, and the wires on which Redis and DynamoDB clients reach it.
 
 Promises: bytes go through the machines of real nodes (`kvnode/fronts`), in the node's turns and by
 its clock. A wire keeps the order of its bytes, cuts them anywhere, and ends with the node's process.
@@ -20,6 +20,7 @@ from kvnode.core.functions.content import OK
 from kvnode.fronts.asking import Ask
 from kvnode.fronts.connection import Connection
 from kvnode.fronts.desk import Desk
+from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
 from kvnode.fronts.redis import RedisConnection
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
@@ -58,6 +59,9 @@ class GuestWire:
         assert self.open
         self._waiting += [then] * len(commands)
         data = b"".join(map(hiredis.pack_command, commands))  # type: ignore[arg-type]
+        self._write(data)
+
+    def _write(self, data: bytes) -> None:
         cut = 0 if self._rng.randrange(CUT_EACH) else self._rng.randrange(len(data))
         for part in filter(None, (data[:cut], data[cut:])):
             self._carry(self._arrive, part)
@@ -87,6 +91,18 @@ class GuestWire:
             self._waiting.popleft()(NO_REPLY)
 
 
+class HttpWire(GuestWire):
+    """A connection for one request to the DynamoDB door."""
+
+    def post(self, request: bytes, then: Callable[[Told], None]) -> None:
+        """Send a request. `then` is called with the body of its response, or with `NO_REPLY`."""
+        self._waiting.append(then)
+        self._write(request)
+
+    def _read(self, data: bytes) -> None:
+        self._waiting.popleft()(data.partition(b"\r\n\r\n")[2])
+
+
 class SimDoor:
     """The connections of one machine."""
 
@@ -111,6 +127,15 @@ class SimDoor:
         wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         desk = Desk(RedisConnection(self._number), self._rng, _tell)
         self.guests[name] = desk, wire
+        return wire
+
+    def connect_http(self) -> HttpWire:
+        """The same at the DynamoDB door."""
+        self._number += 1
+        name = b"front:%d" % self._number
+        wire = HttpWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
+        connection = HttpConnection(self._number, HttpDoor(self._node.encode()))
+        self.guests[name] = HttpDesk(connection, self._rng, _tell), wire
         return wire
 
     def close(self) -> None:

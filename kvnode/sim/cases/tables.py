@@ -1,0 +1,361 @@
+"""DynamoDB clients: counters, transfers and notes in one table, to which an index is added meanwhile.
+
+Promises: each write appends its number to the `log` of its items, so an item shows its whole history.
+Never: judges a write as lost or as refused while its outcome was left open.
+
+    counts_once           no number is twice in a log, `n` is the sum of its writes, and a reply shows its own
+    no_lost_write         an acknowledged write is in the last logs, and in each later consistent read
+    refused_is_not_made   a write that was refused is in none
+    reads_are_committed   each log that a read has shown begins the last one
+    total_is_kept         the accounts add up to 0: in a transaction's read, in a backup, and in the end
+    entries_equal_items   each item has the entries of its revision, and of all indexes in the end
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from random import Random
+from typing import Any
+
+from kvnode import config
+from kvnode.core.tables.ranges import value_in
+from kvnode.core.values.consensus import LOCKED
+from kvnode.protocol.dynamodb import keys
+from kvnode.protocol.dynamodb.stored import unpack_item, unpack_table
+from kvnode.protocol.dynamodb.values import Attributes
+from kvnode.sim.cases.case import Kind, Load, PlannedOp
+from kvnode.sim.judge.check import Judgement, Violation
+from kvnode.sim.world.clock import tenths
+from kvnode.sim.world.sdk import IN_DOUBT, RETRIED, SdkCall, SimSdk
+from kvnode.sim.world.world import World
+
+TABLE = {"TableName": "bank"}
+TABLE_KEY = keys.table_key("bank")
+ACCOUNTS, COLOURS = ("a0", "a1", "a2"), ("red", "green")
+ACTS = {"add": 10, "transfer": 4, "note": 4, "get": 4, "query": 3, "scan": 1, "audit": 2, "lag": 1}
+"""What clients do, and how often."""
+SHORT_LIMITS = {
+    "TABLE_REQUEST_MS": 700,
+    "TABLE_HEDGE_MS": 150,
+    "SURVEY_MS": 100,
+    "JOB_REST_MS": 200,
+    "JOB_ROWS": 4,
+    "RECEIPT_PAGE_BYTES": 60,
+    "RECEIPT_MS": 20_000,
+    "TOKEN_MS": 20_000,
+    "SIGNED_LATELY_MS": 200,
+}
+"""With these, a run of seconds has a backfill of several pages, and receipts that leave their items."""
+TIMEOUT_MS, AGAIN_MS, ENDS_WITHIN_MS = 400, 200, 90_000
+
+
+@contextmanager
+def short_limits() -> Iterator[None]:
+    """Put `SHORT_LIMITS` in force."""
+    usual = {name: getattr(config, name) for name in SHORT_LIMITS}
+    vars(config).update(SHORT_LIMITS)
+    try:
+        yield
+    finally:
+        vars(config).update(usual)
+
+
+def plan_calls(rng: Random, load: Load, lasts_ms: int) -> tuple[PlannedOp, ...]:
+    """The operations of a run, in bursts. The `commands` of one are its act and two accounts."""
+    bursts = [40, *(rng.randrange(lasts_ms) for _ in range(1 + lasts_ms // 400))]
+    times = sorted(
+        rng.choice(bursts) + rng.randrange(120) for _ in range(load.rate * lasts_ms // 1_000)
+    )
+    acts = rng.choices(list(ACTS), list(ACTS.values()), k=len(times))
+    return tuple(
+        PlannedOp(
+            number=number,
+            at_ms=at_ms,
+            client="",
+            kind=Kind.COMMANDS,
+            key=TABLE_KEY,
+            via=rng.getrandbits(30),
+            commands=(tuple(word.encode() for word in (act, *rng.sample(ACCOUNTS, 2))),),
+        )
+        for number, (at_ms, act) in enumerate(zip(times, acts, strict=True))
+    )
+
+
+def _key(name: str, place: int = 0) -> Attributes:
+    return {"pk": {"S": name}, "sk": {"N": str(place)}}
+
+
+def _keyed(first: str, second: str) -> dict[str, Any]:
+    names = {"HASH": first, "RANGE": second}
+    return {"KeySchema": [{"AttributeName": n, "KeyType": kind} for kind, n in names.items()]}
+
+
+def _defined(**types: str) -> dict[str, Any]:
+    return {
+        "AttributeDefinitions": [{"AttributeName": n, "AttributeType": t} for n, t in types.items()]
+    }
+
+
+def _log(item: Attributes) -> list[int]:
+    return [int(each["N"]) for each in item.get("log", {"L": ()})["L"]]
+
+
+def _total(items: Sequence[Attributes]) -> int:
+    return sum(int(item["n"]["N"]) for item in items if item["pk"]["S"] in ACCOUNTS)
+
+
+class TableClients:
+    """The DynamoDB clients of one run. Their planned times count from now."""
+
+    def __init__(
+        self, world: World, ops: Sequence[PlannedOp], begun: Callable[[], object] = bool
+    ) -> None:
+        """`begun` is called with each operation."""
+        self._world, self._begun = world, begun
+        self._sdk = SimSdk(world, attempts=5, timeout_ms=TIMEOUT_MS)
+        self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
+        """Number of a write -> its call, and what it adds to each item."""
+        self._reads: list[tuple[SdkCall, Sequence[str]]] = []
+        """Each with the items that it must show in their latest version."""
+        self._planned = len(ops)
+        self.outcomes: Counter[str] = Counter()
+        index = {"IndexName": "byColour", "Projection": {"ProjectionType": "ALL"}}
+        added = {"GlobalSecondaryIndexUpdates": [{"Create": index | _keyed("colour", "sk")}]}
+        table = _keyed("pk", "sk") | _defined(pk="S", sk="N") | {"BillingMode": "PAY_PER_REQUEST"}
+        self._insist("CreateTable", table, 0)
+        later = "UpdateTable", added | _defined(colour="S"), 1
+        world.timeline.after(tenths(100 + world.seed % 5 * 100), self._insist, *later)
+        for op in ops:
+            world.timeline.after(tenths(op.at_ms), self._act, op)
+
+    @property
+    def done(self) -> bool:
+        """Whether every planned operation is over."""
+        return not self._planned
+
+    def _insist(self, operation: str, parameters: dict[str, Any], via: int) -> None:
+        """Change the table, however long that takes."""
+
+        def again(call: SdkCall) -> None:
+            if call.error in (*RETRIED, "ResourceNotFoundException"):
+                self._world.timeline.after(
+                    tenths(AGAIN_MS), self._insist, operation, parameters, via + 1
+                )
+
+        self._sdk.call(operation, TABLE | parameters, via, again)
+
+    def _ended(self, call: SdkCall) -> None:
+        self._planned -= 1
+        self.outcomes[call.error.removesuffix("Exception") or "ok"] += 1
+        self.outcomes["retries"] += len(call.errors) - 1
+
+    def _act(self, op: PlannedOp) -> None:
+        (act, source, target), rng = map(bytes.decode, op.commands[0]), Random(op.via)
+        colour, strong = {"S": rng.choice(COLOURS)}, {"ConsistentRead": not rng.randrange(3)}
+        name = rng.choice(("counter", source))
+        self._begun()
+
+        def call(operation: str, parameters: dict[str, Any]) -> SdkCall:
+            return self._sdk.call(operation, parameters, op.via, self._ended)
+
+        if act == "add":
+            update = _update("counter", 1, op.number, colour if rng.randrange(3) == 0 else None)
+            sent = call("UpdateItem", update | {"ReturnValues": "ALL_NEW"})
+            self._writes[op.number] = sent, {"counter": 1}
+        elif act == "transfer":
+            amounts = {source: -(amount := rng.randint(1, 5)), target: amount}
+            updates = [{"Update": _update(*each, op.number, colour)} for each in amounts.items()]
+            self._writes[op.number] = (
+                call("TransactWriteItems", {"TransactItems": updates}),
+                amounts,
+            )
+        elif act == "note":
+            put, gone = (_key("note", place) for place in rng.sample(range(12), 2))
+            both = [
+                {"PutRequest": {"Item": put | {"colour": colour}}},
+                {"DeleteRequest": {"Key": gone}},
+            ]
+            call("BatchWriteItem", {"RequestItems": {"bank": both}})
+        elif act == "audit":
+            gets = [{"Get": TABLE | {"Key": _key(account)}} for account in ACCOUNTS]
+            self._reads.append((call("TransactGetItems", {"TransactItems": gets}), ACCOUNTS))
+        elif act == "lag":
+            self._world.node(rng.choice(self._world.names)).node.tables.copies.lag_ms = 300
+            call("DescribeTable", TABLE)
+        elif act == "query" and rng.randrange(3) == 0:
+            self._reads.append(
+                (call("Query", _query("colour", colour) | {"IndexName": "byColour"}), ())
+            )
+        else:
+            operation, parameters = {
+                "get": ("GetItem", TABLE | {"Key": _key(name)}),
+                "query": ("Query", _query("pk", {"S": name})),
+                "scan": ("Scan", TABLE),
+            }[act]
+            self._reads.append(
+                (call(operation, parameters | strong), [name] * strong["ConsistentRead"])
+            )
+
+    # ---- the end ---------------------------------------------------------------------------
+
+    def ask(self, operation: str, **parameters: object) -> dict[str, Any]:
+        """The reply to a call once all is mended."""
+        sdk = SimSdk(self._world, attempts=10, timeout_ms=config.BALLOT_LIFE_MS)
+        call = sdk.call(operation, TABLE | parameters)
+        self._world.run_until(lambda: not sdk.waiting, ENDS_WITHIN_MS)
+        assert not call.error, f"{operation} is never answered: {call.reply}"
+        return call.reply
+
+    def _stored(self) -> dict[bytes, bytes]:
+        """The values in the database of tables, as the first owners hold them."""
+        world = self._world
+        return {
+            key: value
+            for member in world.ring.members
+            for key, register in world.disk(member.id).kept_registers.items()
+            if key >= keys.ITEMS
+            and world.owners(key)[0] == member.id
+            and (value := value_in(register))
+        }
+
+    def last_items(self, broken: list[Violation], *, indexed: bool = True) -> list[Attributes]:
+        """Wait for the end of the backfill, and read all items. Checks their entries and their total."""
+        world, end = self._world, self._world.now_ms + ENDS_WITHIN_MS
+        while indexed and not (
+            (table := self._stored().get(TABLE_KEY)) and unpack_table(table).filled
+        ):
+            assert world.now_ms < end, "the backfill never ends"
+            world.run(AGAIN_MS / 2)
+        for node in world.nodes.values():
+            node.node.tables.copies.lag_ms = 0
+        items, after = list[Attributes](), dict[str, Any]()
+        while True:
+            page = self.ask("Scan", ConsistentRead=True, **after)
+            items += page["Items"]
+            if not (after := {"ExclusiveStartKey": page.get("LastEvaluatedKey")})[
+                "ExclusiveStartKey"
+            ]:
+                break
+        while any(
+            key >= keys.ITEMS and register[0] & LOCKED
+            for member in world.ring.members
+            for key, register in world.disk(member.id).kept_registers.items()
+        ):
+            assert world.now_ms < end, "some intents never end"
+            world.run(AGAIN_MS)
+        world.converge()
+        broken += audit(self._stored())
+        return items
+
+    def read_all(self, client: str, broken: list[Violation]) -> None:
+        """Read the table once all is mended, and judge every call by it."""
+        items = {item["pk"]["S"]: item for item in self.last_items(broken) if "log" in item}
+        logs = {name: _log(items.get(name, {})) for name in ("counter", *ACCOUNTS)}
+        for name, item in items.items():
+            added = sum(self._writes[number][1][name] for number in set(logs[name]))
+            if len(set(logs[name])) < len(logs[name]) or int(item["n"]["N"]) != added:
+                broken.append(
+                    Violation("counts_once", name.encode(), f"{item['n']} by {logs[name]}")
+                )
+        for claim, call in (*self._wrong_writes(logs), *self._wrong_reads(logs)):
+            broken.append(Violation(claim, TABLE_KEY, f"{call}, and the logs are {logs}"))
+
+    def _wrong_writes(self, logs: Mapping[str, list[int]]) -> Iterator[tuple[str, SdkCall]]:
+        for number, (call, amounts) in self._writes.items():
+            made, shown = [number in logs[name] for name in amounts], call.reply.get("Attributes")
+            if _is_acknowledged(call) and not all(made):
+                yield "no_lost_write", call
+            elif any(made) and not (_is_acknowledged(call) or _is_open(call)):
+                yield "refused_is_not_made", call
+            elif shown and _log(shown) != logs["counter"][: logs["counter"].index(number) + 1]:
+                yield "counts_once", call
+
+    def _wrong_reads(self, logs: Mapping[str, list[int]]) -> Iterator[tuple[str, SdkCall]]:
+        for call, latest in self._reads:
+            parts = call.reply.get("Responses", [call.reply])
+            items = call.reply.get("Items") or [part["Item"] for part in parts if "Item" in part]
+            shown = {item["pk"]["S"]: _log(item) for item in items if "log" in item}
+            if any(log != logs[name][: len(log)] for name, log in shown.items()):
+                yield "reads_are_committed", call
+            if call.operation == "TransactGetItems" and _total(items):
+                yield "total_is_kept", call
+            missed = {
+                name
+                for number, (write, amounts) in self._writes.items()
+                for name in amounts
+                if _is_acknowledged(write) and write.ended < call.invoked
+                if number not in shown.get(name, ())
+            }
+            self.outcomes["stale"] += bool(missed & shown.keys())
+            if missed.intersection(latest) and not (call.error or "LastEvaluatedKey" in call.reply):
+                yield "no_lost_write", call
+
+    def judgement(self) -> Judgement:
+        """The counts of the run. `read_all` has told what was wrong."""
+        writes = [call for call, _ in self._writes.values() if call.ended]
+        acknowledged, unknown = sum(map(_is_acknowledged, writes)), sum(map(_is_open, writes))
+        return Judgement(
+            violations=[],
+            unjudged=[],
+            operations=len(writes) + len(self._reads),
+            acknowledged=acknowledged,
+            indeterminate=unknown,
+            failed=len(writes) - acknowledged - unknown,
+            lost=0,
+            stale_reads=self.outcomes["stale"],
+            max_siblings=0,
+        )
+
+
+def _is_acknowledged(call: SdkCall) -> bool:
+    return call.error in ("", "ReturnValuesLostException")
+
+
+def _is_open(call: SdkCall) -> bool:
+    """Whether a call has given up, or found no table yet, after an attempt whose outcome is unknown."""
+    gave_up = call.error in (*RETRIED, "ResourceNotFoundException")
+    return gave_up and any(error in IN_DOUBT for error in call.errors)
+
+
+def _update(name: str, amount: int, number: int, colour: Attributes | None) -> dict[str, Any]:
+    """An update that adds to an item, unless that would take it below -4."""
+    values = {":n": {"N": str(amount)}, ":needed": {"N": str(-4 - amount)}, ":none": {"L": []}}
+    text = "ADD n :n SET #log = list_append(if_not_exists(#log, :none), :number)"
+    return TABLE | {
+        "Key": _key(name),
+        "UpdateExpression": text + ", colour = :colour" * bool(colour),
+        "ConditionExpression": "NOT n < :needed",
+        "ExpressionAttributeNames": {"#log": "log"},
+        "ExpressionAttributeValues": values
+        | {":number": {"L": [{"N": str(number)}]}}
+        | ({":colour": colour} if colour else {}),
+    }
+
+
+def _query(name: str, value: Attributes) -> dict[str, Any]:
+    return TABLE | {
+        "KeyConditionExpression": f"{name} = :v",
+        "ExpressionAttributeValues": {":v": value},
+    }
+
+
+def audit(stored: Mapping[bytes, bytes]) -> Iterator[Violation]:
+    """What is wrong with the keys and values of one moment: of a backup, or of a cluster at rest."""
+    if TABLE_KEY not in stored:
+        return
+    table = unpack_table(stored[TABLE_KEY])
+    items = [unpack_item(value) for key, value in stored.items() if key.startswith(keys.ITEMS)]
+    needed = {
+        keys.entry_key(table.schema, index, item.attributes)
+        for item in items
+        for index in table.schema.indexes
+        if index.number <= max(item.revision, table.filled)
+    }
+    for key in (needed - {b""}) ^ {key for key in stored if key.startswith(keys.ENTRIES)}:
+        yield Violation(
+            "entries_equal_items", key, "is missing" if key in needed else "has no item"
+        )
+    if total := _total([item.attributes for item in items if item.packed]):
+        yield Violation("total_is_kept", TABLE_KEY, f"the accounts add up to {total}")
