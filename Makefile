@@ -101,6 +101,15 @@ bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines: b
 bench-apps: setup
 	$(BIN)/python -m bench.apps $(FOR)
 
+# The DynamoDB door beside the Redis door, moto and dynalite, and in a table of a million items (or FOR=ITEMS). Needs npm.
+bench-dynamodb: setup .venv/emulators/done
+	$(BIN)/python -m bench.dynamodb .venv/emulators $(FOR)
+
+.venv/emulators/done:
+	$(BIN)/pip install -q --disable-pip-version-check --no-compile --target $(@D)/python 'moto[dynamodb]==5.2.7' flask flask-cors
+	npm install --prefix $(@D) --loglevel error --no-audit --no-fund --ignore-scripts dynalite@4.0.0
+	@touch $@
+
 # A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
 bench-keys: setup
 	$(BIN)/python -m bench.keys $(FOR)
@@ -165,6 +174,10 @@ test-seeds: setup
 # 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): a second each.
 test-mixed: setup
 	$(BIN)/python -m bench.mixed $(FOR)
+
+# 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): under a second each.
+test-tables: setup
+	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 3 --rate 12 --seed $(or $(FOR),1..1000)
 
 bench-healing: setup
 	$(BIN)/python -m bench.healing

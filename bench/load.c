@@ -7,7 +7,7 @@
  *   load PROTOCOL WARM_MS CONNECTIONS SECONDS KEYS BATCH REPLIES FILL HELLO ADDRESS... < REQUEST
  *
  * PROTOCOL is resp, memcached or http. The first WARM_MS do not count. REQUEST is what one operation sends, with the twelve characters `@@@@@@@@@@@@` where the number of a
- * key belongs. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
+ * key belongs, and twelve `#` for a number that no other request has. REPLIES is how many replies an operation has (SET and WAIT have two). FILL is 1 to write
  * each key once, and to end then. HELLO is sent once on each connection, and has one reply.
  *
  * It prints one line of JSON: operations (and all of them, those before WARM_MS too), seconds, errors and the first of them, latencies in
@@ -50,7 +50,7 @@ struct connection {
 };
 
 static enum protocol protocol;
-static char request[REQUEST_MAX], *places[8], first_error[256];
+static char request[REQUEST_MAX], *places[8], *serial, first_error[256];
 static size_t request_length;
 static int place_count, batch, replies, fill;
 static long keys, next_key;
@@ -116,6 +116,10 @@ static int begin(struct connection *c, int poller) {
         char digits[KEY + 1];
         snprintf(digits, sizeof digits, "%012ld", key);
         for (int j = 0; j < place_count; j++) memcpy(places[j], digits, KEY);
+        if (serial) {
+            snprintf(digits, sizeof digits, "%012llx", now() & 0xffffffffffffull);
+            memcpy(serial, digits, KEY);
+        }
         memcpy(c->output + c->length, request, request_length);
         c->length += request_length;
         c->owed += replies;
@@ -226,6 +230,7 @@ int main(int count, char **words) {
     fill = atoi(words[8]);
     const char *hello = words[9];
     request_length = fread(request, 1, sizeof request, stdin);
+    serial = strstr(request, "############");
     for (size_t i = 0; i + KEY <= request_length; i++)
         if (!memcmp(request + i, "@@@@@@@@@@@@", KEY) && place_count < 8) places[place_count++] = request + i;
     if (connections < 1 || keys < 1 || batch < 1 || !request_length) die("arguments");

@@ -155,7 +155,8 @@ def catcher_problem(catcher: str, sources: Mapping[str, str]) -> str:
     """
     if is_seeds(catcher):
         good = re.fullmatch(
-            r"[a-z-]+( (calm|rough|hostile|eventual|quorum|redis|transactions|dynamodb|mixed|[0-9]+min))* [0-9]+\.\.[0-9]+",
+            r"[a-z-]+( (calm|rough|hostile|eventual|quorum|redis|transactions|dynamodb|mixed"
+            r"|[0-9]+min))* [0-9]+\.\.[0-9]+",
             catcher,
         )
         return "" if good else f"{catcher}: a run of seeds ends in its range, as in `short 1..40`"

@@ -35,7 +35,8 @@ from kvnode.protocol.dynamodb.stored import (
     unpack_table,
 )
 
-ARN = "arn:aws:dynamodb:local:000000000000:table/"
+ACCOUNT = "123456789012"
+ARN = f"arn:aws:dynamodb:local:{ACCOUNT}:table/"
 ON_DEMAND = (0, 0)
 KEY_TYPES = p.CHOICES["keyType"]
 
@@ -163,6 +164,9 @@ def _existing(name: str, table: StoredTable | None) -> StoredTable:
 def _named_by(request: p.ResourceInput) -> str:
     if not p.ARN.match(request.resource_arn):
         raise invalid(f"Invalid TableArn: {request.resource_arn}")
+    if request.resource_arn.split(":")[4] != ACCOUNT:
+        why = f"{request.resource_arn} is of another account: take the TableArn of DescribeTable"
+        raise ApiError("AccessDeniedException", why)
     return p.checked_name(request.resource_arn, "resourceArn")
 
 

@@ -34,7 +34,7 @@ from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
-from kvnode.sim.cases.tables import TableClients, short_limits
+from kvnode.sim.cases.tables import SHORT_BALLOTS, SHORT_LIMITS, TableClients, in_force
 from kvnode.sim.cases.transactions import TransactionClients
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
@@ -264,9 +264,13 @@ def heal(world: World, case: Case, breaker: Breaker, operators: Operators) -> in
     return healed_ms
 
 
-@short_limits()
 def run(case: Case, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
+    with in_force(SHORT_LIMITS | SHORT_BALLOTS if case.load.speaks == DYNAMODB else {}):
+        return _run(case, tell)
+
+
+def _run(case: Case, tell: Tell | None) -> CaseReport:
     world = world_of(case, tell)
     clients = _clients(world, case)
     breaker = Breaker(world, case.faults)

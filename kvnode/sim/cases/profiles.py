@@ -145,7 +145,7 @@ def draw(
     faults = [replace(f, at_ms=f.at_ms // pace, lasts_ms=f.lasts_ms // pace) for f in faults]
     ops = () if clients == MIXED else PLANS[clients](derive(seed, "operations"), load, runs_ms)
     if clients in (TRANSACTIONS, DYNAMODB) and weather.kinds:
-        faults += plan_strikes(derive(seed, "strikes"), ops, nodes)
+        faults += plan_strikes(derive(seed, "strikes"), ops[:: 1 + (clients == DYNAMODB)], nodes)
     case = Case(
         name=profile,
         seed=seed,

@@ -25,6 +25,9 @@ from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.dynamodb.stored import unpack_item, unpack_table
 from kvnode.protocol.dynamodb.values import Attributes
+from kvnode.protocol.messages import Get
+from kvnode.protocol.redis.databases import STORED
+from kvnode.protocol.types import DEFAULT, STRONG
 from kvnode.sim.cases.case import Kind, Load, PlannedOp
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.world.clock import tenths
@@ -48,14 +51,16 @@ SHORT_LIMITS = {
     "SIGNED_LATELY_MS": 200,
 }
 """With these, a run of seconds has a backfill of several pages, and receipts that leave their items."""
+SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
+"""Where no other clients run: a wiped node votes again after seconds."""
 TIMEOUT_MS, AGAIN_MS, ENDS_WITHIN_MS = 400, 200, 90_000
 
 
 @contextmanager
-def short_limits() -> Iterator[None]:
-    """Put `SHORT_LIMITS` in force."""
-    usual = {name: getattr(config, name) for name in SHORT_LIMITS}
-    vars(config).update(SHORT_LIMITS)
+def in_force(limits: Mapping[str, int]) -> Iterator[None]:
+    """Change some limits of all simulated nodes."""
+    usual = {name: getattr(config, name) for name in limits}
+    vars(config).update(limits)
     try:
         yield
     finally:
@@ -110,9 +115,12 @@ class TableClients:
     """The DynamoDB clients of one run. Their planned times count from now."""
 
     def __init__(
-        self, world: World, ops: Sequence[PlannedOp], begun: Callable[[], object] = bool
+        self,
+        world: World,
+        ops: Sequence[PlannedOp],
+        begun: Callable[[list[bytes]], object] | None = None,
     ) -> None:
-        """`begun` is called with each operation."""
+        """`begun` is called with the keys of the table as each operation begins."""
         self._world, self._begun = world, begun
         self._sdk = SimSdk(world, attempts=5, timeout_ms=TIMEOUT_MS)
         self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
@@ -121,14 +129,18 @@ class TableClients:
         """Each with the items that it must show in their latest version."""
         self._planned = len(ops)
         self.outcomes: Counter[str] = Counter()
+        self.define()
+        for op in ops:
+            world.timeline.after(tenths(op.at_ms), self._act, op)
+
+    def define(self) -> None:
+        """Create the table, and a little later its index, unless they are there."""
         index = {"IndexName": "byColour", "Projection": {"ProjectionType": "ALL"}}
         added = {"GlobalSecondaryIndexUpdates": [{"Create": index | _keyed("colour", "sk")}]}
         table = _keyed("pk", "sk") | _defined(pk="S", sk="N") | {"BillingMode": "PAY_PER_REQUEST"}
         self._insist("CreateTable", table, 0)
         later = "UpdateTable", added | _defined(colour="S"), 1
-        world.timeline.after(tenths(100 + world.seed % 5 * 100), self._insist, *later)
-        for op in ops:
-            world.timeline.after(tenths(op.at_ms), self._act, op)
+        self._world.timeline.after(tenths(100 + self._world.seed % 5 * 100), self._insist, *later)
 
     @property
     def done(self) -> bool:
@@ -155,7 +167,8 @@ class TableClients:
         (act, source, target), rng = map(bytes.decode, op.commands[0]), Random(op.via)
         colour, strong = {"S": rng.choice(COLOURS)}, {"ConsistentRead": not rng.randrange(3)}
         name = rng.choice(("counter", source))
-        self._begun()
+        if self._begun:
+            self._begun(list(self._stored()))
 
         def call(operation: str, parameters: dict[str, Any]) -> SdkCall:
             return self._sdk.call(operation, parameters, op.via, self._ended)
@@ -220,12 +233,10 @@ class TableClients:
             and (value := value_in(register))
         }
 
-    def last_items(self, broken: list[Violation], *, indexed: bool = True) -> list[Attributes]:
+    def last_items(self, broken: list[Violation]) -> list[Attributes]:
         """Wait for the end of the backfill, and read all items. Checks their entries and their total."""
         world, end = self._world, self._world.now_ms + ENDS_WITHIN_MS
-        while indexed and not (
-            (table := self._stored().get(TABLE_KEY)) and unpack_table(table).filled
-        ):
+        while not ((table := self._stored().get(TABLE_KEY)) and unpack_table(table).filled):
             assert world.now_ms < end, "the backfill never ends"
             world.run(AGAIN_MS / 2)
         for node in world.nodes.values():
@@ -234,17 +245,14 @@ class TableClients:
         while True:
             page = self.ask("Scan", ConsistentRead=True, **after)
             items += page["Items"]
-            if not (after := {"ExclusiveStartKey": page.get("LastEvaluatedKey")})[
-                "ExclusiveStartKey"
-            ]:
+            if "LastEvaluatedKey" not in page:
                 break
-        while any(
-            key >= keys.ITEMS and register[0] & LOCKED
-            for member in world.ring.members
-            for key, register in world.disk(member.id).kept_registers.items()
-        ):
-            assert world.now_ms < end, "some intents never end"
-            world.run(AGAIN_MS)
+            after["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        for member in world.ring.members:  # a read ends the intents that dead nodes have left
+            for key, register in list(world.disk(member.id).kept_registers.items()):
+                if key >= keys.ITEMS and register[0] & LOCKED:
+                    rid = world.clients.next_number()
+                    world.ask(member.id, Get(rid, key, DEFAULT, STRONG, 0, db=STORED))
         world.converge()
         broken += audit(self._stored())
         return items
@@ -261,6 +269,13 @@ class TableClients:
                 )
         for claim, call in (*self._wrong_writes(logs), *self._wrong_reads(logs)):
             broken.append(Violation(claim, TABLE_KEY, f"{call}, and the logs are {logs}"))
+
+    def check_restored(self, backup: Mapping[bytes, bytes], broken: list[Violation]) -> None:
+        """A restored table has the items of its backup, and ends a backfill that was under way."""
+        self.define()
+        saved = (unpack_item(value) for key, value in backup.items() if key.startswith(keys.ITEMS))
+        if (items := self.last_items(broken)) != [item.attributes for item in saved if item.packed]:
+            broken.append(Violation("no_lost_write", TABLE_KEY, f"the restored items are {items}"))
 
     def _wrong_writes(self, logs: Mapping[str, list[int]]) -> Iterator[tuple[str, SdkCall]]:
         for number, (call, amounts) in self._writes.items():

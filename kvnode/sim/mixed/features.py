@@ -31,9 +31,14 @@ class Feature(StrEnum):
     MOVE = "move"
     FULL_DISK = "full-disk"
     SKEW = "skew"
+    TABLE = "table"
 
 
 APART = {(Feature.BACKUP, Feature.RESTORE): "a node refuses a backup while it restores one"}
+APART |= {
+    (Feature(name), Feature.TABLE): "only the DynamoDB door writes the keys of tables"
+    for name in ("transaction", "script", "expiry", "no-mode", "convert", "flush")
+}
 """The pairs that cannot meet, and why."""
 
 

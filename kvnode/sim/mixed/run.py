@@ -5,22 +5,34 @@ Promises: the same case gives the same verdict and the same trace in any process
 
     1 clients, conversions, flushes and backups, under faults and changes of the ring
     2 all keys are flushed. The last backup is restored under new faults, while clients go on
+
+In one seed of eight, DynamoDB clients take part (`cases/tables.py`), and their table is restored too.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.values.store import FULL
 from kvnode.protocol.messages import Get, Got, Scan, Scanned
 from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, CaseReport, broken_by, heal, world_of
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.reshaping import Operators
+from kvnode.sim.cases.tables import (
+    SHORT_LIMITS,
+    TABLE_KEY,
+    TableClients,
+    audit,
+    in_force,
+    plan_calls,
+)
 from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.judge.history import Fate
@@ -31,7 +43,7 @@ from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.plan import RESTORED_FROM_MS, SKEW_MS, Act, database_of, second_act
 from kvnode.sim.mixed.verdict import Evidence, GroupVerdict
 from kvnode.sim.world.clients import Call
-from kvnode.sim.world.clock import START, millis, tenths
+from kvnode.sim.world.clock import START, derive, millis, tenths
 from kvnode.sim.world.lua import SimLua
 from kvnode.sim.world.timeline import Tell
 
@@ -42,6 +54,8 @@ AGAIN_MS = 300
 RESTORES_WITHIN_MS = 180_000
 BACKUPS_JUDGED = 3
 """A group is looked for in so many backups after its first request."""
+WITH_TABLE, TABLE_RATE = (2, 8), 12
+"""The seeds of every 16 that have DynamoDB clients, and their calls a second. No such seed upgrades."""
 NOT_EMPTY = "is not empty"
 
 
@@ -64,7 +78,9 @@ class MixedRun:
         self._changes: Counter[str] = Counter()
         self._outcomes: Counter[str] = Counter()
         self._healed_ms: int | None = None
+        self._table: TableClients | None = None
 
+    @in_force(SHORT_LIMITS)
     def run(self) -> CaseReport:
         """Run both acts."""
         try:
@@ -82,6 +98,8 @@ class MixedRun:
         world, ops = self._world, [op for op in self._case.ops if op.at_ms < self._second]
         clients = MixedClients(world, self._tools, self._meetings, self._groups)
         clients.schedule(ops, 0)
+        if self._case.seed % 16 in WITH_TABLE:
+            self._begin_table(clients)
         breaker, operators = self._disturb(0, self._second)
         for op in ops:
             wait_ms = millis(START - world.timeline.now) + op.at_ms
@@ -95,9 +113,21 @@ class MixedRun:
         else:
             self._tools.backup(world)  # the chain spans the healing and the moves, too
 
+    def _begin_table(self, clients: MixedClients) -> None:
+        """Let DynamoDB clients take part. Where there are faults, some of their calls meet full disks."""
+        case, rng = self._case, derive(self._case.seed, "table")
+        calls = plan_calls(rng, replace(case.load, rate=TABLE_RATE), case.lasts_ms)
+        self._table = TableClients(self._world, calls, partial(self._meetings.begin, Feature.TABLE))
+        for group in self._groups[: bool(case.faults)]:
+            clients.schedule(
+                [replace(rng.choice(calls), key=group, condition=Act.FILL, count=FULL)], 0
+            )
+
     def _second_act(self, restore: PlannedOp) -> None:
         world, second = self._world, self._second
         assert self._backups, "once all is mended a backup is never taken"
+        if self._table:
+            self._table.ask("DeleteTable")
         self._flush(MixedClients(world, self._tools, self._meetings, self._groups))
         # An expired value is counted until each of its owners has noticed.
         patience = world.now_ms + HEALS_WITHIN_MS
@@ -129,10 +159,11 @@ class MixedRun:
         return [member.id for member in self._world.ring.members]
 
     def _back_up(self, clients: MixedClients) -> None:
-        end = self._meetings.begin(Feature.BACKUP, clients.stored_keys(self._groups))
+        end = self._meetings.begin(Feature.BACKUP, [TABLE_KEY, *clients.stored_keys(self._groups)])
         taken = self._tools.backup(self._world)
         end()
         self._backups += [taken] if taken else []
+        self._violations += audit(_values_of(taken)) if taken else ()
         self._outcomes["backups" if taken else "backups_failed"] += 1
 
     def _flush(self, clients: MixedClients) -> None:
@@ -173,10 +204,16 @@ class MixedRun:
     ) -> None:
         """Mend all, read every key, and judge the act."""
         world, case = self._world, self._case
-        world.run_until(lambda: clients.done, HEALS_WITHIN_MS)
+        world.run_until(
+            lambda: clients.done and (not self._table or self._table.done), HEALS_WITHIN_MS
+        )
         self._faults += breaker.counts
         self._healed_ms = max(self._healed_ms or 0, heal(world, case, breaker, operators))
         self._changes += operators.counts
+        if self._table and restored:
+            self._table.check_restored(_values_of(restored), self._violations)
+        elif self._table:
+            self._table.read_all("", self._violations)
         world.run(EXPIRED_MS)
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
@@ -256,6 +293,10 @@ class MixedRun:
             events=world.timeline.happened,
             sim_ms=int(millis(world.timeline.now - START)),
         )
+
+
+def _values_of(backup: TimedBackup) -> dict[bytes, bytes]:
+    return {e.key: e.register.value for e in backup.entries if e.register and e.register.value}
 
 
 def _judgement(

@@ -111,7 +111,9 @@ def change(write: ItemWrite, content: Content) -> tuple[WriteResult, Changes]:
     """The answer to a write, and the keys that it changes."""
     old = unpack_item(content.value)
     if write.id and old.receipts:
-        if (reply := reply_in(old.older_receipts + old.receipts, write.id)) is not None:
+        if (
+            reply := reply_in(old.long_replies + old.older_receipts + old.receipts, write.id)
+        ) is not None:
             return replayed(write, old, reply), {}
         if old.left_at >= write.since and write.pages_read < old.pages - 1:
             return WriteResult(WriteStatus.NEEDS_PAGES, pages=old.pages), {}
@@ -187,7 +189,7 @@ def replayed(write: ItemWrite, item: StoredItem, reply: bytes) -> WriteResult:
     if reply == REJECTED:
         why = b"An earlier attempt at this update did not fit the item"
         return _rejected(write, item) if write.condition else WriteResult(WriteStatus.INVALID, why)
-    if reply == LONG and not (reply := reply_in(item.long_replies, write.id) or b""):
+    if reply == LONG:
         if not (write.returns.endswith("NEW") and is_latest(item, write.id)):
             return WriteResult(WriteStatus.REPLY_LOST)
         reply = _returned(write, item)
