@@ -267,7 +267,8 @@ def main(emulators: Path, items: int) -> None:
     publish(
         "The DynamoDB door",
         "bench-dynamodb",
-        f"{CONNECTIONS} connections use {KEYS:,} items of {VALUE_BYTES} bytes at three nodes, whose CPU is added up. "
+        f"{CONNECTIONS} connections use {KEYS:,} items of {VALUE_BYTES} bytes at three nodes, "
+        "whose CPU is added up. "
         f"Each figure is the median of {ROUNDS} rounds.\ndynalite and moto are one process each, with one "
         "copy in memory. moto has one client and one item.",
         spent,

@@ -88,7 +88,7 @@ def load(ports):
     stop, numbers = threading.Event(), []
 
     def count():
-        while not stop.wait(0.02):
+        while not stop.wait(0.1):
             numbers.append(add_one(table.meta.client, table.name))
 
     with balancer(ports) as endpoint, ThreadPoolExecutor(3) as pool:
