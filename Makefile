@@ -209,6 +209,7 @@ cluster-clients: setup
 fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.kvctl.filefuzz
 	$(BIN)/python -m tests.backup.fuzz
+	$(BIN)/python -m tests.tables.fuzz
 	$(BIN)/python -m tests.harness.shell.rowfiles
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets

@@ -19,7 +19,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.auth.roles import DYNAMODB, NEEDS
 from kvnode.fronts.desk import Desk, Errand
-from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, signed_at
+from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, signed_at, unsigned
 from kvnode.fronts.guarded import Guarded
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
@@ -165,6 +165,8 @@ class HttpConnection(Guarded):
         if self._parser.get_method() != b"POST" or b"x-amz-target" not in headers:
             why = "This port speaks DynamoDB's API: a POST with the header X-Amz-Target"
             return ApiError(errors.UNKNOWN_OPERATION, why)
+        if self._door.secret and b"authorization" not in headers:
+            return unsigned(self.login, "MissingAuthenticationTokenException")
         if b"content-encoding" in headers and headers[b"content-encoding"] != b"identity":
             return errors.unsupported("Content-Encoding")
         return None

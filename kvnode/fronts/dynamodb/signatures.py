@@ -53,6 +53,14 @@ def _signing_key(cluster_secret: bytes, name: bytes, password: bytes, scope: byt
     return key
 
 
+def unsigned(login: Login, error: str) -> ApiError:
+    """Count a request without a whole signature, and return its error."""
+    login.refuse("anonymous", "sent a request without a whole signature")
+    return ApiError(
+        error, "This cluster has keys: sign with Signature Version 4 (kvctl auth aws NAME)"
+    )
+
+
 def authorize(
     request: HttpRequest, operation: str, login: Login, secret: bytes, wall: WallMillis
 ) -> None:
@@ -63,12 +71,7 @@ def authorize(
     if not (
         found and MUST_BE_SIGNED <= signed.keys() <= headers.keys() and found[2][:8] == date[:8]
     ):
-        login.refuse("anonymous", "sent a request without a whole signature")
-        error = (
-            "IncompleteSignature" if b"authorization" in headers else "MissingAuthenticationToken"
-        )
-        why = "This cluster has keys: sign with Signature Version 4 (kvctl auth aws NAME)"
-        raise ApiError(f"{error}Exception", why)
+        raise unsigned(login, "IncompleteSignatureException")
     name, scope, listed, signature = found.groups()
     if abs(wall - signed_at(date)) > config.SIGNATURE_MS:
         login.refuse("password", "sent a signature of another time")

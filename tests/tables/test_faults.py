@@ -1,0 +1,160 @@
+"""Retries, hot items and reads of one copy, on simulated clusters. `make test-tables` has a thousand seeds."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from kvctl.scenarios.simulating import Wanted, run_all
+from kvnode import config
+from kvnode.protocol.dynamodb import keys
+from kvnode.sim.world.sdk import SdkCall, http_request
+from tests.tables.shapes import index
+from tests.tables.simulated import SimTable, plain, typed, values
+
+ADD = {"TableName": "things", "Key": typed(pk="a"), "UpdateExpression": "ADD n :n"} | values(n=1)
+COUNT = ADD | {"ReturnValues": "UPDATED_NEW"}
+
+
+def attempt(table, call, number, node, signed_ms=None):
+    """The reply to one attempt at a call."""
+    world, replies = table.world, []
+    request = http_request(call, number, signed_ms or world.wall_ms)
+    world.node(node).door.connect_http().post(request, replies.append)
+    world.run_until(lambda: replies)
+    return json.loads(replies[0])
+
+
+@pytest.mark.parametrize("between", [0, 700])
+def test_a_retry_at_another_node_gets_the_first_reply_however_many_writes_came_between(between):
+    table = SimTable()
+    first = table.call("UpdateItem", **COUNT)
+    for _ in range(between):
+        table.begin("UpdateItem", **COUNT)
+    table.wait()
+    table.world.crash("n1")
+    table.world.run(3_000)
+    assert (len(table.stored(keys.RECEIPTS, "n2")) > 1) == bool(between)
+    assert attempt(table, first, 2, "n2") == first.reply == {"Attributes": typed(n=1)}
+    assert attempt(table, first, 1, "n3", table.world.wall_ms - 3_000) == first.reply
+    never_arrived = SdkCall("UpdateItem", COUNT, 10**9, 0)
+    assert attempt(table, never_arrived, 2, "n3") == {"Attributes": typed(n=between + 2)}
+
+
+def test_a_retried_put_does_not_bring_a_deleted_item_back():
+    table = SimTable()
+    put = table.call("PutItem", Item=typed(pk="a"))
+    table.ok("DeleteItem", Key=typed(pk="a"))
+    assert attempt(table, put, 2, "n2") == {} and table.get(pk="a") is None
+
+
+@pytest.mark.parametrize("transaction", [False, True])
+def test_a_first_attempt_cannot_land_after_its_retry_was_refused(transaction):
+    table, update = SimTable(), ADD | {"ConditionExpression": "attribute_exists(pk)"}
+    shape = (
+        ("TransactWriteItems", {"TransactItems": [{"Update": update}]})
+        if transaction
+        else ("UpdateItem", update)
+    )
+    call = SdkCall(*shape, 10**9, 0)
+    assert "ConditionalCheckFailed" in str(attempt(table, call, 2, "n2"))
+    table.put({"pk": "a"})
+    attempt(table, call, 1, "n1")
+    assert table.get(pk="a") == {"pk": "a"}
+
+
+def test_a_retry_says_so_if_its_long_reply_is_gone():
+    table = SimTable()
+    table.put({"pk": "a", "text": "x" * config.LONG_REPLY_BYTES})
+    first = table.call("UpdateItem", ReturnValues="ALL_NEW", **ADD)
+    assert attempt(table, first, 2, "n2") == first.reply
+    table.ok("TransactWriteItems", TransactItems=[{"Update": ADD}])
+    assert "ReturnValuesLost" in attempt(table, first, 3, "n3")["__type"]
+    assert table.get(pk="a")["n"] == 2
+
+
+def test_a_token_stands_for_one_transaction():
+    table, once = SimTable(), {"ClientRequestToken": "t", "TransactItems": [{"Update": ADD}]}
+    for via in range(3):
+        table.ok("TransactWriteItems", via, **once)
+    other = table.call(
+        "TransactWriteItems", **once | {"TransactItems": [{"Update": ADD | values(n=2)}]}
+    )
+    assert (other.error, table.get(pk="a")["n"]) == ("IdempotentParameterMismatchException", 1)
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_fifty_clients_on_one_indexed_item_all_succeed_at_their_first_attempt(nodes):
+    table, numbers = SimTable("pk:S", index("byN", "n:N"), nodes=nodes), []
+
+    def count(via, call=None):
+        if call:
+            assert not call.error, call.reply
+            numbers.append(plain(call.reply["Attributes"])["n"])
+        if len(numbers) <= 250:
+            table.sdk.call("UpdateItem", COUNT, via, lambda call: count(via, call))
+
+    for via in range(50):
+        count(via)
+    table.wait()
+    table.world.run(200)
+    assert sorted(numbers) == list(range(1, 301))
+    assert table.all(IndexName="byN") == [{"pk": "a", "n": 300}]
+
+
+def test_a_node_that_is_cut_off_serves_its_old_copy():
+    table = SimTable()
+    table.put({"pk": "a", "n": 1})
+    table.world.run(1_500)
+    table.world.partition(["n3"], ["n1", "n2"])
+    table.put({"pk": "a", "n": 2})
+    assert table.get(via=2, strong=False, pk="a")["n"] == 1
+    assert table.all(via=2) == [{"pk": "a", "n": 1}]
+    assert (
+        table.call("GetItem", 2, Key=typed(pk="a"), ConsistentRead=True).error
+        == "ServiceUnavailable"
+    )
+
+
+@pytest.mark.parametrize("lag_ms", [0, 60_000])
+def test_no_read_shows_a_value_that_one_owner_alone_has_accepted(lag_ms):
+    table = SimTable()
+    world = table.world
+    table.put({"pk": "a", "v": "committed"})
+    (key,) = table.stored()
+    write = table.begin("PutItem", Item=typed(pk="a", v="doubtful"))
+    world.partition(["n1"], ["n2", "n3"])
+    table.wait()
+    assert write.error == "InternalServerError" and b"doubtful" in world.disk("n1").register(key)
+    world.node("n1").node.tables.copies.lag_ms = lag_ms
+    for call in (table.call("GetItem", Key=typed(pk="a")), table.call("Scan")):
+        assert call.error == "ServiceUnavailable"
+    table.put({"pk": "a", "v": "later"}, via=1)
+    world.heal()
+    world.converge()
+    assert table.get(strong=False, pk="a")["v"] == "later"
+
+
+def test_a_lagging_copy_and_its_index_are_old_at_every_door_and_catch_up():
+    table = SimTable("pk:S", index("byN", "n:N"), nodes=5)
+    table.put({"pk": "a", "n": 1})
+    table.world.run(500)
+    for node in table.world.nodes.values():
+        node.node.tables.copies.lag_ms = 2_000
+    table.ok("UpdateItem", **ADD)
+    for seen in (1, 2):
+        assert {table.get(via, strong=False, pk="a")["n"] for via in range(5)} == {seen}
+        found = table.all(
+            "Query", IndexName="byN", KeyConditionExpression="n = :n", **values(n=seen)
+        )
+        assert found == [{"pk": "a", "n": seen}] and table.get(pk="a")["n"] == 2
+        table.world.run(2_100)
+
+
+def test_hostile_seeds_keep_all_claims():
+    wanted = Wanted(
+        mode="strong", clients="dynamodb", profile="hostile", nodes=4, seconds=3, rate=12
+    )
+    for verdict in run_all(range(1, 5), wanted, 1):
+        assert verdict.passed and verdict.judgement.acknowledged, verdict.explain()

@@ -1,0 +1,145 @@
+"""The HTTP of the door, and its signatures as botocore makes them. No test here has a socket."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from random import Random
+from zlib import crc32
+
+import pytest
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+
+from kvnode import config
+from kvnode.auth.guard import Guard, Login
+from kvnode.auth.identities import Identities, Principal, access_secret
+from kvnode.auth.roles import Role
+from kvnode.fronts.dynamodb.connection import TARGETS, HttpConnection, HttpDoor
+from tests.tables import fuzz
+
+HEAD = b"POST / HTTP/1.1\r\nX-Amz-Target: DynamoDB_20120810.PutItem\r\n"
+PUT = HEAD + b"Content-Length: 2\r\n\r\n{}"
+CLUSTER, NEW, OLD = b"c" * 32, b"n" * 32, b"o" * 32
+
+
+def told(data, connection=None, later_s=0):
+    connection = connection or HttpConnection(1, HttpDoor(b"n1"))
+    connection.receive(data)
+    return connection.errand(int(time.time() + later_s) * 1_000, paused=False)
+
+
+def test_pipelined_requests_are_carried_out_one_after_the_other():
+    connection = HttpConnection(1, HttpDoor(b"n1"))
+    chunked = (
+        HEAD
+        + b"Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n[\r\n1\r\n]\r\n0\r\n\r\n"
+    )
+    assert [request.body for request in told(PUT + chunked, connection).messages] == [b"{}"]
+    connection.respond(200, b"first")
+    second = told(b"", connection)
+    assert [request.body for request in second.messages] == [b"[]"] and not second.closes
+    assert b"x-amz-crc32: %d\r\n" % crc32(b"first") in second.output
+    connection.respond(200, b"second")
+    assert told(b"", connection).closes
+
+
+@pytest.mark.parametrize(
+    ("data", "status", "cause"),
+    [
+        (PUT.replace(b"X-", b"Origin: null\r\nX-"), 400, b"web pages"),
+        (PUT.replace(b"X-Amz-Target", b"Content-Type"), 400, b"X-Amz-Target"),
+        (PUT.replace(b"POST", b"OPTIONS"), 400, b"a POST"),
+        (PUT.replace(b"POST", b"GET"), 400, b"a POST"),
+        (PUT.replace(b"PutItem", b"ExecuteStatement"), 400, b"ExecuteStatement (PartiQL)"),
+        (
+            PUT.replace(b"_20120810.PutItem", b"Streams_20120810.GetRecords"),
+            400,
+            b"GetRecords (Streams)",
+        ),
+        (HEAD + b"Content-Length: 16777217\r\n\r\n", 413, b"16777216 bytes"),
+        (HEAD + b"A: " + b"a" * 20_000, 431, b"16384 bytes"),
+        (HEAD + b"A: " + b"a" * 20_000 + b"\r\n\r\n", 431, b"16384 bytes"),
+        (b"*1\r\n$4\r\nPING\r\n", 400, b"no HTTP"),
+    ],
+    ids=range(10),
+)
+def test_what_the_head_rules_out_never_reaches_the_node(data, status, cause):
+    errand = told(data)
+    assert not errand.messages and b"access-control" not in errand.output.lower()
+    assert errand.output.startswith(b"HTTP/1.1 %d" % status) and cause in errand.output
+
+
+def test_long_bodies_share_one_limit_and_short_ones_pass(monkeypatch):
+    monkeypatch.setattr(config, "TABLE_BODIES_BYTES_MAX", 100_000)
+    door, long = HttpDoor(b"n1"), HEAD + b"Content-Length: 60000\r\n\r\n" + bytes(60_000)
+    first, second = HttpConnection(1, door), HttpConnection(2, door)
+    told(long[:-1], first)
+    assert b"ThrottlingException" in told(long, second).output
+    assert told(PUT, second).messages
+    first.release()
+    assert told(long, HttpConnection(3, door)).messages
+
+
+def test_any_bytes_get_a_response_or_wait_for_more():
+    for seed in range(1_000):
+        fuzz.mutated_http(Random(seed))
+
+
+def keyed(role=Role.ADMIN):
+    connection = HttpConnection(1, HttpDoor(b"n1", CLUSTER))
+    listed = (
+        Principal("app", role, password=NEW, old_password=OLD),
+        Principal("n1", Role.NODE, b"k"),
+    )
+    connection.login = Login(Guard(Identities(listed), Counter()), "dynamodb", "127.0.0.1")
+    return connection
+
+
+def signed(operation="PutItem", name="app", password=NEW, cluster=CLUSTER):
+    headers = {"Host": "127.0.0.1:1", "X-Amz-Target": f"DynamoDB_20120810.{operation}", "A": "b  c"}
+    request = AWSRequest("POST", "http://127.0.0.1:1/", headers, b"{}")
+    secret = access_secret(cluster, name.encode(), password)
+    SigV4Auth(Credentials(name, secret), "dynamodb", "anywhere").add_auth(request)
+    head = "".join(f"{name}: {value}\r\n" for name, value in request.headers.items())
+    return f"POST / HTTP/1.1\r\n{head}Content-Length: 2\r\n\r\n{{}}".encode()
+
+
+def test_each_role_may_do_just_its_operations():
+    read, write, admin = (
+        {name for name in TARGETS.values() if told(signed(name), keyed(role)).messages}
+        for role in (Role.READ, Role.WRITE, Role.ADMIN)
+    )
+    assert admin == fuzz.requests().keys()
+    assert read == {
+        n for n in admin if any(w in n for w in ("Get", "Query", "Scan", "Describe", "List"))
+    }
+    assert write == read | {name for name in admin if "Item" in name}
+
+
+def test_each_request_needs_its_own_right_signature():
+    connection = keyed()
+    assert told(signed(password=OLD), connection).messages
+    connection.respond(200, b"")
+    for data, later_s, cause in (
+        (PUT, 0, b"MissingAuthenticationToken"),
+        (signed().replace(b";x-amz-target", b""), 0, b"IncompleteSignature"),
+        (signed().replace(b"{}", b"[]"), 0, b"does not match"),
+        (signed().replace(b"PutItem", b"DeleteTable"), 0, b"does not match"),
+        (signed(password=b""), 0, b"does not match"),
+        (signed(name="n1", password=b""), 0, b"does not match"),
+        (signed(name="nobody", password=b""), 0, b"does not match"),
+        (signed(cluster=b""), 0, b"does not match"),
+        (signed(), 1_000, b"expired"),
+        (signed(), -1_100, b"expired"),
+    ):
+        errand = told(data, connection, later_s)
+        assert not errand.messages and cause in errand.output
+
+
+def test_the_body_of_an_unsigned_request_is_not_kept():
+    assert (
+        b"MissingAuthenticationToken"
+        in told(HEAD + b"Content-Length: 9999999\r\n\r\n", keyed()).output
+    )
