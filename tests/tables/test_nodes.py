@@ -15,8 +15,7 @@ from kvctl.console.app import Console
 from kvctl.console.model.asker import Asker
 from tests.conftest import Kvctl
 from tests.harness.fronts.certificates import certificate
-from tests.harness.kvctl.pilot import Noted, Still, awaited, screen_text, settled
-from tests.harness.kvctl.samples import CALM, view_of
+from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, screen_text, settled, view_of
 from tests.tables.shapes import definition, index
 from tests.tables.simulated import typed
 from tools.live.aws import loopback_problem
