@@ -177,7 +177,7 @@ test-mixed: setup
 
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): under a second each.
 test-tables: setup
-	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 3 --rate 12 --seed $(or $(FOR),1..1000)
+	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)
 
 bench-healing: setup
 	$(BIN)/python -m bench.healing

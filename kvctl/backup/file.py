@@ -33,6 +33,7 @@ from kvctl.output import show, suggest
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import Slot, SlotHashes
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.wire import Count
 
 MAGIC, FORMAT = b"KVBACKUP", 2
@@ -74,7 +75,7 @@ class BackupCounts(Struct, kw_only=True):
             elif values and values[0].expires_at:
                 self.keys_with_expiry += 1
             self.value_bytes += size
-            if pair > self.largest_pair_bytes:
+            if pair > self.largest_pair_bytes and not entry.key.startswith(TABLES_HEADER):
                 self.largest_pair_bytes = pair
 
 

@@ -94,6 +94,9 @@ TABLE_JOBS_MAX, JOB_ROWS, JOB_REST, JOB_REST_MS = 8, 64, 20, 2_000
 """Jobs of a node at once, the rows of one step, how many times as long as it has read a job or a count
 rests, and a job's shortest rest."""
 
+JOB_SLACK_MS = 1_000
+"""How much longer than a lease and a request a job waits for requests with an earlier schema."""
+
 SAMPLE_ITEMS, SAMPLE_KEYS, SAMPLE_MS = 2_000, 400, 300
 """The items and partition keys from which a table's size is estimated, and how long DescribeTable waits
 for them."""

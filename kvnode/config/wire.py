@@ -62,6 +62,10 @@ closes them."""
 BUG_REPORTS_MAX = 16
 """Reports of bugs that a process writes: the first ones tell what there is to tell."""
 
+MAPPED_BYTES_MIN, HEAP_SPARE_BYTES = 256 * 1024, 16 * 1024 * 1024
+"""Blocks from the first size on go back to the system when they are freed, and so does the end of the heap
+beyond the second. Left to itself, glibc keeps large values in heaps, which they fragment."""
+
 GARBAGE_OBJECTS = 20_000
 """New objects after which Python looks for cycles among them. With its own 700 it looks at every
 request in flight, again and again."""

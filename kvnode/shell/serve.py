@@ -6,6 +6,7 @@ the node belongs to. Never: serves another cluster's data.
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import logging
 import os
@@ -53,6 +54,8 @@ from kvnode.shell.security import Security
 from kvnode.shell.store import Engine, StoreFailed
 from kvnode.shell.transport import Transport
 from kvnode.shell.vitals import ProcessVitals
+
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 
 
 class Place(NamedTuple):
@@ -151,7 +154,10 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
 
 
 def tune_interpreter() -> None:
-    """Set thread switches and the garbage collector for serving."""
+    """Set thread switches, the allocator and the garbage collector for serving."""
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):  # glibc
+        mallopt(M_MMAP_THRESHOLD, config.MAPPED_BYTES_MIN)
+        mallopt(M_TRIM_THRESHOLD, config.HEAP_SPARE_BYTES)
     sys.setswitchinterval(config.THREAD_SWITCH_S)
     gc.collect()
     gc.freeze()

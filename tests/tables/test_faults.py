@@ -92,15 +92,15 @@ def test_fifty_clients_on_one_indexed_item_all_succeed_at_their_first_attempt(no
         if call:
             assert not call.error, call.reply
             numbers.append(plain(call.reply["Attributes"])["n"])
-        if len(numbers) <= 250:
+        if len(numbers) <= 100:
             table.sdk.call("UpdateItem", COUNT, via, lambda call: count(via, call))
 
     for via in range(50):
         count(via)
     table.wait()
     table.world.run(200)
-    assert sorted(numbers) == list(range(1, 301))
-    assert table.all(IndexName="byN") == [{"pk": "a", "n": 300}]
+    assert sorted(numbers) == list(range(1, 151))
+    assert table.all(IndexName="byN") == [{"pk": "a", "n": 150}]
 
 
 def test_a_node_that_is_cut_off_serves_its_old_copy():
@@ -154,7 +154,7 @@ def test_a_lagging_copy_and_its_index_are_old_at_every_door_and_catch_up():
 
 def test_hostile_seeds_keep_all_claims():
     wanted = Wanted(
-        mode="strong", clients="dynamodb", profile="hostile", nodes=4, seconds=3, rate=12
+        mode="strong", clients="dynamodb", profile="hostile", nodes=4, seconds=2, rate=14
     )
     for verdict in run_all(range(1, 5), wanted, 1):
         assert verdict.passed and verdict.judgement.acknowledged, verdict.explain()

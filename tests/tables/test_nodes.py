@@ -11,6 +11,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from kvctl import Client
 from kvctl.console.app import Console
 from kvctl.console.model.asker import Asker
 from tests.conftest import Kvctl
@@ -32,9 +33,17 @@ def client(endpoint, name="dummy", secret="dummy", **options):
     return session.client("dynamodb", endpoint_url=endpoint, config=Config(proxies={}), **options)
 
 
+class AskerWithoutThread(Asker):
+    """The console's test clock would not wait for a thread."""
+
+    async def ask(self, question):
+        with Client(self._connect, 60) as kv:
+            return question(kv)
+
+
 @awaited
 async def console_shows(connect, command, *texts):
-    app = Console(Still(view_of(CALM)), runner=Noted(), asker=Asker(connect))
+    app = Console(Still(view_of(CALM)), runner=Noted(), asker=AskerWithoutThread(connect))
     async with app.run_test(size=(120, 36)) as pilot:
         app.command(command)
         await settled(pilot)

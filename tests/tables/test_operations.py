@@ -115,6 +115,16 @@ def test_the_largest_items_and_keys_are_stored_and_a_page_ends_after_a_megabyte(
     assert (first["Count"], rest["Items"]) == (3, [item])
 
 
+def test_a_transaction_on_too_large_items_is_refused_before_it_locks_them(monkeypatch):
+    monkeypatch.setattr(config, "TRANSACT_BYTES_MAX", 1_000)
+    table = SimTable("pk:N", nodes=1)
+    table.put(*({"pk": n, "text": "x" * 100} for n in range(40)))
+    for operation, action in (("TransactGetItems", "Get"), ("TransactWriteItems", "Delete")):
+        items = [{action: {"TableName": "things", "Key": typed(pk=n)}} for n in range(40)]
+        assert "4 MB" in table.call(operation, TransactItems=items).reply["message"]
+    assert not table.world.node("n1").local.counters["transactions_committed"]
+
+
 def test_an_index_is_added_to_a_full_table_while_a_node_is_down_and_dropped_again():
     table = SimTable("pk:N")
     table.put(

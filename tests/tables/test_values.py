@@ -119,6 +119,12 @@ def test_stored_keys_sort_as_their_values_and_can_be_read_back(kind):
     assert [keys.decode_key(schema, None, key) for key in stored] == given
 
 
+def test_a_stored_key_has_the_bytes_that_data_directories_and_backups_hold():
+    schema = TableSchema(b"id", 0, (("pk", "S"), ("sk", "N")), ())
+    stored = b"\xff\xff\xff\x10\x95\x0ei:id:{4a0d1298}\x00\x01a\x01}\xce\xca\xff\x00\x01"
+    assert keys.item_key(schema, typed(pk="a", sk=Decimal("-1.5"))) == stored
+
+
 def test_only_marks_outside_of_strings_count_towards_their_limit():
     many = config.TABLE_BODY_MARKS_MAX
     assert count_marks(b'["\\\\","' + b'{\\",' * many + b'",{}]') == 4

@@ -108,7 +108,7 @@ class TableJobs:
     def _outwait_requests(self) -> Coroutine[None]:
         """Wait until no request is left that knows an earlier schema."""
         yield self._scheduler.sleep(
-            config.TABLE_LEASE_MS + config.TABLE_REQUEST_MS + config.SKEW_MS
+            config.TABLE_LEASE_MS + config.TABLE_REQUEST_MS + config.JOB_SLACK_MS
         )
 
     def _each_page(

@@ -13,6 +13,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.functions.items.change import TRANSACTION_TOO_LARGE
 from kvnode.core.functions.items.documents import project
 from kvnode.core.functions.items.expressions import DocumentPath, Placeholders
 from kvnode.core.functions.packing import unpack_reply
@@ -26,6 +27,7 @@ from kvnode.core.tables.writes import (
     ONE_ITEM_TWICE,
     as_cancellation,
     cancelled,
+    check_total,
     unprocessed,
 )
 from kvnode.protocol.dynamodb.errors import ApiError, invalid
@@ -143,6 +145,7 @@ class ItemReader:
         if len(set(steps)) < len(steps):
             raise invalid(ONE_ITEM_TWICE)
         self._throttle.take(len(steps))
+        yield from check_total(scheduler, [step.key for step in steps], call.deadline)
         rid, timeout = scheduler.rids.next(), scheduler.left(call.deadline)
         answer = yield scheduler.ask(Transact(rid, tuple(steps), timeout))
         if isinstance(answer, Failed):
@@ -150,7 +153,7 @@ class ItemReader:
         values: Any = unpack_reply(answer.reply)
         items = list(map(unpack_item, values))
         if sum(item.size for item in items) > config.TRANSACT_BYTES_MAX:
-            raise invalid("The items of a transaction cannot be larger than 4 MB")
+            raise invalid(TRANSACTION_TOO_LARGE)
         found, charges = [], []
         for table, item, paths in zip(tables, items, projections, strict=True):
             found.append({"Item": _shown(item, paths)} if item.packed else {})

@@ -48,10 +48,12 @@ from kvnode.protocol.dynamodb.stored import (
     encode_json,
     pack,
     pack_attributes,
+    unpack_item,
 )
 from kvnode.protocol.dynamodb.values import normalize_all, type_of
 from kvnode.protocol.messages import Failed, Transact
 from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import Millis
 
 CONDITION_FAILED = "The conditional request failed"
 DUPLICATES = "Provided list of item keys contains duplicates"
@@ -73,6 +75,17 @@ def as_cancellation(error: ApiError, items: int) -> ApiError:
     """An error of a transaction. Which item has had a conflict is not known, so all are named."""
     reason = {"Code": "TransactionConflict", "Message": "Transaction is ongoing for the item"}
     return cancelled([reason] * items) if error.name == CONFLICTING else error
+
+
+def check_total(scheduler: Scheduler, items: list[bytes], deadline: Millis) -> Coroutine[None]:
+    """Refuse a transaction whose items are too large, before it holds them all at once. Raises `ApiError`."""
+    total, step = 0, config.ITEM_GETS_AT_ONCE
+    for start in range(0, len(items), step) if items[step:] else ():
+        reads = [scheduler.get(key, deadline) for key in items[start : start + step]]
+        for version in unless_failed((yield from gather(map(scheduler.spawn, reads)))):
+            total += unpack_item(version.value).size
+        if total > config.TRANSACT_BYTES_MAX:
+            raise invalid(c.TRANSACTION_TOO_LARGE)
 
 
 def unprocessed(results: list[Any]) -> list[bool]:
@@ -150,13 +163,14 @@ class ItemWriter:
         if len({write.key for _, write in plans}) < len(plans):
             raise invalid(ONE_ITEM_TWICE)
         if sum(write.size for _, write in plans) > config.TRANSACT_BYTES_MAX:
-            raise invalid("Transaction request cannot be larger than 4 MB")
+            raise invalid(c.TRANSACTION_TOO_LARGE)
         self._throttle.take(len(plans))
         request_id = call.write_id(self._local.rng.randbytes(16))
         digest = blake2s(msgspec.json.encode(request.transact_items, order="sorted")).digest()
         named = (request.client_request_token or "").encode() or request_id
         token = keys.TOKENS + blake2s(named).hexdigest()[:32].encode(), b"=" + digest, request_id
         try:
+            yield from check_total(self._scheduler, [w.key for _, w in plans], call.deadline)
             results = yield from self.carry_out(call, plans, token)
         except ApiError as error:
             if error.name == CONFLICTING and call.request.retry:

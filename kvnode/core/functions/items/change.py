@@ -42,6 +42,7 @@ from kvnode.protocol.dynamodb.values import Attributes, normalize_all, type_of
 
 WRITE, LOCKED_WRITE, TRANSACT = b"ddb:write", b"ddb:locked", b"ddb:transact"
 PUT, UPDATE, DELETE, CHECK, BACKFILL = "Put", "Update", "Delete", "ConditionCheck", "Backfill"
+TRANSACTION_TOO_LARGE = "The items of a transaction cannot be larger than 4 MB"
 ENTRY = Content(b"x")
 MALFORMED = (
     *(msgspec.MsgspecError, zlib.error, struct.error, RecursionError),
@@ -261,7 +262,7 @@ def _transact(
         results.append(result)
         changes |= changed
     if sum(result.size for result in results) > config.TRANSACT_BYTES_MAX:
-        results[-1] = WriteResult(WriteStatus.INVALID, b"The items have more than 4 MB together")
+        results[-1] = WriteResult(WriteStatus.INVALID, TRANSACTION_TOO_LARGE.encode())
     ends = first.wall + config.TOKEN_MS
     if all(result.status is WriteStatus.DONE for result in results):
         if request_id not in token:
