@@ -75,6 +75,9 @@ YIELD_MS, YIELDS_MAX = 250, 100
 """How long a proposer lets another node's older request for the key finish before it outbids it, and how
 often one request does so in all."""
 
+YIELDS_UNTOLD = 12
+"""After so many times a waiting round tells its rank again: other nodes forget it after `YIELD_MS`."""
+
 # ---- promises in memory ------------------------------------------------------------------------
 
 PROMISE_MS, PROMISES_MAX = 1_000, 65_536

@@ -139,7 +139,9 @@ class Judge:
     def _ballot(self, _: Address, ask: m.Prepare | m.DecreePrepare) -> str:
         return self._dated(ask.ballot)
 
-    def _prepare_registers(self, _: Address, request: m.PrepareRegisters) -> str:
+    def _prepare_registers(self, sender: Address, request: m.PrepareRegisters) -> str:
+        if sender == self._local.me:
+            return self._dated(request.ballot)
         columns = request.epochs, request.accepted, request.ranks
         return unfit_columns(request.keys, *columns) or self._dated(request.ballot)
 

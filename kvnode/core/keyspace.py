@@ -23,7 +23,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from kvnode.core.functions import Problem, blind_outcome
+from kvnode.core.functions import Outcome, Problem, blind_outcome
 from kvnode.core.functions.stored import meta_of
 from kvnode.core.registers.round import refuse
 from kvnode.core.requests.rules import anew
@@ -101,9 +101,9 @@ class Keyspace:
         local = self._local
         if ask.follow and isinstance(ask, Put) and ask.function:
             match blind_outcome(ask.function, ask.args, local.cluster_wall):
-                case (Problem(text), _):
+                case Outcome(Problem(text)):
                     return refuse(local, client, ask, Error.INVALID, text.removeprefix("ERR "))
-                case (_, content) if content is not None:
+                case Outcome(_, content) if content is not None:
                     value, ends, meta = content.value, content.expires_at, meta_of(content)
                     ask = replace(
                         ask, function=b"", args=(), value=value, expires_at=ends, meta=meta

@@ -69,8 +69,8 @@ class Lookups(Struct):
         """Count the replies to runs that were asked together."""
         if type(replies) is not tuple:
             return
-        for place, run in enumerate(runs[: len(replies)]):
-            if run.function in LOOKUPS:
+        for place, run in enumerate(runs):
+            if run.function in LOOKUPS and place < len(replies):
                 self.count_one(run, replies[place])
 
     def count_gets(self, replies: Sequence[Reply]) -> None:
@@ -156,14 +156,14 @@ class Desk:
         lone, packer = connection.lone
         if type(message) is m.Failed:
             busy = message.error == m.Error.OVERLOADED and not message.maybe_applied
-            if busy or (isinstance(lone, list) and lone[1:]):
+            if busy or (isinstance(lone, list) and len(set(lone)) > 1):
                 self._asked.pop(message.rid, None)
                 connection.enqueue()
                 return None
         connection.lone = None
         if not isinstance(lone, list):
             return packer(self._heard(message, lone, self._asked.pop(message.rid)[1], wall))
-        if len(lone) > 1:
+        if type(message) is m.Written:
             values: Any = unpack_reply(message.reply)
             self._lookups.count_gets(values)
             return b"".join([packer(value) for value in values])
@@ -172,7 +172,7 @@ class Desk:
             if version.value is not None and not version.meta:
                 self._lookups.hits += 1
                 return packer(version.value)
-        return packer(self._heard(message, Run(lone[0], b"GET"), None, wall))
+        return packer(self._heard(message, Run(lone[0], b"GET"), None, wall)) * len(lone)
 
     def _heard(
         self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
@@ -300,7 +300,7 @@ class Desk:
         """The same for several functions at one moment."""
         runs, steps, gets = together.runs, [], []
         timeout = config.FRONT_TIMEOUT_MS + len(runs) * 2
-        if runs[1:] and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
+        if len(runs) > 1 and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
             gets = [run.key for run in runs]
         else:
             steps = [KeyStep(run.key, run.function, run.args, run.more) for run in runs]

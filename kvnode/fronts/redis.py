@@ -67,6 +67,7 @@ NO_VERSION = Problem("NOPROTO unsupported protocol version")
 
 PACKERS: dict[int, Packer] = {2: pack, 3: lambda reply: pack(reply, 3)}
 """By version of the protocol."""
+SCRIPT_PACKERS: dict[Packer, Packer] = {each: partial(pack_only, each) for each in PACKERS.values()}
 EXEC_PACKERS: dict[int, Packer] = {
     2: lambda reply: NULL_ARRAY[2] if reply is None else pack(reply),
     3: lambda reply: NULL_ARRAY[3] if reply is None else pack(reply, 3),
@@ -252,7 +253,8 @@ class RedisConnection(Connection):
         script = self._scripts.of_one_key(command) if usual else None
         if script is None:
             return False
-        packer = partial(pack_only, self._packer())
+        packer = self._packer()
+        packer = SCRIPT_PACKERS.get(packer, packer)
         if self._alone:
             self.lone = script, packer
         else:

@@ -60,9 +60,13 @@ def _split(data: bytes) -> list[Command] | None:
     last = len(lines) - 1
     while at < last:
         start, at = at + 1, at + 1 + 2 * _COUNTS.get(lines[at], last)
-        words = lines[start + 1 : at : 2]
-        if at > last or lines[start:at:2] != [_LENGTHS[len(word)] for word in words]:
+        if at > last:
             return None
+        words = lines[start + 1 : at : 2]
+        for word in words:
+            if lines[start] != _LENGTHS[len(word)]:
+                return None
+            start += 2
         commands.append(words)
     return None if lines[last] else commands
 
@@ -304,15 +308,15 @@ def pack(reply: Reply, version: int = 2) -> bytes:
         if version == 3 and type(reply) is Verbatim:
             return b"=%d\r\ntxt:%b\r\n" % (len(reply) + 4, reply)
         return b"$%d\r\n%b\r\n" % (len(reply), reply)
+    if type(reply) is int:
+        return b":%d\r\n" % reply
     if reply is OK:
         return b"+OK\r\n"
     match reply:
         case None:
             return b"$-1\r\n" if version == 2 else b"_\r\n"
-        case bool():
+        case int():  # a bool
             return b":%d\r\n" % reply if version == 2 else b"#t\r\n" if reply else b"#f\r\n"
-        case int():
-            return b":%d\r\n" % reply
         case Simple(text):
             return b"+%b\r\n" % text.encode("latin-1", "replace")
         case Problem(text):

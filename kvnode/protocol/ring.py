@@ -177,11 +177,11 @@ def hash_slot(key: bytes) -> int:
     return crc_hqx(key, 0) & 0x3FFF
 
 
-def hash_slots(keys: Sequence[bytes]) -> list[int]:
-    """The slot of each key."""
+def hash_slots(keys: Sequence[bytes], shift: int = 0) -> list[int]:
+    """The slot of each key; with the `shift_of` a ring, its partition."""
     if TAG_BEGINS in b"".join(keys):
-        return list(map(hash_slot, keys))
-    return [crc_hqx(key, 0) & 0x3FFF for key in keys]
+        return [hash_slot(key) >> shift for key in keys]
+    return [(crc_hqx(key, 0) & 0x3FFF) >> shift for key in keys]
 
 
 def shift_of(q: int) -> int:

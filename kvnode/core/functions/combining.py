@@ -63,7 +63,10 @@ def lmove(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     if rest is None:
         return None, {}
     before = held[target]._replace(value=rest.value) if source == target else held[target]
-    return taken[0], {source: rest, target: lists.pushed(before, taken, left=sides[-1])[1] or GONE}
+    return taken[0], {
+        source: rest,
+        target: lists.pushed(before, taken, left=sides[-1]).content or GONE,
+    }
 
 
 def smove(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:

@@ -15,8 +15,8 @@ it the reply. Without that, every second line of a command would hand an error o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -91,12 +91,15 @@ class Content(Struct, frozen=True, array_like=True, gc=False):
         return replace(self, **fields)
 
 
-class Outcome(NamedTuple):
+class Outcome(Struct, frozen=True, gc=False):
     """The answer of a function."""
 
     reply: Reply
     content: Content | None = None
     """What is to be written; None if nothing changes, and nothing has to be decided."""
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter((self.reply, self.content))
 
 
 Function: TypeAlias = Callable[[Content, Sequence[bytes], int], Outcome]
@@ -161,7 +164,7 @@ def _framed(name: bytes, function: Function, least: int, most: int | None) -> Fu
         if len(args) < least or (most is not None and len(args) > most):
             return miscounted
         if content.value is None or 0 < content.expires_at <= now:
-            content = Content(None, cas=content.cas)
+            content = Content(None, 0, 0, STRING, content.cas)
         try:
             outcome = function(content, args, now)
         except Refused as refused:

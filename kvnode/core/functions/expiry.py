@@ -59,8 +59,9 @@ def options(words: Sequence[bytes], known: frozenset[bytes]) -> dict[bytes, byte
 
 def chosen_expiry(found: dict[bytes, bytes], now: int, command: str) -> int:
     """The wall milliseconds that one of EX, PX, EXAT and PXAT asks for; 0 without any."""
-    for unit, (factor, relative) in UNITS.items():
-        if unit in found:
+    for unit in found:
+        if unit in UNITS:
+            factor, relative = UNITS[unit]
             amount = integer(found[unit])
             when = amount * factor + (now if relative else 0)
             if amount <= 0 or when > INT_MAX:

@@ -49,6 +49,8 @@ def is_integer(text: bytes) -> bool:
 
 def integer(text: bytes, problem: Problem = NOT_AN_INTEGER) -> int:
     """The number in a text, or `Refused` with the problem."""
+    if len(text) < 19 and text.isdigit() and text >= b"1":
+        return int(text)
     if _INTEGER.fullmatch(text) is None or not INT_MIN <= (number := int(text)) <= INT_MAX:
         raise Refused(problem)
     return number

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.functions.content import (
     GONE,
@@ -144,7 +146,7 @@ def setrange(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 def _add(content: Content, amount: int) -> Outcome:
     value = string(content)
     total = added(0 if value is None else integer(value), amount)
-    return Outcome(total, content._replace(value=b"%d" % total))
+    return Outcome(total, replace(content, value=b"%d" % total))
 
 
 def incr(content: Content, args: Sequence[bytes], now: int) -> Outcome:

@@ -12,6 +12,7 @@ any other: its vote, too, counts only after its commit (docs/internals/requests.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from kvnode import config
 from kvnode.core.registers.round import is_recent
@@ -77,7 +78,9 @@ class Acceptor:
         local, keys, ballot = self._local, request.keys, pack_ballot(request.ballot)
         kept, promised, votes = self._registers(request)
         named, vacant, odd = request.accepted, [], DELETED if self._outbox.any_records else 0
-        for place, (register, promise) in enumerate(zip(kept, promised, strict=True)):
+        granted = {}
+        for place, register in enumerate(kept):
+            granted[keys[place]], promise = register, promised[place]
             if register < VALUED:
                 vacant.append(keys[place])
                 if promise == named[place] == NOT_ACCEPTED and not odd:
@@ -89,7 +92,6 @@ class Acceptor:
         if sender != local.me:
             self._prepares.note(sender, keys, request.ranks)
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
-        granted = dict(zip(keys, kept, strict=True))
         for place, vote in votes.items():
             if vote.verdict != Verdict.YES:
                 del granted[keys[place]]
@@ -116,13 +118,14 @@ class Acceptor:
         """Keep each register as it came, unless its key has promised a higher ballot."""
         local, keys, registers = self._local, request.keys, request.registers
         kept, promised, votes = self._registers(request)
-        for place, (register, promise) in enumerate(zip(registers, promised, strict=True)):
+        accepted = {}
+        for place, register in enumerate(registers):
+            accepted[keys[place]], promise = register, promised[place]
             if register[ACCEPTED] < promise:
                 votes.setdefault(place, KeyVote(place, Verdict.OUTBID, unpack_ballot(promise)))
         for place, register in enumerate(registers) if local.store.fullness else ():
             if not register_fits(local, kept[place][HEAD_BYTES:], register[HEAD_BYTES:]):
                 votes.setdefault(place, KeyVote(place, Verdict.REFUSED, reason=DISK_FULL))
-        accepted = dict(zip(keys, registers, strict=True))
         for place in votes:
             del accepted[keys[place]]
         self._outbox.keep_registers(accepted)
@@ -150,7 +153,7 @@ class Acceptor:
                     votes[place] = KeyVote(place, Verdict.STALE)
                 elif why := refusal or self._abstains(partition, damaged=found[place] is None):
                     votes[place] = KeyVote(place, Verdict.REFUSED, reason=why)
-        kept = [register or NO_REGISTER for register in found]
+        kept: list[Any] = found if whole else [register or NO_REGISTER for register in found]
         return kept, local.promises.of(keys, kept, routes), votes
 
     def _refusal(self, request: PrepareRegisters | AcceptRegisters) -> str:

@@ -152,7 +152,8 @@ class RoundBatches:
     def _new(self, one: Round, phase: Phase) -> RoundBatch:
         local = self._local
         batch = RoundBatch(phase, local.routes.poll(one.partition).anew(), one.thorough)
-        batch.highest = pack_ballot(Ballot(local.wall << 16, 0))
+        if phase == PREPARE:
+            batch.highest = pack_ballot(Ballot(local.wall << 16, 0))
         self.filling.append(batch)
         return batch
 
@@ -182,8 +183,9 @@ class RoundBatches:
         self._sent[rid] = batch
         epochs = local.routes.epochs_of(keys)
         head, old = (rid, max(epochs)), {}
+        left = max(0, batch.deadline - local.now)
         for node in poll.waiting:
-            deadline = local.until(node, max(0, batch.deadline - local.now))
+            deadline = local.until(node, left)
             if local.protocol > 2 or node == local.me:
                 local.outbox.send(node, message(*head, deadline, keys, epochs))
             else:
@@ -208,15 +210,17 @@ class RoundBatches:
         return lambda *head: PrepareRegisters(*head, ballot, accepted, ranks)  # type: ignore[call-arg]
 
     def _accept(self, batch: RoundBatch, rounds: list[Round]) -> Callable[..., AcceptRegisters]:
-        following, registers = NO_BALLOT, []
+        following, registers, ballot = NO_BALLOT, [], None
+        self._local.counters["strong_writes"] += sum([one.made for one in rounds])
         for one, value in zip(rounds, batch.values, strict=True):
-            accepted = promised = pack_ballot(one.ballot)
-            one.next = NO_BALLOT
+            if one.ballot is not ballot:
+                mark = mark_of(accepted := pack_ballot(ballot := one.ballot))
+            one.next, promised = NO_BALLOT, accepted
             if one.prepares_next(busy=self._busy):
                 following = self._ballots.above(NO_BALLOT) if following is NO_BALLOT else following
                 if one.ballot.time < following.time:
                     one.next, promised = following, pack_ballot(following)
-            entry = entry_of(one.ask.key, mark_of(accepted))
+            entry = entry_of(one.ask.key, mark)
             registers.append(pack_register(accepted, promised, one.proposed[0], value, entry))
         checksum = crc32(b"".join([*batch.rounds, *registers]))
         return lambda *head: AcceptRegisters(*head, registers, checksum)  # type: ignore[call-arg]
@@ -233,7 +237,7 @@ class RoundBatches:
     def _on_votes(self, sender: NodeId, answer: Votes) -> None:
         """An owner has said yes for all keys but those that it lists."""
         local, batch = self._local, self._sent.get(answer.rid)
-        votes = {vote.place: vote for vote in answer.votes}
+        votes = {vote.place: vote for vote in answer.votes} if answer.votes else {}
         missed = bool(votes) and any(vote.verdict >= Verdict.REFUSED for vote in answer.votes)
         late = self._stragglers.heard(answer.rid, sender, missed=missed)
         if batch is None or local.now >= batch.deadline:

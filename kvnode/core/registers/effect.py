@@ -37,17 +37,17 @@ def effect_of(
     if not first.function:
         return version_of(ballot, (first.value, first.expiry(wall), first.meta)), ()
     content = content_of(current[0]) if current else GONE
-    written, replies = None, []
+    written, replies, time = None, [], ballot.time
     for ask in asks:
-        if ask.after >= ballot.time:  # a swap that has joined an older round: it is tried again
+        if ask.after >= time:  # a swap that has joined an older round: it is tried again
             replies.append(pack_reply(0))
             continue
         if written is content:
             # Whoever names a version that they have read must find that the key has changed.
-            content = content._replace(cas=ballot.time)
+            content = content._replace(cas=time)
         if content.kind and len(asks) > 1:
             content = ready_for(ask.function, ask.args, content, limit - len(ask.key))
-        outcome = within(limit, ask.key, apply(ask.function, ask.args, content, wall, ballot.time))
+        outcome = within(limit, ask.key, apply(ask.function, ask.args, content, wall, time))
         if outcome.content is not None:
             written = content = outcome.content
         replies.append(pack_reply(outcome.reply))
@@ -60,7 +60,8 @@ def within(limit: int, key: bytes, outcome: Outcome) -> Outcome:
     """The outcome of a function, or the error that its value is too large for this key."""
     if outcome.content is None:
         return Outcome(too_large(limit)) if outcome.reply is TOO_LARGE else outcome
-    problem = size_problem(key, outcome.content, limit)
+    large = len(key) + len(outcome.content.value or b"") > limit
+    problem = size_problem(key, outcome.content, limit) if large else None
     return outcome if problem is None else Outcome(problem)
 
 

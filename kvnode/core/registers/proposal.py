@@ -12,7 +12,7 @@ Never: sends anything.
 
 from __future__ import annotations
 
-from msgspec.structs import replace
+from msgspec.structs import force_setattr
 
 from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import Choice, choose
@@ -69,7 +69,9 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
     if ask.function in INTENT_WRITES:
         version, one.reply = intent_effect(ask, current, ballot, wall, limit)
     else:
-        version, one.reply = effect_of(one.writes, current, ballot, wall, limit)
+        version, one.reply = effect_of(
+            one.writes if one.riders else (ask,), current, ballot, wall, limit
+        )
     if version is None:
         if ask.retry:
             # Its id stays nowhere, so an earlier attempt may still come and find another value.
@@ -83,5 +85,5 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
     if ask.author:
         writes = writeids.with_entry(writes, writeids.of_name(ask.author, ask.number), wall)
     one.maybe_applied = one.made = True
-    local.counters["strong_writes"] += 1
-    return (replace(version, writes=writes),)
+    force_setattr(version, "writes", writes)  # it was made just now
+    return (version,)

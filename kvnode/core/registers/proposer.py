@@ -171,7 +171,8 @@ class Proposer:
             elif keys := [one.ask.key for one in rounds]:
                 kept = [register or NO_REGISTER for register in self._outbox.registers_of(keys)]
                 promised = self._local.promises.of(keys, kept, self._local.routes)
-                list(map(self._start, rounds, kept, promised))
+                for place, one in enumerate(rounds):
+                    self._start(one, kept[place], promised[place])
             self.batches.seal()
 
     def _gathers(self, rounds: list[Round]) -> bool:
@@ -190,10 +191,10 @@ class Proposer:
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
             return self.fail(one, *one.overdue(self._local))
-        record = decode_stored_record(own[HEAD_BYTES:]) if own >= VALUED else ()
         yields = self.open_prepares.older(key, one.began)
         if not one.needs_prepare:
-            if own[0] & LOCKED and (intent := record[0].intent) and blocks(intent, one.writes[0]):
+            intent = own[0] & LOCKED and decode_stored_record(own[HEAD_BYTES:])[0].intent
+            if intent and blocks(intent, one.writes[0]):
                 return self._wait(one, intent)
             prepared = self.prepared.take(key, one.deadline)
             if prepared is not None and prepared.ballot.time <= one.after:
@@ -204,6 +205,7 @@ class Proposer:
                 return self._use(one, prepared)
         if yields and one.yields < config.YIELDS_MAX:
             return self.open_prepares.park(one)
+        record = decode_stored_record(own[HEAD_BYTES:]) if own >= VALUED else ()
         one.accepted, one.record, one.tries = own[ACCEPTED], record, one.tries + 1
         if after := one.after:
             self._local.clock.mint({}, above=after)  # so that the ballot is later, too

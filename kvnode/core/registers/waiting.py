@@ -15,7 +15,7 @@ from kvnode.core.registers.round import ITSELF, Round, refuse
 from kvnode.core.state.local import Local
 from kvnode.protocol.consensus import WantRegister
 from kvnode.protocol.messages import Error, Get, Put
-from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED
+from kvnode.protocol.transactions import HOLD, INTENT_WRITES, KEY_LOCKED, SWAP
 from kvnode.protocol.types import Intent, Millis, NodeId, Time, WallMillis
 
 Settle = Callable[[bytes, Intent], None]
@@ -29,7 +29,7 @@ def rank_of(ask: Get | Put, wall: WallMillis) -> Time:
     """
     if not isinstance(ask, Put) or not ask.function:
         return wall << 16
-    if ask.number and not ask.author:
+    if ask.number and not ask.author and ask.function in (SWAP, b"EXISTS"):
         return ask.number
     intent = intent_of(ask) if ask.function in INTENT_WRITES else None
     if intent is None:
@@ -125,7 +125,7 @@ class OpenPrepares:
     def park(self, one: Round) -> None:
         """Let a round wait."""
         local = self._local
-        if not one.yields and local.protocol > 2:
+        if one.yields % config.YIELDS_UNTOLD == 0 and local.protocol > 2:
             for node in local.routes.other_owners(one.partition):
                 local.outbox.send(node, WantRegister(one.ask.key, one.began))
         one.yields, one.needs_prepare = one.yields + 1, True
@@ -133,7 +133,7 @@ class OpenPrepares:
 
     def waited_for(self, keys: Container[bytes]) -> list[bytes]:
         """Those of these keys for which a round waits."""
-        return [key for key in self.yielding if key in keys]
+        return [key for key in self.yielding if key in keys] if self.yielding else []
 
     def on_want(self, sender: NodeId, want: WantRegister) -> None:
         """Another node's round waits."""
@@ -147,7 +147,8 @@ class OpenPrepares:
     def close(self, node: NodeId, keys: Iterable[bytes]) -> None:
         """That node's rounds of these keys need not be waited for."""
         if rounds := self._rounds.get(node):
-            list(map(rounds.pop, keys, repeat(None)))
+            for key in keys:
+                rounds.pop(key, None)
 
     def older(self, key: bytes, began: Time) -> bool:
         """Whether a round of this key is under way whose request began earlier."""

@@ -50,7 +50,7 @@ def listed(current: Record) -> bytes:
 
 def _place(writes: bytes, start: bytes) -> int:
     """Where the entry is that starts with these bytes; -1 if there is none."""
-    place = writes.find(start, WORD)
+    place = writes.find(start, WORD) if len(writes) > WORD else -1
     while place > 0 and place % ENTRY != WORD:
         place = writes.find(start, place + 1)
     return place

@@ -122,7 +122,8 @@ class Forwarder:
     def _choose(self, key: bytes, tried: tuple[NodeId, ...]) -> NodeId | None:
         """The first owner not tried yet, those worth waiting for before the others."""
         routes, peers = self._local.routes, self._local.peers
-        owners = [o for o in routes.owners[routes.partition(key)] if o not in tried]
+        owners = [*routes.owners[routes.partition(key)]]
+        owners = [o for o in owners if o not in tried] if tried else owners
         if self._local.store.fullness and self._local.me in owners:
             owners.remove(self._local.me)
         if peers.avoided or peers.silent or peers.full:

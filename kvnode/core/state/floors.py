@@ -32,17 +32,18 @@ def floor_of(outbox: Outbox, partition: int) -> Ballot:
     return _decode_ballot(kept) if kept else NO_BALLOT
 
 
-def floors_of(outbox: Outbox, partitions: list[int]) -> list[PackedBallot]:
-    """The floor of each of these partitions."""
-    for partition in set(partitions).difference(outbox.floors):
-        outbox.floors[partition] = pack_ballot(floor_of(outbox, partition))
-    return [outbox.floors[partition] for partition in partitions]
+def highest_floor(outbox: Outbox, partitions: int) -> PackedBallot:
+    """The highest floor of all partitions."""
+    if not outbox.highest_floor:
+        outbox.highest_floor = pack_ballot(max(floor_of(outbox, p) for p in range(partitions)))
+    return outbox.highest_floor
 
 
 def raise_floor(outbox: Outbox, partition: int, ballot: Ballot) -> None:
     """Raise the floor to this ballot, if it is lower."""
     if ballot > floor_of(outbox, partition):
-        outbox.floors.pop(partition, None)
+        if outbox.highest_floor:
+            outbox.highest_floor = max(outbox.highest_floor, pack_ballot(ballot))
         outbox.note(f"{FLOOR}{partition}", msgspec.msgpack.encode(ballot))
 
 

@@ -34,6 +34,12 @@ from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 
+class Counters(Counter[str]):
+    """A `Counter` that stores as fast as a dict: its own `__delitem__` slows down every store."""
+
+    __delitem__ = dict.__delitem__  # type: ignore[assignment]
+
+
 class Local:
     """One node's own state, shared by its mechanisms."""
 
@@ -82,7 +88,7 @@ class Local:
         would be passed on. It may fall between turns."""
         self.standing = Standing()
         self.events = EventLog(me)
-        self.counters: Counter[str] = Counter()
+        self.counters: Counter[str] = Counters()
         self.latency = Histogram()
         self.turns = Histogram()
         """How long turns took, as the shell has measured. Every request waits for one."""

@@ -93,8 +93,8 @@ class Outbox:
         """The same for the reaper of registers, which takes out the oldest keys."""
         self.any_registers = _any(store)
         """False means that no register was ever kept here. A quick test before a lookup."""
-        self.floors: dict[int, bytes] = {}
-        """Partition -> its floor, packed: a cache of those facts, which `floors.py` keeps."""
+        self.highest_floor = b""
+        """A cache of `floors.py`; empty while it is not known."""
         self.volatile = False
         """Whether the last `read` or `scan` showed something not yet durable."""
         self._holes: dict[bytes, None] = {}

@@ -15,10 +15,9 @@ same registers as this one. See docs/internals/strong.md "Promises in memory".
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from itertools import repeat
 
 from kvnode import config
-from kvnode.core.state.floors import floor_of, floors_of
+from kvnode.core.state.floors import floor_of, highest_floor
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import (
@@ -50,6 +49,7 @@ class Promises:
         self._noted = self._durable = int(outbox.fact(CEILING) or b"0")
         self._noted_in = 0
         """The turn that noted the ceiling."""
+        self._dead = NOT_ACCEPTED
         self._at_start = pack_ballot(Ballot(self._noted, 0))
         shared = [p for p, peers in enumerate(routes.asked) if peers or p in routes.taking]
         self.unverified: dict[int, set[NodeId]] = {p: set() for p in shared if self._noted}
@@ -61,18 +61,22 @@ class Promises:
         self, keys: Sequence[bytes], registers: Sequence[bytes], routes: Routes
     ) -> list[PackedBallot]:
         """The lowest ballot that each of these registers takes. One without a value has promised the
-        floor of its partition.
+        floor of its partition, or the highest of all if that outbids no living ballot.
         """
         promised = [register[PROMISED] for register in registers]
-        if self.ballots:
-            pairs = zip(promised, map(self.ballots.get, keys, promised), strict=True)
-            promised = [kept if kept > row else row for row, kept in pairs]  # `max` is slower
+        if self.ballots and not self.ballots.keys().isdisjoint(keys):
+            for place, ballot in enumerate(map(self.ballots.get, keys)):
+                if ballot and ballot > promised[place]:
+                    promised[place] = ballot
         for place, partition in enumerate(routes.partitions(keys)) if self.unverified else ():
             if partition in self.unverified:
                 promised[place] = max(promised[place], self._at_start)
         if min(registers) < VALUED:
-            for place, floor in enumerate(floors_of(self._outbox, routes.partitions(keys))):
-                if floor > promised[place] and registers[place] < VALUED:
+            floor = highest = highest_floor(self._outbox, routes.ring.q)
+            for place in [place for place, register in enumerate(registers) if register < VALUED]:
+                if highest > self._dead:
+                    floor = pack_ballot(floor_of(self._outbox, routes.partition(keys[place])))
+                if floor > promised[place]:
                     promised[place] = floor
         return promised
 
@@ -109,7 +113,7 @@ class Promises:
         if far_ahead or len(self.ballots) >= config.PROMISES_MAX:
             outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
             return False
-        self.ballots.update(zip(registers, repeat(packed)))
+        self.ballots |= dict.fromkeys(registers, packed)
         self.batches += 1
         if outbox.durable >= self._noted_in:
             self._durable = self._noted
@@ -124,11 +128,12 @@ class Promises:
 
     def forget(self, keys: Iterable[bytes]) -> None:
         """The rows of these keys have promised as much by now."""
-        if self.ballots:
-            list(map(self.ballots.pop, keys, repeat(None)))
+        for key in keys if self.ballots else ():
+            self.ballots.pop(key, None)
 
     def on_tick(self, wall: WallMillis, routes: Routes) -> None:
         """Write the promises that no Accept has replaced. Remove a ceiling that nothing needs."""
+        self._dead = pack_ballot(Ballot(_time(max(0, wall - config.BALLOTS_DEAD_MS)), 0))
         if self.ballots:
             old = pack_ballot(Ballot(_time(max(0, wall - config.PROMISE_MS)), 0))
             far = pack_ballot(Ballot(_time(wall + 2 * config.CEILING_AHEAD_MS_MAX), 0))

@@ -10,8 +10,6 @@ both, and needs W of each: `asked` names all of them, `sides` the two sets.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import repeat
-from operator import rshift
 
 from kvnode.core.values.consensus import Poll, poll_of
 from kvnode.protocol.ring import Partition, Ring, Step, hash_slot, hash_slots, majority, shift_of
@@ -158,7 +156,7 @@ class Routes:
 
     def partitions(self, keys: Sequence[bytes]) -> list[int]:
         """The partition of each key."""
-        return list(map(rshift, hash_slots(keys), repeat(self.shift)))
+        return hash_slots(keys, self.shift)
 
     def epochs_of(self, keys: Sequence[bytes]) -> list[int]:
         """`epoch_of` for each key."""

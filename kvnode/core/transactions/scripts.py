@@ -17,9 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from operator import attrgetter
 from typing import TypeAlias
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
@@ -55,6 +56,7 @@ TellClient: TypeAlias = "Callable[[Address, int, Reply | Failed], None]"
 
 RACED = Failed(0, 0, Error.OVERLOADED, "the key did not hold what the script was given")
 NO_LUA = Failed(0, 0, Error.OVERLOADED, "the Lua process of this node did not answer in time")
+_version_of = attrgetter("cas")
 _SWAPPED = pack_reply(1)
 
 
@@ -110,18 +112,21 @@ class Scripts:
         while queue:
             timeout, swaps = self._timeout(queue), config.SCRIPT_SWAPS_MAX if len(keys) == 1 else 0
             rank = local.cluster_wall << 16 | local.rng.getrandbits(16)
-            if local.now >= self._contended_until:
-                self._contended, self._contended_until = set(), local.now + config.CONTENDED_MS
-            if swaps and key in self._contended:  # a guess would be wrong: have the ballot first
+            if self._contended and local.now >= self._contended_until:
+                self._contended.clear()
+            promised = swaps > 0 and key in self._contended
+            if promised:  # a guess would be wrong: have the ballot first
                 yield [self._put(key, SWAP, (b"no digest", b""), timeout, rank)]
             batch = self._take_batch(queue)
             while swaps:
-                result = yield from self._without_lock(batch, key, timeout, rank)
+                result = yield from self._without_lock(batch, key, timeout, rank, promised)
                 if result is not RACED:
                     self._tell(batch, result)
                     break
+                if not self._contended:
+                    self._contended_until = local.now + config.CONTENDED_MS
                 self._contended.add(key)
-                swaps -= 1
+                swaps, promised = swaps - 1, True
             else:
                 yield from self._with_lock(batch, keys)
         del self._queues[shared]
@@ -155,18 +160,20 @@ class Scripts:
         return (yield from lock(local, self._tasks.rids, first, deadline, finish, evaluate))
 
     def _without_lock(
-        self, batch: Batch, key: bytes, timeout: int, rank: Time
+        self, batch: Batch, key: bytes, timeout: int, rank: Time, promised: bool
     ) -> Steps[Reply | Failed]:
-        """Ends with the packed replies, with a failure, or with `RACED` if nothing was written."""
+        """Ends with the packed replies, with a failure, or with `RACED` if nothing was written.
+        promised: an earlier swap may have kept its ballot, for whose Accept other nodes wait.
+        """
         own = self._own_copy(key)
         seen = own or (yield from self._get(key, timeout))
         if not isinstance(seen, Content):
             return seen
         evaluated = yield from self._evaluate(batch, {key: seen})
-        if own and isinstance(evaluated, tuple) and not evaluated[1]:
-            if key in self._contended:  # other nodes wait for the Accept of its ballot
-                self._contended.remove(key)
-                yield [self._put(key, b"EXISTS", (), timeout, rank)]
+        writes = type(evaluated) is tuple and evaluated[1]
+        if promised and not writes:
+            yield [self._put(key, b"EXISTS", (), timeout, rank)]
+        if own and not writes and isinstance(evaluated, tuple):
             guessed, seen = seen, (yield from self._get(key, timeout))
             if isinstance(seen, Failed):
                 return seen
@@ -216,17 +223,19 @@ class Scripts:
         """Have the Lua process run a batch. wall: its time, which one key or none always has."""
         if wall is None:
             wall = moment_of(contents.values(), self._local.cluster_wall) or 0
-        steps, count = [], 0
+        steps, count, limit = [], 0, self._local.settings.max_pair_bytes
         for _, ask in batch:
-            steps.append(list(map(astuple, ask.steps)))
+            steps.append([(s.key, s.function, s.args, s.more) for s in ask.steps])
             count += len(ask.steps)
-        limit = self._local.settings.max_pair_bytes
         job = ScriptJob(self._tasks.rids.next(), steps, {**contents}, wall, limit)
-        job.micros = self._clock.reserve(count, wall, [held.cas for held in contents.values()])
+        job.micros = self._clock.reserve(count, wall, map(_version_of, contents.values()))
         (result,) = yield [job]
-        if not isinstance(result, ScriptResult) or len(result.replies) != len(batch):
+        if type(result) is not ScriptResult or len(result.replies) != len(batch):
             return NO_LUA
-        changes = {key: result.changes[key] for key in contents if key in result.changes}
+        changes = {}
+        for key in contents:
+            if key in result.changes:
+                changes[key] = result.changes[key]
         after = time_of(result.latest) if result.latest and self._local.protocol >= 3 else 0
         return tuple(result.replies), changes, after
 
@@ -235,7 +244,7 @@ class Scripts:
         for place, (client, ask) in enumerate(batch):
             packed = result[place] if isinstance(result, tuple) else None
             if isinstance(packed, bytes):
-                done = Written(ask.rid, local.routes.epoch, 0, 0, 0, 0, {}, reply=packed)
+                done = Written(ask.rid, local.routes.epoch, 0, 0, 0, 0, {}, None, packed)
                 local.outbox.send(client, done)
             else:
                 self._answer(client, ask.rid, result)

@@ -61,17 +61,19 @@ class Tasks:
     def _advance(self, task: Task, answers: list[Outcome] | None) -> None:
         self._tasks.pop(task, None)
         try:
-            asks = next(task.steps) if answers is None else task.steps.send(answers)
+            asks = task.steps.send(answers)  # type: ignore[arg-type]  # None starts it
             while not asks:
                 asks = task.steps.send([])
         except StopIteration:
             return
-        task.asks, task.answers, task.sent, task.failure = asks, {}, 0, None
+        task.asks, task.sent = asks, 0
+        if task.answers:
+            task.answers, task.failure = {}, None
         self._tasks[task] = None
         self._send(task, config.TRANSACTION_ASKED_MAX)
 
     def _send(self, task: Task, most: int) -> None:
-        asks = task.asks[task.sent : task.sent + most]
+        asks = task.asks[task.sent : task.sent + most] if len(task.asks) > 1 else task.asks
         task.sent += len(asks)
         task.given_up = self._local.now + 2 * config.BALLOT_LIFE_MS
         for ask in asks:

@@ -142,7 +142,8 @@ def highest_promise(registers: Sequence[bytes]) -> Ballot | None:
     for head in set(map(_ballots_in, registers)):
         if not (PLAIN <= head[0] < 2 * PLAIN and NOT_ACCEPTED < head[ACCEPTED] <= head[PROMISED]):
             return None
-        highest = max(highest, head[PROMISED])
+        if head[PROMISED] > highest:
+            highest = head[PROMISED]
     return unpack_ballot(highest)
 
 
@@ -261,7 +262,7 @@ class Poll(Struct, gc=False):
     @property
     def hopeless(self) -> bool:
         """Whether a majority can no longer say yes."""
-        return not self.suffice([*self.agreed, *self.waiting])
+        return bool(self.lost or self.outbid) and not self.suffice([*self.agreed, *self.waiting])
 
     def anew(self) -> Poll:
         """The same question, not yet answered by anybody."""

@@ -7,6 +7,7 @@ the grace of a tombstone: that is a setting, and may change.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from struct import Struct
 from typing import TypeVar
 
 from kvnode import config
@@ -18,7 +19,6 @@ from kvnode.core.values.consensus import (
     PROMISED,
     VALUED,
     expiry_of,
-    unpack_ballot,
 )
 from kvnode.core.values.store import HOLE
 from kvnode.core.values.versions import Held
@@ -27,6 +27,7 @@ from kvnode.protocol.types import WallMillis, time_to_wall
 Row = TypeVar("Row")
 DueTime = tuple[bool, WallMillis]
 """Whether a row is a tombstone, so that the grace is to be added; and its time."""
+_time_at = Struct(">Q").unpack_from
 
 
 def record_due(held: Held) -> DueTime | None:
@@ -44,16 +45,16 @@ def register_due(kept: bytes) -> DueTime | None:
     if not kept or kept >= HOLE:
         return None
     if kept < VALUED:
-        return False, _wall_of(kept[PROMISED]) + config.BALLOTS_DEAD_MS
+        return False, _wall_at(kept, PROMISED) + config.BALLOTS_DEAD_MS
     if kept[0] & LOCKED:
-        return False, _wall_of(kept[ACCEPTED]) + config.BALLOTS_DEAD_MS
+        return False, _wall_at(kept, ACCEPTED) + config.BALLOTS_DEAD_MS
     if kept[0] & DELETED:
-        return True, _wall_of(kept[ACCEPTED])
+        return True, _wall_at(kept, ACCEPTED)
     return (False, _bounded(expiry_of(kept))) if kept[0] & EXPIRING else None
 
 
-def _wall_of(ballot: bytes) -> WallMillis:
-    return time_to_wall(unpack_ballot(ballot).time)
+def _wall_at(kept: bytes, ballot: slice) -> WallMillis:
+    return time_to_wall(_time_at(kept, ballot.start)[0])
 
 
 def _bounded(wall: int) -> WallMillis:

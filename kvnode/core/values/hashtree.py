@@ -23,11 +23,14 @@ import struct
 import sys
 import zlib
 from array import array
+from binascii import crc_hqx
 from collections.abc import Iterable, Iterator, Sequence
+from functools import reduce
 from hashlib import blake2b
+from operator import xor
 from typing import NamedTuple
 
-from kvnode.protocol.ring import SLOTS, Partition, hash_slot, hash_slots
+from kvnode.protocol.ring import SLOTS, TAG_BEGINS, Partition, hash_slot
 
 SLOT_LEAVES = 64
 LEAVES = SLOTS * SLOT_LEAVES
@@ -88,8 +91,9 @@ def leaf_of(key: bytes) -> int:
 
 def leaves_of(keys: Sequence[bytes]) -> list[int]:
     """The leaf of each key."""
-    sums = map(zlib.crc32, keys)
-    return [slot << 6 | crc & 63 for slot, crc in zip(hash_slots(keys), sums, strict=True)]
+    if TAG_BEGINS in b"".join(keys):
+        return list(map(leaf_of, keys))
+    return [crc_hqx(key, 0) % SLOTS * SLOT_LEAVES + zlib.crc32(key) % SLOT_LEAVES for key in keys]
 
 
 def entry_of(key: bytes, digest: bytes) -> bytes:
@@ -122,8 +126,8 @@ class HashTree:
     def __init__(self) -> None:
         self._pages: dict[int, array[int]] = {}
         """Slot -> its leaves, two words each. A slot that never held a key has none."""
-        self._slots = array("Q", bytes(HASH_BYTES * SLOTS))
-        """The hash of each slot, two words each. Invariant: the XOR of its leaves."""
+        self._slots = [0] * SLOTS, [0] * SLOTS
+        """The first and the second word of each slot's hash. Invariant: the XOR of its leaves."""
         self.second = 1
         """The present second, on the scale that callers of `changed` use. It only grows."""
         self._written = [0] * SLOTS
@@ -156,7 +160,12 @@ class HashTree:
 
     def flip(self, flips: Iterable[Flip]) -> None:
         """Lay words over their leaves, and over the slots of those."""
-        pages, slots, written, now = self._pages, self._slots, self._written, self.second
+        pages, (firsts, seconds), written, now = (
+            self._pages,
+            self._slots,
+            self._written,
+            self.second,
+        )
         for leaf, first, second in flips:
             slot = leaf >> 6
             page = pages.get(slot)
@@ -165,9 +174,8 @@ class HashTree:
             at = (leaf & 63) * 2
             page[at] ^= first
             page[at + 1] ^= second
-            at = slot + slot
-            slots[at] ^= first
-            slots[at + 1] ^= second
+            firsts[slot] ^= first
+            seconds[slot] ^= second
             written[slot] = now
 
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
@@ -196,7 +204,8 @@ class HashTree:
         start, size = span
         assert 0 <= start < start + size <= LEAVES
         if size >= SLOT_LEAVES:
-            return _sum(self._slots[start >> 5 : start + size >> 5])
+            slots = slice(start >> 6, start + size >> 6)
+            return _pack(*[reduce(xor, filter(None, words[slots]), 0) for words in self._slots])
         page = self._pages.get(start >> 6)
         at = (start & 63) * 2
         return NOTHING if page is None else _sum(page[at : at + 2 * size])
@@ -245,7 +254,7 @@ class HashTree:
         """Bring back what `page` gave."""
         assert len(saved) == PAGE_BYTES
         page = self._pages[slot] = array("Q", saved)
-        self._slots[slot * 2], self._slots[slot * 2 + 1] = _words(_sum(page))
+        self._slots[0][slot], self._slots[1][slot] = _words(_sum(page))
 
 
 def _sum(hashes: array[int]) -> bytes:

@@ -56,7 +56,8 @@ class ScriptKeys:
             name, key, args = command[0].upper(), command[1], command[2:]
             if (held := self._held[key]).kind:
                 self._held[key] = held = ready_for(name, args, held, self._limit - len(key))
-            reply, after = FUNCTIONS[name](held, args, self._wall)
+            outcome = FUNCTIONS[name](held, args, self._wall)
+            reply, after = outcome.reply, outcome.content
             return (
                 self._checked(key, reply) if after is None else self._write({key: after}) or reply
             )
@@ -132,4 +133,7 @@ class ScriptKeys:
     @property
     def changes(self) -> dict[bytes, Content]:
         """What the script has written."""
-        return {key: as_stored(content) for key, content in self._changes.items()}
+        for key, content in self._changes.items():
+            if content.kind:
+                self._changes[key] = as_stored(content)
+        return self._changes

@@ -100,6 +100,12 @@ class HotCache:
         self._generations[0].registers[key] = register
         self._grow(len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES)
 
+    def put_absent(self, registers: dict[bytes, bytes]) -> None:
+        """Keep the empty registers of keys that are not here, and have none in the table."""
+        if registers:
+            self._generations[0].registers |= registers
+            self._grow(sum(map(len, registers)) + len(registers) * config.ENTRY_OVERHEAD_BYTES)
+
     def take_register(self, key: bytes) -> bytes | None:
         """Remove the register of a key that is being written, and return it."""
         for generation in self._generations:

@@ -229,7 +229,8 @@ def encode_filter(flags: bytes) -> bytes:
     """The row of one flag for each leaf. Each eighth of the leaves is one bit of every byte."""
     size = LEAVES // 8
     bits = sum(int.from_bytes(flags[bit * size : (bit + 1) * size]) << bit for bit in range(8))
-    return _sealed(b"filter", b"", zlib.compress(bits.to_bytes(size), 1))
+    packer = zlib.compressobj(1, strategy=zlib.Z_RLE)  # only runs repeat in it
+    return _sealed(b"filter", b"", packer.compress(bits.to_bytes(size)) + packer.flush())
 
 
 def decode_filter(row: bytes) -> bytearray:

@@ -27,7 +27,14 @@ from kvnode.protocol.transactions import SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
 from kvnode.shell.lua.cjson import Cjson
 from kvnode.shell.lua.numbers import BIT, Rand48
-from kvnode.shell.lua.values import LuaMisuse, ReplyReader, line_of, printed, text_of, to_lua
+from kvnode.shell.lua.values import (
+    LuaMisuse,
+    line_of,
+    printed,
+    reply_from,
+    text_of,
+    to_lua,
+)
 
 NO_COMMAND = b"ERR Please specify at least one argument for this redis lib call"
 BAD_ARGUMENT = b"ERR Lua redis lib command arguments must be strings or integers"
@@ -193,11 +200,15 @@ class Interpreter:
         if len(args) < 3 or not (args[2].isdigit() and len(args[2]) < 10):
             return SYNTAX, {}
         source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
-        if len(usable := usable_keys(names)) != len(keys):
-            return SYNTAX, {}
         stored, copies = {}, {}
-        for place, name in enumerate(usable):
-            stored[name], copies[name] = keys[place], held[keys[place]]
+        if names == keys:  # as in database 0
+            for key in keys:
+                copies[key] = held[key]
+        elif len(usable := usable_keys(names)) == len(keys):
+            stored = dict(zip(usable, keys, strict=True))
+            copies = dict(zip(usable, map(held.__getitem__, keys), strict=True))
+        else:
+            return SYNTAX, {}
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
         own.micros = (job.micros or own.micros) + number
         self._version = 2
@@ -210,14 +221,14 @@ class Interpreter:
             returned, value, line = self._run_with(function, len(names), args[3:])
             if not returned and value.startswith(NO_MEMORY):
                 return OVER_MEMORY, {}
-            reply = (
-                ReplyReader(self._version).read(value) if returned else _error(value, source, line)
-            )
+            reply = reply_from(value, self._version) if returned else _error(value, source, line)
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
         self._oversized += own.oversized
         self._latest = own.micros if own.timed else self._latest
-        return reply, {stored[name]: content for name, content in own.changes.items()}
+        return reply, {
+            stored[name]: new for name, new in own.changes.items()
+        } if stored else own.changes
 
     def _run_with(self, function: Any, keys: int, words: tuple[bytes, ...]) -> Any:
         """Run a script with so many of these words as KEYS, and the rest as ARGV. Lua makes a table
@@ -241,9 +252,13 @@ class Interpreter:
 
     def _call(self, *args: Any) -> tuple[Any, bytes | None]:
         """`redis.call`."""
-        command: list[Any] = [word if type(word) is bytes else text_of(word) for word in args]
-        if not command or None in command:
-            return None, BAD_ARGUMENT if command else NO_COMMAND
+        command = []
+        for word in args:
+            if (text := word if type(word) is bytes else text_of(word)) is None:
+                return None, BAD_ARGUMENT
+            command.append(text)
+        if not command:
+            return None, NO_COMMAND
         reply = self._keys.call(command)
         if type(reply) is Problem:
             return None, reply.text.encode("latin-1", "replace")

@@ -75,9 +75,9 @@ def to_lua(lua: LuaRuntime, reply: Reply, version: int) -> Any:
     """The reply of a command as a script sees it, by the protocol that it has chosen."""
     if type(reply) is bytes:
         return reply
+    if isinstance(reply, int):
+        return float(reply)
     match reply:
-        case int():
-            return float(reply)
         case None | NullArray():
             return False if version == 2 else None
         case float():
@@ -95,6 +95,13 @@ def to_lua(lua: LuaRuntime, reply: Reply, version: int) -> Any:
         case _:
             items = reply if isinstance(reply, tuple) else reply.items  # type: ignore[union-attr]
             return lua.table_from([to_lua(lua, item, version) for item in items])
+
+
+def reply_from(value: Any, version: int) -> Reply:
+    """The reply of a script that has returned this value. Raises `LuaMisuse` if that is too large."""
+    if type(value) is int and INT_MIN <= value <= INT_MAX:
+        return value
+    return ReplyReader(version).read(value)
 
 
 class ReplyReader:

@@ -61,7 +61,7 @@ from kvnode.core.values.hashtree import (
     leaf_of,
     leaves_of,
 )
-from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
+from kvnode.core.values.marks import NOT_LIVE, counted, counted_in, terms_of, weigh
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
@@ -270,12 +270,17 @@ class Layers:
         found = self.cache.registers(keys, self.frozen.registers, self.memtable.registers)
         if all(found):
             return found
-        places = [place for place, kept in enumerate(found) if kept is None]
-        for place, leaf in zip(places, leaves_of([keys[place] for place in places]), strict=True):
-            try:
-                found[place] = self.register(keys[place]) if self.register_filter[leaf] else b""
-            except Unreadable:
-                continue
+        places, absent = [place for place, kept in enumerate(found) if kept is None], {}
+        for at, leaf in enumerate(leaves_of([keys[place] for place in places])) if places else ():
+            key = keys[place := places[at]]
+            if self.register_filter[leaf]:
+                try:
+                    found[place] = self.register(key)
+                except Unreadable:
+                    continue
+            else:
+                found[place] = absent[key] = b""
+        self.cache.put_absent(absent)  # a write looks several times
         return found
 
     def _flushed_register(self, key: bytes) -> bytes:
@@ -360,17 +365,20 @@ class Layers:
         memtable.bytes += sum(map(len, news)) - sum(map(len, olds))
         if not (all(olds) and all(news)):
             self.register_rows += olds.count(b"") - news.count(b"")
-        flips, from_bytes = [], int.from_bytes
+        flips, from_bytes, grown = [], int.from_bytes, 0
         for leaf, key, (was_first, was_second, was), (first, second, size) in zip(
             leaves, keys, terms_of(keys, olds), terms_of(keys, news), strict=True
         ):
             if first != was_first:
                 flips.append((leaf, first ^ was_first, second ^ was_second))
             if size != was:
-                before, live = from_bytes(was), from_bytes(size)
-                more = (not before) - (not live)
-                self.keys += more
-                self.value_bytes += more * len(key) + live - before
+                if was == NOT_LIVE:
+                    self.keys, grown = self.keys + 1, grown + len(key) + from_bytes(size)
+                elif size == NOT_LIVE:
+                    self.keys, grown = self.keys - 1, grown - len(key) - from_bytes(was)
+                else:
+                    grown += from_bytes(size) - from_bytes(was)
+        self.value_bytes += grown
         self.tree.flip(flips)
 
     def _replace_registers(

@@ -52,6 +52,12 @@ NEITHER = (
     " AND NOT EXISTS (SELECT 1 FROM registers WHERE registers.key = places.key)"
 )
 
+UNLESS_SAME = (
+    " ON CONFLICT (register, key) DO UPDATE SET dead = excluded.dead, at = excluded.at"
+    " WHERE at != excluded.at OR dead != excluded.dead"
+)
+"""Most writes of a counter keep its expiry."""
+
 LARGE = 1_024
 """Only a row that adds so much to the counters is kept in pieces. So a flush knows which of the rows
 that it replaces may have some. This is part of the format."""
@@ -236,8 +242,9 @@ def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
     """Change the index of due records, or of due registers."""
     for keys in slices(entries, lambda: None):
         if timed := [(+registers, +due[0], due[1], key) for key in keys if (due := entries[key])]:
-            head = "INSERT OR REPLACE INTO due (register, dead, at, key)"
-            yield from _inserts(head, list(zip(*timed, strict=True)))
+            head = "INSERT OR FAIL INTO due (register, dead, at, key)"
+            for step in _inserts(head, list(zip(*timed, strict=True))):
+                yield Statement(step.sql + UNLESS_SAME, step.args)
         if lasting := [key for key in keys if not entries[key]]:
             sql = f"DELETE FROM due WHERE register=? AND key IN ({','.join('?' * len(lasting))})"  # noqa: S608 -- only marks
             yield Statement(sql, (registers, *lasting))

@@ -4,13 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.state.floors import raise_floor
 from kvnode.core.state.promises import CEILING
-from kvnode.core.values.consensus import decode_register, pack_ballot
+from kvnode.core.values.consensus import NO_REGISTER, NOT_ACCEPTED, decode_register, pack_ballot
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import Verdict
 from kvnode.protocol.types import NO_BALLOT, STRONG, Ballot
-from tests.harness.core.hand import N2, N3, WALL, one, to
+from tests.harness.core.hand import N2, N3, WALL, Hand, one, to
 from tests.harness.core.trio import EARLY, NOW, accept, keep_register, newest, prepare, verdicts
 
 
@@ -117,3 +118,20 @@ def test_a_partition_is_verified_by_all_other_owners_once_old_ballots_are_dead()
     assert read(hand).promised > NOW, "what an owner held before the ring changed proves nothing"
     promises.on_alike(partition, N2, late, routes)
     assert read(hand).promised == EARLY
+
+
+def test_an_old_floor_stands_for_all_partitions_and_a_young_one_for_its_own():
+    hand = Hand()
+    hand.wait(100)
+    local, keys = hand.local, [b"k", b"other"]
+    own, other = local.routes.partitions(keys)
+    assert own != other
+
+    def promised():
+        return local.promises.of(keys, [NO_REGISTER] * 2, local.routes)
+
+    assert promised() == [NOT_ACCEPTED] * 2
+    raise_floor(local.outbox, own, old := Ballot(local.wall - 2 * config.BALLOTS_DEAD_MS << 16, 1))
+    assert promised() == [pack_ballot(old)] * 2
+    raise_floor(local.outbox, own, young := Ballot(local.wall << 16, 1))
+    assert promised() == [pack_ballot(young), NOT_ACCEPTED]
