@@ -211,6 +211,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.backup.fuzz
 	$(BIN)/python -m tests.tables.fuzz
 	$(BIN)/python -m tests.harness.shell.rowfiles
+	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets
 	$(BIN)/python -m tests.harness.fronts.scriptfuzz

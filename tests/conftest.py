@@ -49,7 +49,8 @@ if os.environ.get("TEST_ALL"):
 
 # A law holds on a busy machine, too.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("patient")
+settings.register_profile("fuzz", settings.get_profile("patient"), max_examples=20_000)
+settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "patient"))
 
 
 class Ran(NamedTuple):

@@ -52,7 +52,8 @@ SHORT_LIMITS = {
     "RECEIPT_PAGE_BYTES": 60,
     "RECEIPT_MS": 20_000,
     "TOKEN_MS": 20_000,
-    "SIGNED_LATELY_MS": 200, "JOB_SLACK_MS": 200,
+    "SIGNED_LATELY_MS": 200,
+    "JOB_SLACK_MS": 200,
 }
 """With these, a run of seconds has a backfill of several pages, and receipts that leave their items."""
 SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
