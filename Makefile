@@ -175,7 +175,7 @@ test-seeds: setup
 test-mixed: setup
 	$(BIN)/python -m bench.mixed $(FOR)
 
-# 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): under a second each.
+# 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup
 	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)
 

@@ -144,7 +144,7 @@ def test_up_sets_the_pair_limit_and_allows_flushes(kvctl: Kvctl) -> None:
     base, port = free_ports(2)
     large = pack_command([b"SET", b"k", bytes(20_000)]) + b"FLUSHDB\r\n"
     assert kvctl("up", "--max-pair", "2MB").code == 2
-    Nodes(kvctl).do(f"up --nodes 1 --base-port {base} --redis {port} --no-memcached")
+    Nodes(kvctl).do(f"up --nodes 1 --base-port {base} --redis {port} --no-memcached --no-dynamodb")
     too_large, no_flush = told(port, large).splitlines()
     assert b"10000 bytes (max_pair_bytes; kvctl up --max-pair)" in too_large
     assert b"--allow-flush" in no_flush
@@ -157,7 +157,7 @@ def test_up_sets_the_pair_limit_and_allows_flushes(kvctl: Kvctl) -> None:
 def test_up_opens_the_doors_that_its_flags_name(kvctl: Kvctl) -> None:
     """Each start may choose anew, and what it does not name stays."""
     base, first, second = free_ports(3)
-    up = ("up", "--nodes", "1", "--base-port", str(base))
+    up = ("up", "--nodes", "1", "--base-port", str(base), "--no-dynamodb")
     assert "twice" in kvctl(*up, "--redis", str(base), "--no-memcached").errors
     assert "keeps shut" in kvctl(*up, "--redis", str(first), "--no-redis").errors
     assert f"redis-cli -p {first}" in kvctl(*up, "--redis", str(first), "--no-memcached").errors

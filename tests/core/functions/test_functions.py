@@ -198,7 +198,8 @@ def test_every_other_function_can_write() -> None:
         if apply(name, args.encode().split(), before, NOW).content is not None
     }
     missing = FUNCTIONS.keys() - READS - wrote
-    assert missing <= {b"kv:exec", b"kv:swap"}, missing  # their arguments are made, not typed
+    # Their arguments are made, not typed.
+    assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write"}, missing
 
 
 def test_a_cas_does_not_fit_behind_a_write_in_the_same_round():
