@@ -57,6 +57,9 @@ def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str,
     kinds |= {kind: Kind(about, (node, lasts)) for kind, about in DISKS.items()}
     clock = Asked("clock", "ahead by 5s, or behind by -5s", "5s")
     kinds["skew"] = Kind("The clock of a node is wrong.", (node, clock, lasts))
+    stale, items = Asked("time", "how stale: 2s", "2s"), Asked("rate", "items a second: 20", "20")
+    kinds["lag"] = Kind("DynamoDB reads without ConsistentRead are stale.", (node, stale, lasts))
+    kinds["throttle"] = Kind("A node admits only so many DynamoDB items.", (node, items, lasts))
     if scenarios:
         name = Asked(SCENARIO, choices=tuple(scenarios))
         kinds[SCENARIO] = Kind("Runs a written series of faults, with load and a verdict.", (name,))
@@ -78,7 +81,7 @@ def fault_command(draft: Draft, nodes: Sequence[str], cluster: str = "") -> Acti
         words += [values["node"] if to == ALL else f"{values['node']}>{to}"]
         words += [values["time" if kind == "delay" else "share"]]
     else:
-        amount = {"slow-disk": "time", "skew": "clock"}.get(kind)
+        amount = {"slow-disk": "time", "skew": "clock", "lag": "time", "throttle": "rate"}.get(kind)
         words += [values["node"], *([values[amount]] if amount else ())]
     return Action((*words, *(("--for", values["for"]) if kind != "restart" else ())))
 

@@ -16,7 +16,7 @@ from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.text.bands import fair_sample
-from kvctl.console.text.exchanges import exchange_lines, progress_line
+from kvctl.console.text.exchanges import exchange_lines, progress_line, refill_lines
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
 from kvctl.console.text.ringscene import RingScene, way_line
 from kvctl.console.widgets.dialogs import TextDialog
@@ -391,3 +391,14 @@ def test_each_node_has_its_share_of_the_arcs_and_a_join_takes_only_for_the_newco
 
     assert all(abs(before.count(node) - arcs / 5) < 2 for node in range(5))
     assert {now for was, now in zip(before, after, strict=True) if now != was} == {5}
+
+
+def test_a_refill_by_files_is_told_for_a_while() -> None:
+    def told(rows: int, uptime_ms: int) -> str:
+        view = cluster_of(1, 16)
+        own = report(N1, keys=900, uptime_ms=uptime_ms, counters={"refilled_rows": rows})
+        return text(refill_lines(advance(view, replace(view.sample, reports=(own,)), view.ring)))
+
+    assert "n1 lost its disk, so nothing could be skipped: 900 rows" in told(900, 5_000)
+    assert "n1 lost writes: 3 rows" in told(3, 5_000)
+    assert told(900, 600_000) == told(0, 5_000) == ""

@@ -21,7 +21,7 @@ from kvctl.console.page import Page
 from kvctl.console.screens.node import NodePage
 from kvctl.console.screens.partition import PartitionPage
 from kvctl.console.text.events import event_lines
-from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line
+from kvctl.console.text.exchanges import NO_TRACE, exchange_lines, progress_line, refill_lines
 from kvctl.console.text.figures import clock, count, rate, size, span
 from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Text
@@ -155,7 +155,11 @@ class Repair(Page):
 
     def show(self, view: ClusterView, now_ms: int) -> None:
         """Show this view of the repair."""
-        self.query_one("#progress", Text).show([progress_line(view, self.size.width)])
+        lines = [progress_line(view, self.size.width), *refill_lines(view)]
+        lines = lines[-1:] if self.has_class("-low") else lines
+        progress = self.query_one("#progress", Text)
+        progress.styles.height = len(lines)
+        progress.show(lines)
         if self.drawn:
             newest_first = enumerate(reversed(view.traces))
             rows = [trace_row(seen, "" if at else LAST) for at, seen in newest_first]

@@ -17,6 +17,8 @@ from kvctl.render.merkle import TreePath, cost_text, counted, step_text, tree_li
 
 LOW_ROWS = 8
 """With fewer rows the caption is the step or the cost, not both."""
+REFILL_SHOWN_MS = 120_000
+"""For how long after the start of a node its refill is told, unless that takes longer."""
 NO_TRACE = (
     "No exchange has ended yet. Owners compare the hash trees of their partitions in the background, "
     "and r compares all of them now."
@@ -50,6 +52,18 @@ def progress_line(view: ClusterView, width: int) -> Line:
     full = int(share * room)
     tone = "good" if progress is None and not paused else "warn"
     return ((head, "dim"), ("━" * full, tone), ("─" * (room - full), "faint"), (f"  {text}", tone))
+
+
+def refill_lines(view: ClusterView) -> list[Line]:
+    """What a node that lost its disk has got as files. No exchange shows that."""
+    for report in (row.current for row in view.rows if row.current is not None):
+        rows = report.counters.get("refilled_rows", 0)
+        if rows and (report.recovering or report.uptime_ms < REFILL_SHOWN_MS):
+            lost = "its disk, so nothing could be skipped" if 2 * rows > report.keys else "writes"
+            return [
+                ((f" {show(report.id)} lost {lost}: {counted(rows, 'row')} came as files", "head"),)
+            ]
+    return []
 
 
 def exchange_lines(
