@@ -71,6 +71,7 @@ RESULTS: dict[tuple[str, ...], str] = {
     ("cluster", "commit"): "the plan is committed; screen 0 shows the moves",
     ("cluster", "join"): "the join of {0} is staged; screen 0 shows the plan",
     ("cluster", "leave"): "the leave of {0} is staged; screen 0 shows the plan",
+    ("cluster", "throttle"): "the limit for moves is {0}",
     ("node", "add"): "a new node runs, and waits outside until it joins",
 }
 """What has happened when a command has succeeded."""

@@ -5,7 +5,7 @@ Promises: an item is shown as the JSON of its attributes. Never: writes: only th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -74,25 +74,29 @@ def locate(client: Client, name: str, parts: Sequence[str]) -> ItemPlace:
         raise Invalid(f"this is no key of {name}: {error}") from None
 
 
-def _readable(record: bytes) -> bytes:
+def _readable(record: bytes, form: Callable[[bytes], bytes] = bytes) -> bytes:
     """The record of an item, with its JSON as the value."""
     versions = decode_record(record) if record else ()
     return record and encode_record(
-        [replace(v, value=unpack_item(v.value).json or None) for v in versions]
+        [replace(v, value=form(unpack_item(v.value).json) or None) for v in versions]
     )
 
 
-def fetch_item(client: Client, place: ItemPlace) -> Item:
+def fetch_item(client: Client, place: ItemPlace, form: Callable[[bytes], bytes] = bytes) -> Item:
     """An item, by a strong read. Raises `KvError`."""
-    return Item(place.label, _readable(_get(client, place.key).record), register=True)
+    return Item(place.label, _readable(_get(client, place.key).record, form), register=True)
 
 
-def item_sides(client: Client, place: ItemPlace) -> list[Explained]:
-    """`explain_sides` for an item."""
+def item_sides(
+    client: Client, place: ItemPlace, form: Callable[[bytes], bytes] = bytes
+) -> list[Explained]:
+    """`explain_sides` for an item. `form` rewrites the JSON of each copy."""
 
     def readable(replica: ReplicaState) -> ReplicaState:
         held = replica.register
-        return replace(replica, register=held and replace(held, record=_readable(held.record)))
+        return replace(
+            replica, register=held and replace(held, record=_readable(held.record, form))
+        )
 
     sides = explain_sides(client, place.key, TABLES)
     return [replace(side, replicas=tuple(map(readable, side.replicas))) for side in sides]

@@ -15,6 +15,8 @@ from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
+from kvctl.console.screens.item import attributes_text
+from kvctl.console.screens.overview import state_cell
 from kvctl.console.text.bands import fair_sample
 from kvctl.console.text.exchanges import exchange_lines, progress_line, refill_lines
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
@@ -402,3 +404,19 @@ def test_a_refill_by_files_is_told_for_a_while() -> None:
     assert "n1 lost its disk, so nothing could be skipped: 900 rows" in told(900, 5_000)
     assert "n1 lost writes: 3 rows" in told(3, 5_000)
     assert told(900, 600_000) == told(0, 5_000) == ""
+
+
+def test_a_join_that_ends_between_two_samples_is_shown_all_the_same() -> None:
+    view, new = cluster_of(4, 16), Member(NodeId("n5"), "h:5", "n5")
+    planned = plan_of(view.ring, [Change(ChangeKind.JOIN, new.id, new)]).ring
+    sample = replace(view.sample, reports=(*view.sample.reports, report(new.id, member="joining")))
+
+    after = advance(view, sample, flipped(planned, range(16)))
+
+    assert after.reshaping.ring.moves == planned.moves and after.reshaping.until_ms
+    assert state_cell(after.row("n5"))[0] == "UJ"
+
+
+def test_an_item_is_shown_without_json() -> None:
+    item = b'{"a":{"L":[{"S":"1"},{"N":"1"},{"NULL":true}]},"b":{"M":{"c":{"SS":["x"]}}}}'
+    assert attributes_text(item) == b"a: ['1', 1, null], b: {c: {'x'}}"

@@ -26,7 +26,7 @@ from kvctl.render.faults import Listed, of_nodes
 from kvctl.render.merkle import keys_covered
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.requests import Event
-from kvnode.protocol.ring import Ring
+from kvnode.protocol.ring import Move, Ring
 from kvnode.protocol.types import NodeId
 
 POINTS_MAX = 600
@@ -139,12 +139,12 @@ class SeenTrace(Struct, frozen=True):
 
 
 class Reshaping(Struct, frozen=True):
-    """The last change of members that was seen under way."""
+    """The last change of members."""
 
     ring: Ring
     """The first ring that was seen with its moves."""
     since_ms: int | None
-    """None if it was under way when the console opened."""
+    """None if its beginning was not seen."""
     until_ms: int | None = None
 
 
@@ -227,11 +227,30 @@ def advance(view: ClusterView, sample: Sample, ring: Ring | None) -> ClusterView
     )
 
 
+def _moves_between(old: Ring, new: Ring) -> Ring | None:
+    """The ring of a change that began and ended between two samples; None if no copy has moved."""
+    if old.epoch >= new.epoch or (old.cluster_id, old.q) != (new.cluster_id, new.q):
+        return None
+    members = (*old.members, *(member for member in new.members if old.member(member.id) is None))
+    index = {member.id: place for place, member in enumerate(members)}
+    goals = (Move(p, tuple(index[node] for node in new.owner_ids(p))) for p in range(new.q))
+    moves = tuple(move for move in goals if set(move.owners) != set(old.owners[move.partition]))
+    leaving = tuple(member.id for member in old.members if new.member(member.id) is None)
+    return (
+        msgspec.structs.replace(old, members=members, moves=moves, leaving=leaving)
+        if moves
+        else None
+    )
+
+
 def _reshaping(view: ClusterView, ring: Ring, at_ms: int) -> Reshaping | None:
     """Follow a change of members. One that was cancelled is forgotten."""
     last = view.reshaping
     if last is None or last.until_ms is not None:
-        return Reshaping(ring, at_ms if view.seen_ms else None) if ring.moves else last
+        if ring.moves:
+            return Reshaping(ring, at_ms if view.seen_ms else None)
+        missed = view.ring and _moves_between(view.ring, ring)
+        return Reshaping(missed, None, at_ms) if missed else last
     goals = settled(last.ring), settled(ring)
     if ring.q != last.ring.q or any(
         set(goals[0].owner_ids(p)) != set(goals[1].owner_ids(p)) for p in range(ring.q)

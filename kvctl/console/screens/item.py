@@ -5,10 +5,11 @@ Never: writes: only clients of DynamoDB do.
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from textual.binding import BindingType
 from textual.content import Content
@@ -23,14 +24,31 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.questionpage import AGAIN, QuestionPage
 from kvctl.console.screens.key import KeyDetails, key_lines
 from kvctl.console.screens.keys import value_lines
+from kvctl.console.text.figures import clock
 from kvctl.console.widgets.pane import Pane
 from kvctl.operate.tables import fetch_item, item_sides, locate
 from kvctl.output import show
 from kvctl.render.why import combined
 
 
+def attributes_text(item: bytes) -> bytes:
+    """The JSON of an item without its type tags: `name: 'ann', cart: ['milk'], count: 3`."""
+    return _plain({"M": json.loads(item)})[1:-1].encode() if item else b""
+
+
+def _plain(attribute: dict[str, Any]) -> str:
+    ((kind, value),) = attribute.items()
+    if kind == "M":
+        return "{" + ", ".join(f"{name}: {_plain(each)}" for name, each in value.items()) + "}"
+    if kind == "L":
+        return f"[{', '.join(map(_plain, value))}]"
+    if kind in ("SS", "NS", "BS"):
+        return "{" + ", ".join(_plain({kind[0]: each}) for each in value) + "}"
+    return {"S": repr(value), "B": f"base64 {value}", "NULL": "null"}.get(kind, str(value).lower())
+
+
 class ItemPage(QuestionPage[KeyDetails]):
-    """An item as JSON, and then its copies as those of a key."""
+    """The attributes of an item, and then its copies as those of a key."""
 
     NAME = "key"
     FOCUS = "#key"
@@ -47,9 +65,10 @@ class ItemPage(QuestionPage[KeyDetails]):
     def question(self, client: Client) -> KeyDetails:
         """Fetch all copies of the item, and what a strong read returns."""
         place = locate(client, self._table, self._parts)
-        sides, item, now_ms = tuple(item_sides(client, place)), None, time.time_ns() // 1_000_000
+        sides = tuple(item_sides(client, place, attributes_text))
+        item, now_ms = None, time.time_ns() // 1_000_000
         with suppress(KvError):  # the copies show why a read fails
-            item = fetch_item(client, place)
+            item = fetch_item(client, place, attributes_text)
         return KeyDetails(combined(sides), item, client.admin.ring().q, now_ms, sides)
 
     def show(self, view: ClusterView, now_ms: int) -> None:
@@ -59,6 +78,7 @@ class ItemPage(QuestionPage[KeyDetails]):
         pane.border_title = Content(f"Item {label}")
         if isinstance(self.answer, str):
             return pane.show([((self.answer, "dim"),)])
+        pane.border_subtitle = f"asked {clock(self.answered_ms)}"
         item = self.answer.item
         value = value_lines(item, width) if item is not None and item.found else []
         return pane.show([*value, *key_lines(label.encode(), self.answer, width)])

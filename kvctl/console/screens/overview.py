@@ -230,10 +230,11 @@ def answer_lines(availability: Availability, width: int) -> list[Line]:
 
 
 def state_cell(row: NodeRow) -> Cell:
-    """Return the state as nodetool writes it: `UN`, `SN`, `DN`; `?N` for a silent node."""
+    """Return the state as nodetool writes it: `UN`, `DN`, `UJ` while it joins; `?N` for a silent node."""
     if not row.fresh and row.state == "up":
         return ("?N", "warn")
-    return (f"{row.state[0].upper()}N", STATE_TONES.get(row.state, "bad"))
+    member = row.current.member if row.current is not None else "normal"
+    return ((row.state[0] + member[:1]).upper(), STATE_TONES.get(row.state, "bad"))
 
 
 def side_cell(row: NodeRow) -> Cell:

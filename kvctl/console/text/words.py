@@ -13,7 +13,8 @@ COMMON = {
     "without one are `lost` until owners return. If the failure of a single node could take the "
     "quorum, a partition is `one failure away`, and otherwise `safe`.",
     "SIDE": "while the network is split, the group of nodes that reach each other.",
-    "ST": "UN up, SN suspect (silent for too long), DN down, ?N up for others but silent here.",
+    "ST": "UN up, SN suspect (silent for too long), DN down, ?N up for others but silent here. "
+    "UJ joins, UL leaves.",
     "HINTS": "writes that a node keeps for owners that are out of reach.",
     "FOR IT": "writes that other nodes keep for this one.",
     "P99": "99 of 100 requests were faster. It covers the last second.",
