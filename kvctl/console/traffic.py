@@ -91,6 +91,6 @@ class Traffic:
         tail = f"  {key} {'stops it' if self.running else 'starts it again'}"
         troubled = counts.unconfirmed or counts.failed or counts.failed_reads
         tone = "bad" if counts.lost else "warn" if troubled else "good"
-        head = head if len(head + counts.text) <= width else " "
+        head = " " if self.running and len(head + counts.text) > width else head
         fits = len(head + counts.text + tail) <= width
         return ((head, "accent"), (counts.text, tone), (tail * fits, "dim"))

@@ -21,8 +21,10 @@ from kvctl.console.text.bands import fair_sample
 from kvctl.console.text.exchanges import exchange_lines, progress_line, refill_lines
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
 from kvctl.console.text.ringscene import RingScene, way_line
+from kvctl.console.traffic import Traffic
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.tones import COLOURS, Line, text_of, tone_of, width_of
+from kvctl.operate.load import LoadCounts
 from kvctl.render.merkle import paths_of
 from kvnode.core.placement.founding import found
 from kvnode.core.placement.plan import plan_of
@@ -420,3 +422,9 @@ def test_a_join_that_ends_between_two_samples_is_shown_all_the_same() -> None:
 def test_an_item_is_shown_without_json() -> None:
     item = b'{"a":{"L":[{"S":"1"},{"N":"1"},{"NULL":true}]},"b":{"M":{"c":{"SS":["x"]}}}}'
     assert attributes_text(item) == b"a: ['1', 1, null], b: {c: {'x'}}"
+
+
+def test_counts_that_fill_the_line_still_say_that_the_load_has_ended() -> None:
+    traffic = Traffic()
+    traffic.counts = LoadCounts(acknowledged=33_725, failed=2_276, failed_reads=1_700)
+    assert text([traffic.line("L", 80, idle=True)]).startswith(" load ended")

@@ -97,7 +97,7 @@ def take_tour(
     def tour(size: tuple[int, int]) -> None:
         command = [sys.executable, "-m", "kvctl", "dashboard"]
         with closing(Tmux(folder / str(size[0]), command, homes[size].env, size)) as terminal:
-            terminal.wait(first)
+            assert max(map(len, terminal.wait(first).splitlines())) >= size[0] - 1
             follow(terminal, steps)
 
     homes = {size: Kvctl(folder / f"home{size[0]}") for size in SIZES}

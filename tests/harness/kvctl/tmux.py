@@ -22,7 +22,9 @@ class Tmux:
         wanted = {
             k: v for k, v in env.items() if k in ("PATH", "HOME", "KVCTL_HOME", "LANG", "NO_COLOR")
         }
-        words = ["env", *(f"{k}={v}" for k, v in wanted.items()), "LC_ALL=C.UTF-8", *command]
+        # An inherited COLUMNS or LINES would go before the size of the terminal.
+        words = ["env", "-uCOLUMNS", "-uLINES"]
+        words += [*(f"{k}={v}" for k, v in wanted.items()), "LC_ALL=C.UTF-8", *command]
         line = f"{shlex.join(words)}; echo ended with $?; sleep 60"
         self._run("new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), line)
 
