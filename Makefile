@@ -122,6 +122,15 @@ bench-metrics: setup
 bench-backup: setup
 	$(BIN)/python -m bench.backup $(FOR)
 
+# Restore, refill, join and start with much data: half an hour, and 18 GB in build/. A cut run goes on.
+.PHONY: bench-large bench-beyond-memory
+bench-large: setup
+	$(BIN)/python -m bench.large.moves $(FOR)
+
+# 5 GB on each of three nodes with a tenth of that in memory: an hour, and 35 GB. A cut run goes on.
+bench-beyond-memory: setup
+	$(BIN)/python -m bench.large.longrun $(FOR)
+
 # Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
 bench-expiry: setup
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'

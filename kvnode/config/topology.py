@@ -106,17 +106,16 @@ LEFTOVER_LEAVES_MIN, LEFTOVER_LEAVES_MAX = 16, 32
 """Leaves of the hash tree that are dropped in one turn: one or two milliseconds' work, and one
 commit."""
 
-LEFTOVER_LEAVES_ALONE = 128
-"""The same on a node that owns nothing any more. Few others wait for it, and its leaving waits for
-this."""
+LEFTOVER_LEAVES_IDLE, LEFTOVER_IDLE_TIMES = 512, 2
+"""The most on a node without clients, where a drop may take so many times as long."""
 
 LEFTOVER_QUICK_MS, LEFTOVER_SLOW_MS = 15, 40
 """If a drop was durable within the first time, the next is twice as large. If it took the second,
 the next is half as large."""
 
 LEFTOVER_REST = 2.0
-"""How long a node rests after each drop, as a multiple of the time that the drop took. It rests
-half as long if it owns nothing."""
+"""How long a node rests after each drop, as a multiple of the time that the drop took. It does
+not rest without clients."""
 
 LEFTOVER_RETRY_MS = 1_000
 """An exchange of a left-over partition that was given up is begun again after this time."""

@@ -109,7 +109,13 @@ class Shaping:
             stewards=self.steward.stewards,
             fetcher=transfers.receiver,
         )
-        self.leftovers = Leftovers(local, down=self._down, exchange=self._exchange)
+        self.leftovers = Leftovers(
+            local,
+            down=self._down,
+            exchange=self._exchange,
+            serving=lambda: transfers.pace.serving,
+            sending=transfers.source.is_sending,
+        )
 
     @property
     def neighbours(self) -> int:

@@ -47,9 +47,12 @@ class Leftovers:
         *,
         down: Callable[[NodeId], bool],
         exchange: Callable[[Partition, NodeId], bool],
+        serving: Callable[[], bool],
+        sending: Callable[[], bool],
     ) -> None:
         """`down`: whether a member is down, by more than one opinion. `exchange` begins an exchange
         of a partition with a member, and returns False where one of that partition is under way.
+        `serving`: whether this node has clients. `sending`: whether it is the source of a transfer.
         """
         self._local = local
         self._outbox = local.outbox
@@ -58,7 +61,7 @@ class Leftovers:
         self._down = down
         self._exchange = exchange
         self._leaves = config.LEFTOVER_LEAVES_MIN
-        self._alone = False
+        self._serving, self._sending = serving, sending
         self._intakes = 0
         self._next_drop: Millis = 0.0
         """When the next part may be dropped; `NO_TIMER` until the last one is durable."""
@@ -71,7 +74,6 @@ class Leftovers:
         """
         local, routes = self._local, self._local.routes
         tree, q = local.store.tree, routes.ring.q
-        self._alone = not any(map(routes.holds, range(q)))
         for p in [
             p for p, left in self._left.items() if routes.holds(p) or routes.since[p] != left.since
         ]:
@@ -129,23 +131,23 @@ class Leftovers:
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):
             if now >= left.due:
                 self._step(left, now)
-        if dropping and now >= self._next_drop:
+        local = self._local
+        # Nobody waits for the cleanup of a member that stays, and has room.
+        urgent = local.store.fullness or local.me in local.routes.ring.leaving
+        if dropping and now >= self._next_drop and (urgent or not self._sending()):
             self._drop(dropping)
 
     def _on_dropped(self, began: Millis) -> None:
         """The last part is dropped durably: choose the size of the next one, and when it comes."""
         now = self._local.now
-        took = now - began
-        if took <= config.LEFTOVER_QUICK_MS:
-            self._leaves = min(
-                2 * self._leaves,
-                config.LEFTOVER_LEAVES_ALONE if self._alone else config.LEFTOVER_LEAVES_MAX,
-            )
-        elif took > config.LEFTOVER_SLOW_MS:
+        took, times = now - began, 1 if self._serving() else config.LEFTOVER_IDLE_TIMES
+        if took <= config.LEFTOVER_QUICK_MS * times:
+            self._leaves *= 2
+        elif took > config.LEFTOVER_SLOW_MS * times:
             self._leaves = max(self._leaves // 2, config.LEFTOVER_LEAVES_MIN)
-        self._next_drop = now + took * (
-            config.LEFTOVER_REST / 2 if self._alone else config.LEFTOVER_REST
-        )
+        most = config.LEFTOVER_LEAVES_MAX if self._serving() else config.LEFTOVER_LEAVES_IDLE
+        self._leaves = min(self._leaves, most)
+        self._next_drop = now + took * config.LEFTOVER_REST * self._serving()
 
     def _step(self, left: Leftover, now: Millis) -> None:
         left.due = now + config.LEFTOVER_RETRY_MS
@@ -180,15 +182,15 @@ class Leftovers:
         for leaf in store.tree.held_from(left.dropping, end):
             done += 1
             try:
-                keys = [key for key, _ in store.leaf(leaf)]
-                registers = [key for key, _ in store.registers_in(leaf)]
+                keys = store.keys_in(leaf)
             except Unreadable:
                 self._local.counters["unreadable_leaves"] += 1
                 continue
             for key in keys:
-                outbox.erase(key)
-            for key in registers:
-                outbox.keep_register(key, b"")
+                if _has(store.get, key):
+                    outbox.erase(key)
+                if _has(store.register, key):
+                    outbox.keep_register(key, b"")
             left.dropping = leaf + 1
             if done >= room:
                 return done
@@ -200,3 +202,11 @@ class Leftovers:
                 span.start
             )  # until the tree is empty: what is erased shows there once it is kept
         return done
+
+
+def _has(read: Callable[[bytes], object], key: bytes) -> bool:
+    """Whether a key has such a row, damaged or not."""
+    try:
+        return bool(read(key))
+    except Unreadable:
+        return True

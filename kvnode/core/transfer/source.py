@@ -60,6 +60,11 @@ class Source:
         self._heal = heal
         self.exports: deque[Export] = deque()
         self.bytes_sent = 0
+        self._sends_until = 0.0
+
+    def is_sending(self) -> bool:
+        """Whether a file has left a moment ago."""
+        return self._local.now < self._sends_until
 
     def on_ask_file(self, sender: NodeId, request: AskFile) -> None:
         """Begin the next file of a partition."""
@@ -143,6 +148,7 @@ class Source:
         if why := why or self._damage(request, made):
             return self._outbox.send(export.receiver, ReplicaRefused(request.rid, why))
         self.bytes_sent += len(made.data) - len(NO_ROWS)
+        self._sends_until = local.now + config.TRANSFER_STEP_MS
         file = SpanFile(
             rid=request.rid,
             data=made.data,

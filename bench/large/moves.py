@@ -1,0 +1,191 @@
+"""`make bench-large`: how fast much data is restored, refilled and moved, and what clients feel of it.
+
+Promises: the commands are the real ones with default settings, and each rate is set against the floor
+of the same run. Never: counts a key that the node does not hold in the end.
+
+    python -m bench.large.moves [--shape KEYSxBYTES]... [--dir DIR] [--until STEP]
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import time
+from pathlib import Path
+from statistics import median
+
+from msgspec.structs import replace
+
+from bench.backup import SHAPES, key_of, write_backup
+from bench.large import floor
+from bench.large.site import Site
+from bench.page import publish, table
+from kvctl.operate.bench import Bench, Plan
+from kvnode import config
+
+LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=15)
+WARM_S = 6
+
+
+class Run:
+    """The steps for one shape of data. Each returns its figures."""
+
+    def __init__(self, home: Path, keys: int, value_bytes: int) -> None:
+        self.site = Site(home, 7 * keys * (value_bytes + 200))
+        self._tenth = Site(home / "tenth")
+        self._keys, self._value_bytes = keys, value_bytes
+        self.steps = (
+            self.prepare,
+            self.floor,
+            self.restore,
+            self.refill,
+            self.start,
+            self.join,
+            self.leave,
+            self.beside,
+        )
+
+    def prepare(self) -> None:
+        """Make the floor's table, a backup, and a cluster with a tenth of the data."""
+        floor.fill(self.site.home, list(map(key_of, range(self._keys))), self._value_bytes)
+        for site, keys in ((self.site, self._keys), (self._tenth, self._keys // 10)):
+            (site.home / "backup").unlink(missing_ok=True)
+            write_backup(site.home / "backup", keys, self._value_bytes)
+        try:
+            _restore_s(self._tenth)
+        finally:
+            self._tenth.down()
+        os.sync()
+
+    def floor(self) -> float:
+        """Rows a second."""
+        return floor.rows_per_s(self.site.home)
+
+    def restore(self) -> float:
+        """Copies a second."""
+        took_s = _restore_s(self.site)
+        return sum(report.keys for report in self.site.reports().values()) / took_s
+
+    def refill(self) -> float:
+        """Seconds, with the fixed wait."""
+        self.site.up()
+        return self.site.refill_s(self._keys)
+
+    def start(self) -> list[float]:
+        """Seconds with all data and with a tenth, after the same writes."""
+        try:
+            for site in (self.site, self._tenth):
+                Bench(site.up(), LOAD).load()
+            pairs = [(self.site.restart_s(), self._tenth.restart_s()) for _ in range(3)]
+        finally:
+            self._tenth.down()
+        return list(map(median, zip(*pairs, strict=True)))
+
+    def _commit(self, change: str, node: str) -> tuple[float, float]:
+        """Begin a change. When that was, and the seconds that its plan expects."""
+        self.site.up()
+        if change == "join":
+            self.site.ctl("node", "add", node)
+        self.site.ctl("cluster", change, node)
+        plan, began = self.site.ctl("cluster", "plan"), time.monotonic()
+        self.site.ctl("cluster", "commit", "--yes")
+        return began, plan["time_s"]
+
+    def join(self) -> list[float]:
+        """Keys of the new node, seconds, and planned seconds."""
+        began, planned_s = self._commit("join", "n4")
+        self.site.wait("ring-ready")
+        return [self.site.until("n4", bool).keys, time.monotonic() - began, planned_s]
+
+    def leave(self) -> list[float]:
+        """Seconds and planned seconds, once the others have dropped what they gave to that node."""
+        for node in ("n1", "n2", "n3"):
+            self.site.until(node, lambda report: report.moves and not report.moves.dropping)
+        began, planned_s = self._commit("leave", "n4")
+        self.site.wait("ring-ready")
+        return [time.monotonic() - began, planned_s]
+
+    def beside(self) -> list[float]:
+        """p99 without a join and beside one that is a third done, failed requests, and its keys a second."""
+        bench = Bench(self.site.up(), LOAD)
+        bench.load()
+        alone = bench.run()
+        self._commit("join", "n5")
+        self.site.until("n5", lambda report: report.keys > self._keys // 4)
+        Bench(self.site.up(), replace(LOAD, duration_s=WARM_S)).run()
+        before, beside = self.site.until("n5", bool).keys, bench.run()
+        after = self.site.until("n5", bool)
+        assert after.moves and after.moves.partitions_left, (
+            "the join has ended first: use more keys"
+        )
+        p99s = [result.latency.percentiles_ms((99,))[0] for result in (alone, beside)]
+        return [*p99s, beside.errors.total(), (after.keys - before) / LOAD.duration_s]
+
+    def column(self) -> dict[str, str]:
+        """The figures, by the names of their rows."""
+        figures = self.site.figures
+        (keys, join_s, planned_s), (alone, beside, failed, rate) = (
+            figures["join"],
+            figures["beside"],
+        )
+        start_s, tenth_s = figures["start"]
+
+        def to_floor(per_s: float) -> str:
+            return f"{per_s:,.0f} ({per_s / figures['floor']:.2f})"
+
+        return {
+            "the floor, rows a second": f"{figures['floor']:,.0f}",
+            "a restore, copies a second (to the floor)": to_floor(figures["restore"]),
+            "a refill, keys a second": to_floor(self._keys / figures["refill"]),
+            "the same, less the fixed wait of 20 s": to_floor(
+                self._keys / (figures["refill"] - config.BALLOTS_DEAD_MS / 1_000)
+            ),
+            "a join, keys a second": to_floor(keys / join_s),
+            "that join, seconds (as planned)": f"{join_s:.0f} ({planned_s:.0f})",
+            "its leave, seconds (as planned)": "{:.0f} ({:.0f})".format(*figures["leave"]),
+            "a start after SIGKILL, seconds (to a tenth of the data)": f"{start_s:.2f} ({start_s / tenth_s:.2f})",
+            "p99 beside a join, ms (to that without)": f"{beside:.1f} ({beside / alone:.1f})",
+            "requests that failed": str(failed),
+            "that join meanwhile, keys a second": f"{rate:,.0f}",
+        }
+
+
+def _restore_s(site: Site) -> float:
+    site.down(wipe=True)
+    site.up()
+    return site.timed("backup", "restore", site.home / "backup", "--yes", "--rate", "none")
+
+
+def main() -> None:
+    """Measure what is left to measure, and write the section."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument(
+        "--shape", action="append", type=lambda text: tuple(map(int, text.split("x")))
+    )
+    parser.add_argument("--dir", type=Path, default=Path("build/bench-large"))
+    parser.add_argument("--until", metavar="STEP", help="stop after it; the next run goes on")
+    options, columns, homes = parser.parse_args(), {}, []
+    for keys, value_bytes in options.shape or SHAPES:
+        run = Run(options.dir / f"{keys}x{value_bytes}", keys, value_bytes)
+        if not run.site.run(run.steps, options.until):
+            return
+        columns[f"{keys:,} pairs of {value_bytes:,} B"] = run.column()
+        homes.append(run.site.home)
+    rows = [(name, *(column[name] for column in columns.values())) for name in run.column()]
+    publish(
+        "Large data",
+        "bench-large",
+        "Three nodes with SQLite, random values, half of the keys strong; one run. The floor is SQLite alone, which copies "
+        "as many rows by way of files and checks nothing. A join lasts until `wait ring-ready`, a refill until the node "
+        "has converged and votes; it copies during its fixed wait, too. The plan of the join knows no earlier move. "
+        f"Clients send {LOAD.rate:.0f} gets and puts a second for {LOAD.duration_s:.0f} s, "
+        f"from {WARM_S} s after they have met a join at full speed.",
+        table(("", *columns), rows),
+    )
+    for home in homes:
+        shutil.rmtree(home)
+
+
+if __name__ == "__main__":
+    main()
