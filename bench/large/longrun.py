@@ -108,7 +108,7 @@ class LongRun:
             for key in keys:
                 item = items[key]
                 assert not isinstance(item, KvError), (key, item)
-                assert set(item.values) == {value_of(key)}, f"{key!r} is lost"
+                assert item.value == value_of(key), f"{key!r} is lost"
 
     def drop_caches(self) -> None:
         """Have the kernel forget the files of the nodes."""
@@ -137,7 +137,7 @@ class LongRun:
         self.drop_caches()
         for number in Random(1).sample(range(self._keys), 2_000):
             began = time.monotonic()
-            value = client.get(key_of(number), mode=MODES[number % 2])
+            value = client.get(key_of(number), mode=MODES[number % 2]).value
             times.append(1_000 * (time.monotonic() - began))
             assert value == value_of(key_of(number))
         return [*quantiles(times, n=100)[49::49], self.site.until("n1", bool).disk_bytes]
@@ -239,8 +239,10 @@ def main() -> None:
         publish(
             "Beyond memory",
             "bench-beyond-memory",
-            f"Three nodes with engine {options.engine} and default settings, each with {options.keys:,} random values of "
-            f"{VALUE_BYTES:,} bytes, half of them strong. The kernel's cache of their files is dropped every {DROP_S} s. One run.",
+            f"Three nodes with engine {options.engine} and default settings, "
+            f"each with {options.keys:,} random values of "
+            f"{VALUE_BYTES:,} bytes, half of them strong. "
+            f"The kernel's cache of their files is dropped every {DROP_S} s. One run.",
             table(("", ""), run.rows()),
         )
         shutil.rmtree(run.site.home)

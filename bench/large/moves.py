@@ -119,7 +119,7 @@ class Run:
         assert after.moves and after.moves.partitions_left, (
             "the join has ended first: use more keys"
         )
-        p99s = [result.latency.percentiles_ms((99,))[0] for result in (alone, beside)]
+        p99s = [result.latency.percentiles_ms((99,))[0] or 0.0 for result in (alone, beside)]
         return [*p99s, beside.errors.total(), (after.keys - before) / LOAD.duration_s]
 
     def column(self) -> dict[str, str]:
@@ -176,9 +176,10 @@ def main() -> None:
     publish(
         "Large data",
         "bench-large",
-        "Three nodes with SQLite, random values, half of the keys strong; one run. The floor is SQLite alone, which copies "
-        "as many rows by way of files and checks nothing. A join lasts until `wait ring-ready`, a refill until the node "
-        "has converged and votes; it copies during its fixed wait, too. The plan of the join knows no earlier move. "
+        "Three nodes with SQLite, random values, half of the keys strong; one run. The floor is SQLite "
+        "alone, which copies as many rows by way of files and checks nothing. A join lasts until "
+        "`wait ring-ready`, a refill until the node has converged and votes; it copies during its fixed "
+        "wait, too. The plan of the join knows no earlier move. "
         f"Clients send {LOAD.rate:.0f} gets and puts a second for {LOAD.duration_s:.0f} s, "
         f"from {WARM_S} s after they have met a join at full speed.",
         table(("", *columns), rows),

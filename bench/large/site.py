@@ -74,7 +74,9 @@ class Site:
                 *flags,
             )
             self.ctl("up", *(() if (self.home / "cluster").exists() else new))
-            self._client = Client([node["address"] for node in self.ctl("node", "ls")["nodes"]], 30)
+            self._client = Client(
+                ",".join(node["address"] for node in self.ctl("node", "ls")["nodes"]), 30
+            )
         return self._client
 
     def down(self, *, wipe: bool = False) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import signal
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -44,7 +44,7 @@ class Processes:
         self._config = path / "settings.toml"
         self._config.write_text(settings)
 
-    def found(self, count: int, q: int = 64) -> None:
+    def found(self, count: int, q: int = 64, wrap: Sequence[str] = ()) -> None:
         """A cluster of so many, n1 first."""
         addresses = [f"127.0.0.1:{port}" for port in free_ports(count + SPARE)]
         self._spare = addresses[count:]
@@ -52,15 +52,15 @@ class Processes:
         text = ",".join(f"{name}={address}" for name, address in self.addresses.items())
         for name in self.addresses:
             self._flags[name] = ["--bootstrap", text, "-q", str(q)]
-            self.start(name)
+            self.start(name, wrap=wrap)
 
-    def join(self, name: str, *flags: str, by: str = "") -> Started:
+    def join(self, name: str, *flags: str, by: str = "", wrap: Sequence[str] = ()) -> Started:
         """One more, outside."""
         self.addresses[name] = self._spare.pop(0)
         self._flags[name] = ["--join", by or self.addresses["n1"], *flags]
-        return self.start(name)
+        return self.start(name, wrap=wrap)
 
-    def start(self, name: str, *flags: str) -> Started:
+    def start(self, name: str, *flags: str, wrap: Sequence[str] = ()) -> Started:
         """Start a node, for the first time or again."""
         command = [
             "run",
@@ -75,7 +75,7 @@ class Processes:
             *self._flags[name],
             *flags,
         ]
-        self.running[name] = start_node(command, self.path / f"{name}.log")
+        self.running[name] = start_node(command, self.path / f"{name}.log", wrap)
         return self.running[name]
 
     def kill(self, name: str) -> None:
