@@ -36,7 +36,8 @@ def fill(home: Path, keys: list[bytes], value_bytes: int) -> None:
             ((k, value_bytes + HEAD_BYTES) for k in keys),
         )
         table.executemany("INSERT INTO places VALUES (?, ?)", sorted((leaf_of(k), k) for k in keys))
-        table.executescript("COMMIT; PRAGMA journal_mode=WAL")
+        table.commit()
+        table.executescript("PRAGMA journal_mode=WAL")
 
 
 def rows_per_s(home: Path) -> float:

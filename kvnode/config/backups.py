@@ -49,7 +49,7 @@ RESTORE_WAIT_S = 60.0
 """How long a restore waits for nodes that have just started, or refill their disks. Then it is
 refused."""
 
-RESTORE_QUEUED_MAX = 256
+RESTORE_QUEUED_MAX = 512
 """Blocks that a node has taken and not stored. kvctl waits at half of this, or once the intake is full."""
 
 RESTORE_STALL_S = 300.0

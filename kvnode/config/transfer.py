@@ -33,9 +33,13 @@ BULK_BURST_S, BULK_REST_FACTOR = 0.001, 4
 BULK_REST_S_MAX = 0.5
 """The longest such rest."""
 
-INTAKE_BYTES, INTAKE_GENTLE_BYTES = 24 * 1024 * 1024, 128 * 1024
+INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 128 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
+
+INTAKE_WAL_S = 2.0
+"""The WAL of the table keeps its size for so long after an intake: to write over it is faster
+than to grow it."""
 
 INTAKE_MERGE_ROWS, INTAKE_MERGE_BYTES = 512, 4_096
 """Rows of known keys that one turn merges. A row counts once more for each so many bytes."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import signal
-from contextlib import closing
+from contextlib import closing, suppress
 from random import Random
 
 import pytest
@@ -60,10 +60,9 @@ class Story:
 
     def wait_whole(self):
         def whole():
-            return all(
-                r and not (r.recovering or r.voteless or r.avoided)
-                for r in self.operator.status().reports
-            )
+            with suppress(KvError), Client(self.nodes.addresses["n1"]) as client:
+                reports = client.admin.status().reports
+                return all(r and not (r.recovering or r.voteless or r.avoided) for r in reports)
 
         assert eventually(whole, 60), self.operator.status()
 

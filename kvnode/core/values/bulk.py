@@ -68,15 +68,18 @@ class IncomingFile(Struct, frozen=True):
     """A ballot that is dated later makes the file malformed."""
 
 
-class CheckedRows(Struct, frozen=True):
+class CheckedRows(Struct):
     """Rows as a store keeps them."""
 
     records: dict[bytes, Held]
     registers: dict[bytes, bytes]
 
-    def take(self, keys: Container[bytes]) -> CheckedRows:
+    def take(self, keys: set[bytes]) -> CheckedRows:
         """Remove the rows of these keys, and return them."""
         records, registers = self.records, self.registers
+        if keys.issuperset(records) and keys.issuperset(registers):
+            self.records, self.registers = {}, {}
+            return CheckedRows(records, registers)
         return CheckedRows(
             {key: records.pop(key) for key in list(filter(keys.__contains__, records))},
             {key: registers.pop(key) for key in list(filter(keys.__contains__, registers))},

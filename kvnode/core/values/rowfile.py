@@ -10,7 +10,8 @@ Its size is bounded by `FRAME_BYTES_MAX`, and it has no nesting. See docs/intern
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import compress, islice
 from zlib import crc32
 
 import msgspec
@@ -31,7 +32,7 @@ from kvnode.core.values.hashtree import entry_of
 from kvnode.core.values.marks import mark_of
 from kvnode.core.values.store import HOLE
 from kvnode.core.values.versions import NO_ACTOR, held_of
-from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.ring import hash_slots
 from kvnode.protocol.types import WireKey, decode_record
 
 CRC_BYTES = 4
@@ -110,19 +111,25 @@ def check_file(file: IncomingFile, rest: Callable[[], object]) -> CheckedRows | 
     latest = (file.latest + 1).to_bytes(8)
     try:
         rows = decode_rows(file.data)
-        for count, (key, blob) in enumerate(rows.records.items(), 1):
-            if hash_slot(key) in slots:
-                checked.records[key] = held_of(decode_record(blob), NO_ACTOR, blob)
-            if not count % config.BULK_ROWS:
-                rest()
-        for count, (key, register) in enumerate(rows.registers.items(), 1):
-            if hash_slot(key) in slots:
-                checked.registers[key] = _with_own_head(key, register, latest)
-            if not count % config.BULK_ROWS:
-                rest()
+        for some in _within(rows.records, slots, rest):
+            checked.records.update(
+                {key: held_of(decode_record(blob), NO_ACTOR, blob) for key, blob in some}
+            )
+        for some in _within(rows.registers, slots, rest):
+            checked.registers.update({key: _with_own_head(key, kept, latest) for key, kept in some})
     except (BadFile, msgspec.MsgspecError):
         return None
     return checked
+
+
+def _within(
+    rows: dict[bytes, bytes], slots: Container[int], rest: Callable[[], object]
+) -> Iterator[list[tuple[bytes, bytes]]]:
+    """The rows of these slots, a few at a time."""
+    wanted = compress(rows.items(), map(slots.__contains__, hash_slots(list(rows))))
+    while some := list(islice(wanted, config.BULK_ROWS)):
+        yield some
+        rest()
 
 
 def _with_own_head(key: bytes, register: bytes, latest: bytes) -> bytes:

@@ -48,6 +48,7 @@ class Ingest:
         self._new: list[CheckedRows] = []
         """For each file the rows that go into the table."""
         self._back: HandedBack = []
+        self._leaves: dict[bytes, int] = {}
         self._added = HashTree()
         """The entries of the new rows."""
         self._keys = self._value_bytes = 0
@@ -87,6 +88,7 @@ class Ingest:
             self._new.append(own := back.take(unseen) if back else CheckedRows({}, {}))
             unseen.difference_update(own.records, own.registers)
             new.add(own)
+        self._leaves = places
         self._count(new, 1, rest)
         self._layers.table.hidden = places
         register_filter = self._layers.register_filter
@@ -104,14 +106,14 @@ class Ingest:
         sizes: list[int] = []
         for keys in slices(rows.records, rest):
             helds = list(map(rows.records.__getitem__, keys))
-            changes = zip(leaves_of(keys), keys, helds, strict=True)
+            changes = zip(map(self._leaves.__getitem__, keys), keys, helds, strict=True)
             self._added.change_all(
                 [(leaf, key, ABSENT, held.digest) for leaf, key, held in changes]
             )
             sizes += map(counted, keys, helds)
         for keys in slices(rows.registers, rest):
             registers = list(map(rows.registers.__getitem__, keys))
-            terms = zip(leaves_of(keys), terms_of(keys, registers), strict=True)
+            terms = zip(map(self._leaves.__getitem__, keys), terms_of(keys, registers), strict=True)
             self._added.flip([(leaf, first, second) for leaf, (first, second, _) in terms])
             sizes += map(counted_in, keys, registers)
         self._keys += sign * (len(sizes) - sizes.count(0))

@@ -70,8 +70,10 @@ def encode_row(key: bytes, held: Held, boot: int, compress_min: int) -> bytes:
     """The table row of a record. The minting actor is stored with its boot: in a later boot it
     means nothing.
     """
-    flags, payload = _squeezed(held.blob, compress_min)
-    return _sealed(key, _HEAD.pack(flags, held.actor, boot), payload)
+    blob = held.blob
+    flags, payload = (PLAIN, blob) if len(blob) < compress_min else _squeezed(blob, compress_min)
+    head = _HEAD.pack(flags, held.actor, boot)
+    return head + _CRC.pack(zlib.crc32(payload, zlib.crc32(key + head))) + payload  # as `_sealed`
 
 
 def decode_row(key: bytes, row: bytes, boot: int) -> Held:

@@ -22,9 +22,10 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from threading import Event, Thread
 
 from msgspec import Struct
@@ -84,6 +85,9 @@ class NewRows(Struct, frozen=True):
         return values + 4 * sum(map(len, self.leaves)) + 64 * len(self.leaves)
 
 
+FlusherJob = Flush | list[Emptied] | Callable[["FlushThread"], None]
+
+
 class FlushThread(Thread, ABC):
     """The one thread that writes to the table."""
 
@@ -91,9 +95,7 @@ class FlushThread(Thread, ABC):
         super().__init__(name="flusher", daemon=True)
         self._space = space
         self._wake = wake
-        self._jobs: SimpleQueue[Flush | list[Emptied] | Callable[[FlushThread], None] | None] = (
-            SimpleQueue()
-        )
+        self._jobs: SimpleQueue[FlusherJob | None] = SimpleQueue()
         self.stopping = Event()
         self.finished: SimpleQueue[Flush] = SimpleQueue()
         self.failure = ""
@@ -135,7 +137,7 @@ class FlushThread(Thread, ABC):
     def run(self) -> None:
         """Do the jobs until told to stop."""
         try:
-            while (job := self._jobs.get()) is not None and not self.stopping.is_set():
+            while (job := self._next_job()) is not None and not self.stopping.is_set():
                 self._flushing, self._rested = not callable(job), time.thread_time()
                 if isinstance(job, Flush):
                     self._write(job)
@@ -156,6 +158,9 @@ class FlushThread(Thread, ABC):
             self._close(config.STOP_S_MAX)
             if self.failure:
                 self._wake.ring()
+
+    def _next_job(self) -> FlusherJob | None:
+        return self._jobs.get()
 
     @abstractmethod
     def _write(self, job: Flush) -> None:
@@ -220,6 +225,7 @@ class Flusher(FlushThread):
         self._counts = {name: self._count(name) for name in COUNTERS}
         self._shrinks = bool(self._pragma("auto_vacuum"))
         """False for a table that was made without `auto_vacuum`: it only reuses its free pages."""
+        self._keeps_wal = False
         self._vacuuming = False
         """Whether another job has interrupted `_reclaim`."""
         self._note_free_pages()
@@ -254,22 +260,34 @@ class Flusher(FlushThread):
             self.finished.put(job)
             self._wake.ring()
 
+    def _next_job(self) -> FlusherJob | None:
+        """Wait for a job. After the last intake, cut the WAL back."""
+        if self._keeps_wal:
+            with suppress(Empty):
+                return self._jobs.get(timeout=config.INTAKE_WAL_S)
+            self._keeps_wal = False
+            self._worker.ask(f"PRAGMA journal_size_limit={config.WAL_BYTES_KEPT}")
+            with suppress(DiskFull):
+                self._worker.ask("PRAGMA wal_checkpoint(TRUNCATE)")
+        return self._jobs.get()
+
     def _filter_steps(self, flags: bytearray) -> Iterator[Statement]:
         if row := self._filter_row(flags):
             yield Statement("INSERT OR REPLACE INTO leaves VALUES (?, ?)", (FILTER_SLOT, row))
 
     def insert(self, new: NewRows, rest: Rest) -> bool:
         # Each row may change a page of its table, of the places and of two indexes, in the WAL.
+        size = new.size
         pages = min(4 * len(new.leaves), self._pragma("page_count")) + len(new.pages) // 4
-        if (
-            3 * new.size + pages * PAGE_BYTES[TABLE]
-            > self._space.free_bytes() - self._space.headroom
-        ):
+        if 3 * size + pages * PAGE_BYTES[TABLE] > self._space.free_bytes() - self._space.headroom:
             return False
         steps = chain(
             self._filter_steps(new.register_filter),
             self._steps.of_new(new.rows, new.leaves, new.pages),
         )
+        if size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
+            self._keeps_wal = True
+            self._worker.ask("PRAGMA journal_size_limit=-1")
         if self._commit(self._all_new(steps, rest), {}):
             self._saved_filter = b""
             return False

@@ -48,6 +48,10 @@ SPAN = (
     " WHERE (leaf, places.key) > (?, ?) AND leaf < ? ORDER BY leaf, places.key"
 )
 DUE = "SELECT at, key FROM due WHERE register=? AND dead=? AND (at, key) > (?, ?) ORDER BY at, key LIMIT ?"
+ANY_ROW = (
+    "SELECT 1 FROM kv WHERE key BETWEEN ?1 AND ?2"
+    " UNION ALL SELECT 1 FROM registers WHERE key BETWEEN ?1 AND ?2 LIMIT 1"
+)
 PIECES = 16
 """In place of a large row stands a number. The row is in `pieces`, under up to so many ids from there on."""
 StoredRow = tuple[int, bytes, bytes | None, bytes | None]
@@ -253,10 +257,13 @@ class TableReader(Table):
         row = self._connection.execute("SELECT hashes FROM leaves WHERE slot=?", (slot,)).fetchone()
         return None if row is None else row[0]
 
-    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
-        """From here on this reader sees one state of the table, so that pieces fit their keys."""
+    def _begin(self) -> None:
+        """See one state of the table from here on. Not for the reader of the loop."""
         if not self._connection.in_transaction:
             self._connection.execute("BEGIN")
+
+    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+        self._begin()  # so that pieces fit their keys
         whole = self._whole
         for leaf, key, record, register in self._connection.execute(SPAN, (start, after, end)):
             if type(key) is not bytes or leaf != leaf_of(key):
@@ -269,11 +276,20 @@ class TableReader(Table):
             )
 
     def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
-        found = []
+        """A restore brings a range of keys without any row, which one look shows. Should the index
+        name one of them all the same, the insert notices.
+        """
+        self._begin()
+        found: list[bytes] = []
+        if (
+            not leaves
+            or not self._connection.execute(ANY_ROW, (min(leaves), max(leaves))).fetchone()
+        ):
+            return found
         for keys in _pieces(sorted(leaves, key=leaves.__getitem__)):
             pairs = ",".join(["(?,?)"] * len(keys))
             sql = f"SELECT key FROM (VALUES {pairs}) CROSS JOIN places ON leaf=column1 AND key=column2"  # noqa: S608 -- only marks
-            args = [part for key in keys for part in (leaves[key], key)]
+            args = [part for key in keys for part in (leaves[key], bytearray(key))]
             found += [key for (key,) in self._connection.execute(sql, args)]
         return found
 
