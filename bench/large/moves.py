@@ -24,8 +24,8 @@ from bench.page import publish, table
 from kvctl.operate.bench import Bench, Plan
 from kvnode import config
 
-LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=15)
-WARM_S = 6
+LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=12)
+WARM_S = 8
 
 
 class Run:
@@ -36,14 +36,8 @@ class Run:
         self._tenth = Site(home / "tenth")
         self._keys, self._value_bytes = keys, value_bytes
         self.steps = (
-            self.prepare,
-            self.floor,
-            self.restore,
-            self.refill,
-            self.start,
-            self.join,
-            self.leave,
-            self.beside,
+            *(self.prepare, self.floor, self.restore, self.beside, self.undo),
+            *(self.refill, self.start, self.join, self.small),
         )
 
     def prepare(self) -> None:
@@ -82,37 +76,33 @@ class Run:
             self._tenth.down()
         return list(map(median, zip(*pairs, strict=True)))
 
-    def _commit(self, change: str, node: str) -> tuple[float, float]:
-        """Begin a change. When that was, and the seconds that its plan expects."""
-        self.site.up()
-        if change == "join":
-            self.site.ctl("node", "add", node)
-        self.site.ctl("cluster", change, node)
-        plan, began = self.site.ctl("cluster", "plan"), time.monotonic()
-        self.site.ctl("cluster", "commit", "--yes")
-        return began, plan["time_s"]
-
     def join(self) -> list[float]:
-        """Keys of the new node, seconds, and planned seconds."""
-        began, planned_s = self._commit("join", "n4")
-        self.site.wait("ring-ready")
-        return [self.site.until("n4", bool).keys, time.monotonic() - began, planned_s]
+        """Seconds, planned seconds, and keys of the new node."""
+        return [*_change(self.site, "join", "n4"), self.site.until("n4", bool).keys]
 
-    def leave(self) -> list[float]:
-        """Seconds and planned seconds, once the others have dropped what they gave to that node."""
-        for node in ("n1", "n2", "n3"):
-            self.site.until(node, lambda report: report.moves and not report.moves.dropping)
-        began, planned_s = self._commit("leave", "n4")
-        self.site.wait("ring-ready")
-        return [time.monotonic() - began, planned_s]
+    def small(self) -> list[float]:
+        """Seconds and planned seconds of a join with a tenth of the data, and of a leave after it."""
+        self.site.down()
+        try:
+            return [*_change(self._tenth, "join", "n4"), *_change(self._tenth, "leave", "n4")]
+        finally:
+            self._tenth.down()
+
+    def undo(self) -> None:
+        """Go back to three nodes that know of no move."""
+        self.site.up()
+        self.site.ctl("cluster", "cancel")
+        self.site.ctl("cluster", "clear")
+        _change(self.site, "leave", "n5")
+        self.site.down()
 
     def beside(self) -> list[float]:
-        """p99 without a join and beside one that is a third done, failed requests, and its keys a second."""
+        """p99 without a join and beside one that is a sixth done, failed requests, and its keys a second."""
         bench = Bench(self.site.up(), LOAD)
         bench.load()
         alone = bench.run()
-        self._commit("join", "n5")
-        self.site.until("n5", lambda report: report.keys > self._keys // 4)
+        _commit(self.site, "join", "n5")
+        self.site.until("n5", lambda report: report.keys > self._keys // 8)
         Bench(self.site.up(), replace(LOAD, duration_s=WARM_S)).run()
         before, beside = self.site.until("n5", bool).keys, bench.run()
         after = self.site.until("n5", bool)
@@ -125,7 +115,7 @@ class Run:
     def column(self) -> dict[str, str]:
         """The figures, by the names of their rows."""
         figures = self.site.figures
-        (keys, join_s, planned_s), (alone, beside, failed, rate) = (
+        (join_s, planned_s, keys), (alone, beside, failed, rate) = (
             figures["join"],
             figures["beside"],
         )
@@ -143,12 +133,32 @@ class Run:
             ),
             "a join, keys a second": to_floor(keys / join_s),
             "that join, seconds (as planned)": f"{join_s:.0f} ({planned_s:.0f})",
-            "its leave, seconds (as planned)": "{:.0f} ({:.0f})".format(*figures["leave"]),
+            "a join and a leave with a tenth of the data": "{:.0f} ({:.0f}), {:.0f} ({:.0f})".format(
+                *figures["small"]
+            ),
             "a start after SIGKILL, seconds (to a tenth of the data)": f"{start_s:.2f} ({start_s / tenth_s:.2f})",
             "p99 beside a join, ms (to that without)": f"{beside:.1f} ({beside / alone:.1f})",
             "requests that failed": str(failed),
             "that join meanwhile, keys a second": f"{rate:,.0f}",
         }
+
+
+def _commit(site: Site, change: str, node: str) -> tuple[float, float]:
+    """Begin a change, once the last one is cleaned up. When that was, and the seconds of its plan."""
+    for member in site.reports():
+        site.until(member, lambda report: report.moves and not report.moves.dropping)
+    if change == "join":
+        site.ctl("node", "add", node)
+    site.ctl("cluster", change, node, *["--yes"] * (change == "leave"))
+    plan, began = site.ctl("cluster", "plan"), time.monotonic()
+    site.ctl("cluster", "commit", "--yes")
+    return began, plan["time_s"]
+
+
+def _change(site: Site, change: str, node: str) -> tuple[float, float]:
+    began, planned_s = _commit(site, change, node)
+    site.wait("ring-ready")
+    return time.monotonic() - began, planned_s
 
 
 def _restore_s(site: Site) -> float:

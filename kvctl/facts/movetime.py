@@ -13,9 +13,14 @@ from typing import NamedTuple
 
 from kvnode.protocol.reports import NodeReport
 
-PARTITION_S, ROW_S, BYTE_S = 0.035, 0.0003, 1e-7
+PARTITION_S, ROW_S, BYTE_S = 0.006, 3.5e-5, 2.5e-8
 """What a receiver needs for each partition, row and byte on the machine of docs/performance.md. They
 weigh the three against each other, and stand in until a move has been measured."""
+GENTLE_TIMES = 14
+"""How many times as long that takes beside clients."""
+LEAVING_TIMES = 2.5
+"""How many times as long a member takes to send the same, and to drop it. Only one that leaves is
+waited for."""
 TRUSTED_S = 1.0
 """They count as much as a measurement of this length."""
 ROW_BYTES = 45
@@ -48,12 +53,15 @@ def mean_partition(report: NodeReport, owned: int) -> Work:
 
 
 def slowness(reports: Iterable[NodeReport]) -> float:
-    """How many times as long as expected the moves to these nodes have taken."""
+    """How many times as long as expected a move would take now, by those to these nodes so far."""
     measured_s = expected_s = TRUSTED_S
+    serving = False
     for report in reports:
         ms, *work = (report.counters.get(f"moved_{name}", 0) for name in ("ms", *Work._fields))
+        ms += report.counters.get("moved_gentle_ms", 0) // GENTLE_TIMES
+        serving = serving or bool(report.counters.get("serving_clients"))
         measured_s, expected_s = measured_s + ms / 1000, expected_s + Work(*work).expected_s
-    return measured_s / expected_s
+    return measured_s / expected_s * (GENTLE_TIMES if serving else 1)
 
 
 def seconds_for(work: Work, slower: float, throttle_bytes_per_s: int) -> float:

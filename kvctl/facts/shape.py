@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
-from kvctl.facts.movetime import Work, mean_partition, seconds_for, slowness
+from kvctl.facts.movetime import LEAVING_TIMES, Work, mean_partition, seconds_for, slowness
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
 from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
 from kvctl.output import show, suggest
@@ -140,6 +140,9 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
     throttles = {node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves}
     slower = slowness(reports.values())
     times = [seconds_for(work, slower, throttles.get(node, 0)) for node, work in incoming.items()]
+    for node in reports.keys() & plan.ring.leaving:
+        given = (_size_of(plan.ring, each, sizes) for each in moving if each.giver == node)
+        times.append(sum(work.expected_s for work in given) * slower * LEAVING_TIMES)
     stays = {
         node: count for node, count in replicas(after).items() if count or node not in after.leaving
     }

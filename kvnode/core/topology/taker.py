@@ -278,7 +278,8 @@ class Taker:
                     and not taken.waiting
                 )
         if self._busy_since is not None:
-            self._measure(ms=round(now) - round(self._busy_since))
+            name = "gentle_ms" if self._fetcher.gentle else "ms"
+            self._measure(**{name: round(now) - round(self._busy_since)})
         self._busy_since = now if active and now >= self._not_before else None
         if now >= self._next_ready:
             self._next_ready = now + config.READY_TELL_MS

@@ -110,6 +110,11 @@ class Receiver:
         """Whether the operator's limit holds files back."""
         return self._pace.throttled
 
+    @property
+    def gentle(self) -> bool:
+        """Whether files come slowly, to leave time to clients."""
+        return self._pace.gentle
+
     def _stop(self, stream: Stream, why: str = "") -> None:
         fetch = stream.fetch
         if self.streams.get(fetch) is stream:
@@ -132,9 +137,8 @@ class Receiver:
     def _ask_more(self, source: NodeId) -> None:
         local, queue = self._local, self._queues.get(source)
         asked = sum(stream.fetch.source == source for stream, _, _ in self._asked.values())
-        while (
-            queue and asked < config.FILES_ASKED_MAX and not (local.intake.full or self.throttled)
-        ):
+        most = 1 if self.gentle else config.FILES_ASKED_MAX
+        while queue and asked < most and not (local.intake.full or self.throttled):
             stream = queue.popleft()
             if stream.asking:
                 request, asked = self._request(stream), asked + 1

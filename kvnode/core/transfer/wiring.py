@@ -74,6 +74,8 @@ class Transfers:
         """Let each mechanism take its next steps."""
         local = self._local
         self.pace.on_tick(now, local.latency.total)
+        if self.pace.serving != local.counters["serving_clients"]:
+            local.counters["serving_clients"] = int(self.pace.serving)
         if local.standing.recovering or self._refill.active:
             self._refill.on_tick(now)
         if self.source.exports:

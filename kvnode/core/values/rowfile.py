@@ -10,7 +10,7 @@ Its size is bounded by `FRAME_BYTES_MAX`, and it has no nesting. See docs/intern
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import compress, islice
 from zlib import crc32
 
