@@ -22,6 +22,7 @@ from tests.harness.shell.store import assert_tree_is_exact, everything
 from tests.ops.builds import last_release
 from tools.live.operators import Operator, processes
 
+pytestmark = pytest.mark.timeout(600)
 SOURCE = [
     "core.transfer.source:Source.export",
     "shell.bulk.export:Exporter._read",
@@ -91,6 +92,17 @@ class Story:
         )
         self.write(10)
 
+    def source_dies(self, step):
+        """The same for n3. n4 runs only beside it, or it would finish with the other owners."""
+        nodes = self.nodes
+        nodes.kill("n3")
+        source = nodes.start("n3", wrap=after(step))
+        assert eventually(lambda: source.poll() or self.operator.status().reports[2], 60)
+        nodes.start("n4")
+        assert source.wait(120) == -signal.SIGKILL, nodes.log("n3")
+        nodes.kill("n4")
+        nodes.start("n3")
+
     def replace(self, old, new):
         assert eventually(lambda: self.operator.knows(new), 30)
         self.operator.stage(ChangeKind.REPLACE, old, new)
@@ -137,17 +149,16 @@ def test_a_move_loses_nothing_whichever_step_is_the_last_of_a_process(nodes, eng
         nodes.join("n4", "--engine", engine)
         story.replace("n3", "n4")
         nodes.kill("n4")
+        for step in SOURCE:
+            story.source_dies(step)
         for step in [
             *receiver_steps(engine),
             "core.topology.taker:Taker.on_exchanged",
             "core.topology.taker:Taker._on_noted",
         ]:
             story.dies("n4", step)
-        nodes.kill("n3")
+        story.source_dies("core.topology.leftovers:Leftovers._on_dropped")
         nodes.start("n4")
-        for step in [*SOURCE, "core.topology.leftovers:Leftovers._on_dropped"]:
-            story.dies("n3", step)
-        nodes.start("n3")
         story.operator.wait_settled({"n1", "n2", "n4"})
         story.assert_holds_all("n4", engine)
 

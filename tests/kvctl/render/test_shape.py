@@ -110,7 +110,7 @@ def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
     """Where the last move was ten times as fast as on the reference machine, so is the estimate."""
     plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
     first = cost(plan, five(n6=free)).time_s
-    work = Work(1_000, 1_000_000, 1_000 * MB)
+    work = Work(10_000, 10_000_000, 10_000 * MB)
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
     quick = report(N1, counters=counters | {"moved_ms": round(work.expected_s * 100)})
     usual = cost(plan, five(n6=free, n1=report(N1))).time_s
