@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from kvnode.protocol.reports import NodeReport
 
-PARTITION_S, ROW_S, BYTE_S = 0.006, 3.5e-5, 2.5e-8
+PARTITION_S, ROW_S, BYTE_S = 0.006, 5e-5, 4e-8
 """What a receiver needs for each partition, row and byte on the machine of docs/performance.md. They
 weigh the three against each other, and stand in until a move has been measured."""
-GENTLE_TIMES = 14
+GENTLE_TIMES = 10
 """How many times as long that takes beside clients."""
-LEAVING_TIMES = 2.5
+LEAVING_TIMES = 2
 """How many times as long a member takes to send the same, and to drop it. Only one that leaves is
 waited for."""
 TRUSTED_S = 1.0
