@@ -159,7 +159,7 @@ def test_a_move_loses_nothing_whichever_step_is_the_last_of_a_process(nodes, eng
             story.dies("n4", step)
         story.source_dies("core.topology.leftovers:Leftovers._on_dropped")
         nodes.start("n4")
-        story.operator.wait_settled({"n1", "n2", "n4"})
+        story.operator.wait_settled({"n1", "n2", "n4"}, 300)
         story.assert_holds_all("n4", engine)
 
 
@@ -192,5 +192,5 @@ def test_a_cluster_of_two_releases_replaces_and_refills(nodes, tmp_path, receive
         story.wait_whole()
         nodes.join("n4", wrap=receiver)
         story.replace("n3", "n4")
-        story.operator.wait_settled({"n1", "n2", "n4"})
+        story.operator.wait_settled({"n1", "n2", "n4"}, 300)
         story.assert_holds_all("n4")

@@ -134,7 +134,11 @@ class Leftovers:
         local = self._local
         # Nobody waits for the cleanup of a member that stays, and has room.
         urgent = local.store.fullness or local.me in local.routes.ring.leaving
-        if dropping and now >= self._next_drop and (urgent or not self._sending()):
+        if (
+            dropping
+            and now >= self._next_drop
+            and (urgent or not (local.routes.pending and self._sending()))
+        ):
             self._drop(dropping)
 
     def _on_dropped(self, began: Millis) -> None:

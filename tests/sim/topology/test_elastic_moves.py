@@ -396,10 +396,13 @@ def joined_by_n4(keys: int) -> World:
     return world
 
 
-def test_leftovers_rest_by_the_time_that_their_commit_took_and_not_by_the_next_tick() -> None:
+def test_leftovers_rest_by_the_time_that_their_commit_took_and_not_by_the_next_tick(
+    monkeypatch,
+) -> None:
     """Once a part counted as slow because its end was noticed a tick later. To drop took three
     times as long as to copy.
     """
+    monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0)  # without clients they do not rest
     world = joined_by_n4(8_000)
     world.run_until(lambda: not world.ring.moves)
     began = world.now_ms
