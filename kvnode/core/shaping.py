@@ -100,6 +100,10 @@ class Shaping:
             on_superseded=on_superseded,
             stewards=self.steward.stewards,
         )
+        self._wire_moves(transfers)
+
+    def _wire_moves(self, transfers: Transfers) -> None:
+        local, membership = self._local, self._membership
         self._transfers = transfers
         self.taking = Taker(
             local,

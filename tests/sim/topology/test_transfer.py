@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.state.floors import floor_of, raise_floor
+from kvnode.core.values.consensus import decode_register, pack_ballot, with_promise
 from kvnode.core.values.rowfile import FileRows
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
@@ -104,6 +105,23 @@ def test_known_keys_are_merged_versions_by_history_and_registers_by_ballot():
     assert {version.value for version in outbox.read(b"both").record()} == {b"ours", b"theirs"}
     assert outbox.register(b"newer") == register(b"ours", 5, 2)
     assert outbox.register(b"older") == register(b"theirs", 3, 6)
+
+
+def test_one_of_five_owners_skips_no_leaf_to_get_its_votes_back():
+    """Its refill has made the leaves equal, and a promise is in none."""
+    world = World(seed=1, nodes=5, n=5)
+    assert world.wait(world.put("k", "v", "n1", mode="strong")).written
+    world.settle()
+    world.wipe("n5")
+    world.restart("n5")
+    world.run_until(lambda: bool(world.disk("n5").accepted(b"k")))
+    promised = with_promise(
+        world.disk("n1").accepted(b"k"), pack_ballot(Ballot(world.wall_ms + 999 << 16, 1))
+    )
+    for name in ("n1", "n2"):
+        world.node(name).local.outbox.keep_register(b"k", promised)
+    world.run(config.BALLOTS_DEAD_MS + 2_000)
+    assert decode_register(world.disk("n5").accepted(b"k")) == decode_register(promised)
 
 
 def test_the_floor_travels():
