@@ -217,9 +217,12 @@ def test_nothing_is_reaped_while_a_file_of_a_refill_is_on_its_way():
     world = filled(settings=FAST)
     world.wipe("n3")
     world.restart("n3")
-    world.disk("n3").job_commits = 10**6
-    world.run(100_000)
-    assert world.node("n1").node.membership.hints_since() <= config.UNKNOWN_AGE
+    world.disk("n3").job_commits = 20_000
+    world.run(4_000)
+    assert world.node("n1").node.membership.left_over()
+    world.disk("n3").job_commits = 1
+    world.run_until(lambda: not world.node("n1").node.membership.left_over())
+    assert len(world.disk("n3").keys) == KEYS
 
 
 def test_beside_an_open_snapshot_rows_come_by_turns():
