@@ -30,7 +30,7 @@ from kvnode.core.requests.rules import anew
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_value
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import as_read, held_of, merge
+from kvnode.core.values.versions import as_read, held_of, with_register
 from kvnode.protocol.messages import Condition, Error, Failed, Get, Got, Put
 from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.requests import EVENTUAL_KEY
@@ -73,7 +73,7 @@ class Keyspace:
         """Answer with what this node has accepted, chosen or not, and with the strays."""
         local = self._local
         held = local.outbox.read(ask.key)
-        record = merge(register, held.record()) if held is not None else register
+        record = with_register(held.record(), register) if held is not None else register
         blob = as_read(held_of(record), local.expires_by)
         local.counters["registers_read_elsewise"] += 1
         local.outbox.ack(client, Got(ask.rid, local.routes.epoch, blob, register=True))

@@ -156,13 +156,22 @@ def test_a_stopped_cluster_is_started_traffic_is_counted_and_a_repair_is_drawn(
         terminal.press("L")
         terminal.wait("load ended")
         assert eventually(lambda: not loads(kvctl.home))
-        assert kvctl("fault", "wipe", "n2", "--yes").code == 0
+        assert kvctl("fault", "kill", "n2", "--yes").code == 0
+        terminal.wait("DN +n2")
+        assert kvctl("put", "cart:1", "eggs").code == 0
+        terminal.wait(r"hints [1-9]")
+        assert kvctl("hints", "drop", "n2", "--yes").code == 0
         assert kvctl("fault", "restart", "n2").code == 0
         terminal.press("5")
-        screen = terminal.wait(r"━ load:\w+:\d+ ━")
+        screen = terminal.wait("━ cart:1 ━")
         partition = re.findall(r"Hash trees of partition (\d+)", screen)[0]
         explained = kvctl("explain", "--partition", partition, "-o", "table").text
-        assert "roots differ" in explained and "━ load:" in explained
+        assert "roots differ" in explained and "━ cart:1" in explained
+        assert kvctl("fault", "wipe", "n2", "--yes").code == 0
+        assert kvctl("fault", "restart", "n2").code == 0
+        terminal.wait(
+            r"n2 lost its disk, so nothing could be skipped: [1-9][\d,]* rows came as files"
+        )
         terminal.press("L")
         assert eventually(lambda: bool(loads(kvctl.home)))
         loads(kvctl.home)[0].parent().kill()

@@ -28,7 +28,7 @@ from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import Held, as_read, merge_held
+from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
 from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
@@ -285,7 +285,10 @@ class Scanner:
                 if any(v.intent and not v.intent.committed for v in held.record()):
                     beside = as_read(records.get(key), wall)
                     locked[key] = decode_record(beside) if beside else ()
-                records[key] = merge_held(records.get(key), held.blob)
+                weak = records.get(key)
+                records[key] = (
+                    held_of(with_register(weak.record(), held.record())) if weak else held
+                )
         keys = sorted(records)
         if beyond:
             keys = keys[: bisect_left(keys, beyond)]

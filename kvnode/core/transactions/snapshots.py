@@ -19,7 +19,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.tasks import Steps
-from kvnode.core.values.versions import merge
+from kvnode.core.values.versions import with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
 from kvnode.protocol.types import (
@@ -128,7 +128,7 @@ class Snapshots:
             return reading
         fresh = {key: decode_record(blob) if blob else () for key, blob in reading.items()}
         rows = tuple(
-            Row(row.key, encode_record(merge(fresh[row.key], locked[row.key])))
+            Row(row.key, encode_record(with_register(locked[row.key], fresh[row.key])))
             if row.key in fresh
             else row
             for row in page.rows

@@ -168,6 +168,15 @@ def merge(mine: Record, theirs: Record) -> Record:
     return tuple(v for _, v in sorted(union.items(), key=_dot_order) if not _dominated(v, versions))
 
 
+def with_register(versions: Record, register: Record) -> Record:
+    """Both sides of a key as one record for a reader. No version replaces that of the register,
+    although a causal history may name it, as that of a conversion's mark does.
+    """
+    both = merge(versions, register)
+    covered = [version for version in register if version not in both]
+    return tuple(sorted((*both, *covered), key=lambda version: (version.time, version.actor)))
+
+
 def _dot_order(item: tuple[tuple[Time, Actor], Version]) -> tuple[Time, Actor]:
     return item[0]
 

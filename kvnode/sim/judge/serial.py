@@ -6,7 +6,8 @@ that there is no order before it has tried them all.
 
 The search is depth-first and remembers where it has been (Wing and Gong 1993, Lowe 2017). It takes
 any commands, but only short histories. Of two ways to one state, the one that has used only some of
-the other's unknown transactions can do all that the other can, so only that one is followed.
+the other's unknown transactions can do all that the other can, so only that one is followed. Values that begin
+nothing that was read differ only by their lengths, so unknown appends are not tried in every order.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from typing import NamedTuple
 
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
-from kvnode.sim.judge.transactions import Store, Transaction, Value, expired, replay
+from kvnode.sim.judge.transactions import Store, Transaction, expired, replay
 
 STEPS_MAX = 1_000_000
 """Steps of one search. A history that needs more is not judged."""
@@ -48,8 +49,11 @@ class Search:
         self._unknown = [(t, bit) for t, bit in self._bits.items() if t.fate is not Fate.OK]
         self._requires = {t: self._bits[t.requires] if t.requires else 0 for t in self._all}
         self._required = sum({*self._requires.values()})
-        self._seen: dict[tuple[int, int, frozenset[tuple[bytes, Value]]], list[int]] = {}
+        self._seen: dict[tuple[int, int, frozenset[object]], list[int]] = {}
         self._left = most
+        read = [data for t in self._all for data in _values_in([t.told, *t.watched.values()])]
+        self._prefixes = {data[:end] for data in read for end in range(len(data) + 1)}
+        self._adds = any(words[0] == b"INCRBY" for t in self._all for words in t.commands)
 
     def run(self) -> Transaction | None:
         """See `unserializable`."""
@@ -102,7 +106,7 @@ class Search:
     def _is_new(self, state: State) -> bool:
         """Whether no known way to this state can do all that this one can."""
         # To have used an unknown transaction is no loss if another one requires it.
-        place = state.answered, state.unknown & self._required, frozenset(state.store.items())
+        place = state.answered, state.unknown & self._required, self._observable(state.store)
         ways = self._seen.setdefault(place, [])
         self._left -= len(ways) // 16
         if self._left < 0:
@@ -111,3 +115,18 @@ class Search:
             return False
         ways.append(state.unknown)
         return True
+
+    def _observable(self, store: Store) -> frozenset[object]:
+        """All of a store that the replies of this history can depend on."""
+        return frozenset(
+            (key, data if self._adds or data in self._prefixes else len(data), expires, earliest)
+            for key, (data, expires, earliest) in store.items()
+        )
+
+
+def _values_in(reply: object) -> Iterator[bytes]:
+    if isinstance(reply, bytes):
+        yield reply
+    elif isinstance(reply, list):
+        for part in reply:
+            yield from _values_in(part)

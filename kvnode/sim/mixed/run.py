@@ -18,6 +18,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.values.consensus import LOCKED
 from kvnode.core.values.store import FULL
 from kvnode.protocol.messages import Get, Got, Scan, Scanned
 from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
@@ -217,6 +218,7 @@ class MixedRun:
         world.run(EXPIRED_MS)
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
+        self._await_unlocked(clients.stored_keys(self._groups))
         strays = self._strays()
         self._outcomes += clients.packets.outcomes
         self._outcomes["strays"] += len(strays)
@@ -253,6 +255,16 @@ class MixedRun:
         for call in (call for pair in reads.values() for call in pair):
             assert isinstance(call.result, Got), f"{call.ask} is never answered: {call.result}"
         return reads
+
+    def _await_unlocked(self, keys: list[bytes]) -> None:
+        """A read leaves a commit record in place, and that makes a key with versions strong."""
+        world = self._world
+        patience = world.now_ms + HEALS_WITHIN_MS
+        for key in keys:
+            for disk in map(world.disk, world.owners(key)):
+                while disk.holds(key) and disk.kept_registers.get(key, b"\0")[0] & LOCKED:
+                    assert world.now_ms < patience, f"{key!r} stays locked"
+                    world.run(AGAIN_MS)
 
     def _strays(self) -> frozenset[bytes]:
         """The keys that `kvctl check` names."""

@@ -212,3 +212,17 @@ def test_every_method_follows_the_key_unless_it_names_a_mode(three: Kvctl, kv: C
 
     assert asyncio.run(convert())
     assert kv.incr("m") == 4
+
+
+def test_the_mark_of_an_interrupted_conversion_hides_no_strong_value(kv, monkeypatch) -> None:
+    kv.put("marked", b"strong", mode="strong")
+    kv.incr("marked too")
+    put_stray(kv, "marked", b"stray")
+    before(monkeypatch, "write_register", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        kv.convert("marked", keep="eventual")
+
+    kv.convert("marked", keep="strong")
+
+    assert [item.value for item in kv.scan(prefix="marked")] == [b"strong", b"1"]
+    assert kv.get("marked", mode="eventual").value == b"strong"

@@ -9,6 +9,7 @@ from kvctl.scenarios.simulating import Wanted, run_all
 from kvnode.sim.judge.serial import unserializable
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed.features import PAIRS
+from kvnode.sim.mixed.verdict import UNSURE
 
 SEEDS_MAX = 60
 
@@ -57,3 +58,20 @@ def test_the_checker_wants_one_time_and_no_early_expiry(invoked, values, fits) -
     )
 
     assert (unserializable([write, read]) is None) == fits
+
+
+@pytest.mark.parametrize(("value", "fits"), [(b"jbidhfgeca", True), (b"jbidhfgecc", False)])
+def test_the_checker_judges_many_appends_of_unknown_outcome(value, fits) -> None:
+    appends = [
+        Transaction(
+            client="w",
+            commands=((b"APPEND", b"k", b"%c" % letter),),
+            told=UNSURE,
+            invoked=0,
+            ended=1,
+        )
+        for letter in b"abcdefghij"
+    ]
+    read = Transaction(client="r", commands=((b"GET", b"k"),), told=[value], invoked=2, ended=3)
+
+    assert (unserializable([*appends, read]) is None) == fits
