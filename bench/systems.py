@@ -108,13 +108,15 @@ def awaited(what: str, true: Callable[[], bool]) -> None:
 # ---- ours --------------------------------------------------------------------------------------
 
 
-def kvnode(home: Path, stack: ExitStack, *flags: str, source: Path | None = None) -> Running:
-    """Three nodes as `kvctl up` starts them, with three copies of each key. source: another checkout."""
+def kvnode(
+    home: Path, stack: ExitStack, *flags: str, source: Path | None = None, count: int = 3
+) -> Running:
+    """Nodes as `kvctl up` starts them, with three copies of each key. source: another checkout."""
     ctl = [sys.executable, "-m", "kvctl", "-o", "json"]
     env = os.environ | {"KVCTL_HOME": str(home)}
     if source is not None:
         env |= {"PYTHONSAFEPATH": "1", "PYTHONPATH": str(source)}
-    port = free_ports(3, in_a_row=True, beside=DOOR_PORTS)[0]
+    port = free_ports(count, in_a_row=True, beside=DOOR_PORTS)[0]
 
     def run(*words: str) -> dict[str, object]:
         done = subprocess.run([*ctl, *words], env=env, capture_output=True, text=True, check=True)
@@ -122,11 +124,11 @@ def kvnode(home: Path, stack: ExitStack, *flags: str, source: Path | None = None
         return told
 
     stack.callback(run, "down", "--wipe", "--yes")
-    run("up", "--nodes", "3", "--base-port", str(port), *flags)
+    run("up", "--nodes", str(count), "--base-port", str(port), *flags)
     nodes = run("node", "ls")["nodes"]
     assert isinstance(nodes, list)
     return Running(
-        [f"127.0.0.1:{port + REDIS_PORTS + i}" for i in range(3)],
+        [f"127.0.0.1:{port + REDIS_PORTS + i}" for i in range(count)],
         [node["pid"] for node in nodes],
         ",".join(node["address"] for node in nodes),
     )
