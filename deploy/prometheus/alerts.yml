@@ -74,6 +74,8 @@ groups:
         expr: >-
           sum by (job) (rate(kvnode_requests_total{outcome=~"unavailable|indeterminate|overloaded"}[5m]))
           / sum by (job) (rate(kvnode_requests_total[5m])) > 0.01
+          or sum by (job) (rate(kvnode_dynamodb_errors_total{error=~"ServiceUnavailable|InternalServerError|ThrottlingException"}[5m]))
+          / sum by (job) (rate(kvnode_commands_total{protocol="dynamodb"}[5m])) > 0.01
         for: 5m
         labels:
           severity: critical

@@ -158,3 +158,17 @@ def test_hostile_seeds_keep_all_claims():
     )
     for verdict in run_all(range(1, 5), wanted, 1):
         assert verdict.passed and verdict.judgement.acknowledged, verdict.explain()
+
+
+@pytest.mark.parametrize("via", range(4))
+def test_reads_count_as_requests_so_that_moves_leave_them_time(via):
+    table = SimTable(nodes=4)
+    table.put({"pk": "a"})
+    table.world.run(100)
+    latency = table.world.node(f"n{via + 1}").local.latency
+    table.get(via, pk="a")
+    before = latency.total
+    table.get(via, strong=False, pk="a")
+    table.ok("Query", via, KeyConditionExpression="pk = :k", **values(k="a"))
+    table.ok("Scan", via, ConsistentRead=True)
+    assert latency.total == before + 3

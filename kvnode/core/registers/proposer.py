@@ -328,7 +328,8 @@ class Proposer:
             record = (replace(record[0], intent=None),)
         if one.newest and one.ask.follow and is_eventual(record, one.newest):
             return self._redirect(one)
-        local.latency.record(int((local.now - one.started) * 1000))
+        if one.client != ITSELF:
+            local.latency.record(int((local.now - one.started) * 1000))
         blob, story = encode_record(record) if record else b"", one.story(local)
         return one.answer(local, Got(one.ask.rid, local.routes.epoch, blob, story, bool(record)))
 
@@ -337,7 +338,7 @@ class Proposer:
         for one in rounds:
             one.answer(local, one.written(local))
             self._over(one)
-        for started, alike in groupby([one.started for one in rounds]):
+        for started, alike in groupby([one.started for one in rounds if one.client != ITSELF]):
             local.latency.record(int((local.now - started) * 1000), len(list(alike)))
 
     def hopeless(self, one: Round) -> None:

@@ -49,14 +49,18 @@ class SingleCopies:
         """An item, by a majority or by one copy. Raises `ApiError`."""
         if strong:
             return unpack_item((yield from self._scheduler.get(key, deadline)).value)
-        partition = self._local.routes.partition(key)
+        local = self._local
+        partition, began = local.routes.partition(key), local.now
         if not self._has_copy(partition):
             page = yield from self.read(KeySpan(key, key + b"\0"), partition, 1, deadline)
+            local.latency.record(int((local.now - began) * 1000))
             return unpack_item(page.values.get(key))
         register = own_register(self._local, key)
         value = self._alone(key, register)
         if value is None:
             value = yield from self._confirmed(key, register, deadline)
+        else:
+            local.latency.record(0)
         return unpack_item(value)
 
     def read(

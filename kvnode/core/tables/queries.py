@@ -153,7 +153,7 @@ class Queries:
             page.clear()
             page.last = yield from self._fill(call, page, span, self._local.routes.partition(low))
             if not (page.moved and request.consistent_read):  # else it may belong elsewhere in it
-                return page.reply()
+                return self._reply(call, page)
         raise ApiError(THROTTLED, "items kept moving in the index while it was read")
 
     def scan(self, call: Invocation, request: p.ScanInput) -> Coroutine[object]:
@@ -164,6 +164,11 @@ class Queries:
             prefix + keys.tag_bound(keys.TAGS * n // total) for n in (segment, segment + 1)
         )
         page.last = yield from self._fill(call, page, KeySpan(low, high), EVERY_PARTITION)
+        return self._reply(call, page)
+
+    def _reply(self, call: Invocation, page: ResultPage) -> object:
+        arrived = call.deadline - config.TABLE_REQUEST_MS
+        self._local.latency.record(int((self._local.now - arrived) * 1000))
         return page.reply()
 
     def _open(self, page: ResultPage) -> Coroutine[bytes]:

@@ -77,3 +77,11 @@ def test_late_heartbeats_do_not_shorten_a_time_to_live() -> None:
         membership._take(replace(last, heartbeat=last.heartbeat + 1), peer)
     world.run(config.BEAT_MS)
     assert local.cluster_wall == local.wall
+
+
+def test_an_expiry_is_no_request_of_a_client() -> None:
+    world = skewed(0)
+    assert ask(world, "n1", "SET lock a PX 100") == [b"OK"]
+    world.run(5_000)
+    assert not any(world.disk(name).live_keys for name in world.names)
+    assert sum(node.local.latency.total for node in world.nodes.values()) == 1
