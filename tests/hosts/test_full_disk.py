@@ -216,7 +216,8 @@ def test_a_full_disk_stops_a_backup_or_a_restore_and_nothing_is_lost(
     with subprocess.Popen(
         [*command, "--rate", "250KB/s"], env=kvctl.env, stderr=subprocess.PIPE, text=True
     ) as restoring:
-        assert eventually(lambda: any(r and r.keys for r in store.client.admin.status().reports))
+        status = store.client.admin.status
+        assert eventually(lambda: all(r and r.counters.get("restored") for r in status().reports))
         filler = take_the_rest(cluster.home / "n2")
         assert "not finished. n2: its disk is full" in restoring.communicate()[1]
     filler.unlink()
