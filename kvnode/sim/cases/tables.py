@@ -9,9 +9,6 @@ Never: judges a write as lost or as refused while its outcome was left open.
     reads_are_committed   each log that a read has shown begins the last one
     total_is_kept         the accounts add up to 0: in a transaction's read, in a backup, and in the end
     entries_equal_items   each item has the entries of its revision, and of all indexes in the end
-
-Receipts and tokens end by the cluster's time. So a retry may count anew in a run in which half of the
-clocks are minutes off at once; all else must hold there, too.
 """
 
 from __future__ import annotations
@@ -34,7 +31,6 @@ from kvnode.protocol.types import DEFAULT, STRONG
 from kvnode.sim.cases.case import Kind, Load, PlannedOp
 from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.world.clock import tenths
-from kvnode.sim.world.machine import SimNode
 from kvnode.sim.world.sdk import IN_DOUBT, RETRIED, SdkCall, SimSdk
 from kvnode.sim.world.world import World
 
@@ -134,16 +130,9 @@ class TableClients:
         """Each with the items that it must show in their latest version."""
         self._planned = len(ops)
         self.outcomes: Counter[str] = Counter()
-        world.after_turn.append(self._look_at_clocks)
         self.define()
         for op in ops:
             world.timeline.after(tenths(op.at_ms), self._act, op)
-
-    def _look_at_clocks(self, machine: SimNode) -> None:
-        if machine.clock.skew_ms:
-            clocks = [self._world.node(member).clock for member in machine.local.routes.members]
-            wrong = sum(abs(clock.skew_ms) > config.CLOCK_AHEAD_MAX_MS for clock in clocks)
-            self.outcomes["wrong_time"] |= 2 * wrong >= len(clocks)
 
     def define(self) -> None:
         """Create the table, and a little later its index, unless they are there."""
@@ -275,7 +264,7 @@ class TableClients:
         logs = {name: _log(items.get(name, {})) for name in ("counter", *ACCOUNTS)}
         for name, item in items.items():
             added = sum(self._writes[number][1][name] for number in logs[name])
-            twice = len(set(logs[name])) < len(logs[name]) and not self.outcomes["wrong_time"]
+            twice = len(set(logs[name])) < len(logs[name])
             if twice or int(item["n"]["N"]) != added:
                 broken.append(
                     Violation("counts_once", name.encode(), f"{item['n']} by {logs[name]}")
@@ -295,8 +284,6 @@ class TableClients:
             made, shown = [number in logs[name] for name in amounts], call.reply.get("Attributes")
             if _is_acknowledged(call) and not all(made):
                 yield "no_lost_write", call
-            elif self.outcomes["wrong_time"]:
-                continue
             elif any(made) and not (_is_acknowledged(call) or _is_open(call)):
                 yield "refused_is_not_made", call
             elif shown and _log(shown) != logs["counter"][: logs["counter"].index(number) + 1]:

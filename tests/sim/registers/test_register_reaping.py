@@ -18,7 +18,7 @@ from kvnode.core.registers.reaper import RegisterReaper, died_at
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.state.floors import floor_of, for_ballots, raise_floor
 from kvnode.core.transfer.receiver import Receiver
-from kvnode.core.values.consensus import Register, decode_register, encode_register
+from kvnode.core.values.consensus import Register, decode_register, encode_register, pack_ballot
 from kvnode.protocol.consensus import AcceptRegisters, ReapRegister, Votes
 from kvnode.protocol.messages import Condition, Error, Written
 from kvnode.protocol.ring import partition_of
@@ -370,6 +370,7 @@ def a_majority_is_enough(patch: pytest.MonkeyPatch) -> None:
 
 def there_is_no_floor(patch: pytest.MonkeyPatch) -> None:
     patch.setattr("kvnode.core.state.promises.floor_of", lambda outbox, partition: NO_BALLOT)
+    patch.setattr("kvnode.core.state.promises.highest_floor", lambda *_: pack_ballot(NO_BALLOT))
 
 
 def late_pages_are_taken(patch: pytest.MonkeyPatch) -> None:
