@@ -58,7 +58,7 @@ def read_back(
     """Read keys, each written once with this value. Reads that fail are repeated for `patience_s`
     seconds.
     """
-    deadline = time.monotonic() + patience_s
+    deadline = 0.0
     lost: dict[bytes, Item] = {}
     unread: dict[bytes, KvError] = {}
     keys = list(written)
@@ -70,6 +70,7 @@ def read_back(
                 unread[key] = answer
             elif [sibling.value for sibling in answer.siblings] != [written[key]]:
                 lost[key] = answer
+        deadline = deadline or time.monotonic() + patience_s
         if not unread or time.monotonic() >= deadline:
             return ReadBack(asked=len(written), lost=lost, unread=unread)
         keys = list(unread)
