@@ -218,10 +218,10 @@ class Schedule:
     def _fill(self) -> None:
         avoided = self._local.peers.avoided
         for pair in list(self._queue):
-            if self._exchanges.answered >= config.EXCHANGES_ACTIVE_MAX:
-                return
             if self._local.awaits_files(pair[0]):
                 continue
+            if self._exchanges.answered >= config.EXCHANGES_ACTIVE_MAX:
+                return
             if self._exchanges.exchanging(pair[0]) or self._answering(pair[0]):
                 continue  # one after the other: the second has less to do after the first
             del self._queue[pair]

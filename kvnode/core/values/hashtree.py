@@ -178,6 +178,16 @@ class HashTree:
             seconds[slot] ^= second
             written[slot] = now
 
+    def add(self, other: HashTree) -> None:
+        """Lay all leaves of another tree over these."""
+        pages, (firsts, seconds) = self._pages, self._slots
+        more_firsts, more_seconds = other._slots
+        for slot, more in other._pages.items():
+            pages[slot] = array("Q", xor_pages(self.page(slot), more.tobytes()))
+            firsts[slot] ^= more_firsts[slot]
+            seconds[slot] ^= more_seconds[slot]
+            self._written[slot] = self.second
+
     def replace(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
         """Compute a leaf anew from its keys and their digests. True if it was wrong."""
         first, second = _words(self.hash(Span(leaf, 1)))
@@ -255,6 +265,13 @@ class HashTree:
         assert len(saved) == PAGE_BYTES
         page = self._pages[slot] = array("Q", saved)
         self._slots[0][slot], self._slots[1][slot] = _words(_sum(page))
+
+
+def xor_pages(page: bytes, more: bytes) -> bytes:
+    """Two pages of leaves, one laid over the other. Either may be empty."""
+    if not (page and more):
+        return page or more or _EMPTY
+    return (int.from_bytes(page) ^ int.from_bytes(more)).to_bytes(PAGE_BYTES)
 
 
 def _sum(hashes: array[int]) -> bytes:

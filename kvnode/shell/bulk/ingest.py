@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
-from kvnode.core.values.hashtree import PAGE_BYTES, SLOT_LEAVES, HashTree, leaves_of
+from kvnode.core.values.hashtree import HashTree, leaves_of, xor_pages
 from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.versions import ABSENT
@@ -97,7 +97,9 @@ class Ingest:
         # A damaged page stays as it is: the next start adds it up from the rows.
         saved = [(slot, table.page(slot)) for slot in sorted(self._added.slots())]
         pages = {
-            slot: _xor(page, self._added.page(slot)) for slot, page in saved if page is not None
+            slot: xor_pages(page, self._added.page(slot))
+            for slot, page in saved
+            if page is not None
         }
         return NewRows(new, places, pages, register_filter)
 
@@ -140,10 +142,7 @@ class Ingest:
         if self._new:
             layers.keys += self._keys
             layers.value_bytes += self._value_bytes
-            tree, slots = layers.tree, self._added.slots()
-            for slot in slots:
-                tree.load(slot, _xor(tree.page(slot), self._added.page(slot)))
-            tree.flip([(slot * SLOT_LEAVES, 0, 0) for slot in slots])  # notes when they changed
+            layers.tree.add(self._added)
         layers.table.hidden = {}
         self.job.result = self._back
 
@@ -158,10 +157,3 @@ class Ingest:
         )
         self._layers.register_rows -= len(registers)
         self._count(CheckedRows(records, registers), -1, lambda: None)
-
-
-def _xor(page: bytes, more: bytes) -> bytes:
-    """Two pages of leaves, one laid over the other."""
-    if not (page and more):
-        return page or more or bytes(PAGE_BYTES)
-    return (int.from_bytes(page) ^ int.from_bytes(more)).to_bytes(PAGE_BYTES)
