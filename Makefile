@@ -127,6 +127,10 @@ bench-backup: setup
 bench-large: setup
 	$(BIN)/python -m bench.large.moves $(FOR)
 
+# The times that plans expect, beside those of their moves: five minutes.
+bench-estimates: setup
+	$(BIN)/python -m bench.large.estimates
+
 # 5 GB on each of three nodes with a tenth of that in memory: an hour, and 35 GB. A cut run goes on.
 bench-beyond-memory: setup
 	$(BIN)/python -m bench.large.longrun $(FOR)

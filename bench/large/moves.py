@@ -47,7 +47,7 @@ class Run:
             (site.home / "backup").unlink(missing_ok=True)
             write_backup(site.home / "backup", keys, self._value_bytes)
         try:
-            _restore_s(self._tenth)
+            restore_s(self._tenth)
         finally:
             self._tenth.down()
         os.sync()
@@ -58,7 +58,7 @@ class Run:
 
     def restore(self) -> float:
         """Copies a second."""
-        took_s = _restore_s(self.site)
+        took_s = restore_s(self.site)
         return sum(report.keys for report in self.site.reports().values()) / took_s
 
     def refill(self) -> float:
@@ -78,13 +78,16 @@ class Run:
 
     def join(self) -> list[float]:
         """Seconds, planned seconds, and keys of the new node."""
-        return [*_change(self.site, "join", "n4"), self.site.until("n4", bool).keys]
+        return [*timed_change(self.site, "join", "n4"), self.site.until("n4", bool).keys]
 
     def small(self) -> list[float]:
         """Seconds and planned seconds of a join with a tenth of the data, and of a leave after it."""
         self.site.down()
         try:
-            return [*_change(self._tenth, "join", "n4"), *_change(self._tenth, "leave", "n4")]
+            return [
+                *timed_change(self._tenth, "join", "n4"),
+                *timed_change(self._tenth, "leave", "n4"),
+            ]
         finally:
             self._tenth.down()
 
@@ -93,7 +96,7 @@ class Run:
         self.site.up()
         self.site.ctl("cluster", "cancel")
         self.site.ctl("cluster", "clear")
-        _change(self.site, "leave", "n5")
+        timed_change(self.site, "leave", "n5")
         self.site.down()
 
     def beside(self) -> list[float]:
@@ -155,13 +158,15 @@ def _commit(site: Site, change: str, node: str) -> tuple[float, float]:
     return began, plan["time_s"]
 
 
-def _change(site: Site, change: str, node: str) -> tuple[float, float]:
+def timed_change(site: Site, change: str, node: str) -> tuple[float, float]:
+    """The seconds of a join or a leave, and those of its plan."""
     began, planned_s = _commit(site, change, node)
     site.wait("ring-ready")
     return time.monotonic() - began, planned_s
 
 
-def _restore_s(site: Site) -> float:
+def restore_s(site: Site) -> float:
+    """The seconds of a restore of the site's backup into a new cluster."""
     site.down(wipe=True)
     site.up()
     return site.timed("backup", "restore", site.home / "backup", "--yes", "--rate", "none")

@@ -1,7 +1,7 @@
 """How long a node takes to receive partitions. Pure.
 
 Promises: the estimate follows the moves that the members have made since they started, the running
-one included; before the first it is that of the reference machine. Never: less than the throttle allows.
+one included; before the first it follows the speed of their processors. Never: less than the throttle allows.
 
     time = (partitions x PARTITION_S + rows x ROW_S + bytes x BYTE_S) x measured / expected, so far
 """
@@ -9,6 +9,7 @@ one included; before the first it is that of the reference machine. Never: less 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from statistics import fmean
 from typing import NamedTuple
 
 from kvnode.protocol.reports import NodeReport
@@ -21,8 +22,10 @@ GENTLE_TIMES = 10
 LEAVING_TIMES = 2
 """How many times as long a member takes to send the same, and to drop it. Only one that leaves is
 waited for."""
+PROBE_US = 400
+"""The counter `speed_probe_us` on that machine."""
 TRUSTED_S = 1.0
-"""They count as much as a measurement of this length."""
+"""The costs, scaled by that counter, count as much as a measured move of this length."""
 ROW_BYTES = 45
 """What a row has beside its key and value: its dot, its history and the name of its write."""
 
@@ -54,13 +57,16 @@ def mean_partition(report: NodeReport, owned: int) -> Work:
 
 def slowness(reports: Iterable[NodeReport]) -> float:
     """How many times as long as expected a move would take now, by those to these nodes so far."""
-    measured_s = expected_s = TRUSTED_S
-    serving = False
+    measured_s, expected_s, serving = 0.0, TRUSTED_S, False
+    probes = []
     for report in reports:
+        if probe_us := report.counters.get("speed_probe_us"):
+            probes.append(probe_us / PROBE_US)
         ms, *work = (report.counters.get(f"moved_{name}", 0) for name in ("ms", *Work._fields))
         ms += report.counters.get("moved_gentle_ms", 0) // GENTLE_TIMES
         serving = serving or bool(report.counters.get("serving_clients"))
         measured_s, expected_s = measured_s + ms / 1000, expected_s + Work(*work).expected_s
+    measured_s += TRUSTED_S * fmean(probes or [1])
     return measured_s / expected_s * (GENTLE_TIMES if serving else 1)
 
 

@@ -6,17 +6,40 @@ Promises: it is cheap enough to ask for once a second. Never: tells what the cor
 from __future__ import annotations
 
 import os
-from collections import Counter
+import time
+from collections import Counter, deque
 from collections.abc import Callable
 
 import psutil
 
-from kvnode import __version__
+from kvnode import __version__, config
 from kvnode.protocol.codec import MEMBER_PROTOCOL, OLDEST_PROTOCOL
 from kvnode.protocol.reports import NodeReport, Setting, Stranger
 from kvnode.protocol.types import NodeId
 from kvnode.shell.doors import Doors
 from kvnode.shell.store import Engine
+
+
+class SpeedProbe:
+    """The CPU time of a fixed piece of Python. Plans scale the time of a first move by it."""
+
+    def __init__(self) -> None:
+        samples = [self._sample() for _ in range(config.SPEED_SAMPLES)]
+        self._samples = deque(samples, len(samples))
+        self._next_sample = 0.0
+
+    @staticmethod
+    def _sample() -> int:
+        began = time.thread_time_ns()
+        sum([step % 7 for step in range(config.SPEED_STEPS)])
+        return time.thread_time_ns() - began
+
+    def microseconds(self) -> int:
+        """The mean of the latest samples. Takes a new one if that is due."""
+        if (now := time.monotonic()) >= self._next_sample:
+            self._next_sample = now + config.SPEED_SAMPLE_S
+            self._samples.append(self._sample())
+        return sum(self._samples) // len(self._samples) // 1_000
 
 
 class ProcessVitals:
@@ -36,6 +59,7 @@ class ProcessVitals:
         self._strangers = strangers
         self._settings = settings
         self._process = psutil.Process()
+        self._speed = SpeedProbe()
 
     def __call__(self) -> NodeReport:
         """A report with process, disk and engine filled in."""
@@ -70,5 +94,6 @@ class ProcessVitals:
             oversized=doors.oversized.views() if doors is not None else (),
             counters=stats.counters
             | dict(self._transport_counters)
+            | {"speed_probe_us": self._speed.microseconds()}
             | ({"oversized_writes": doors.oversized.total} if doors is not None else {}),
         )

@@ -24,7 +24,14 @@ from kvctl.facts.guards import (
     removal_problem,
     removal_risk,
 )
-from kvctl.facts.movetime import GENTLE_TIMES, LEAVING_TIMES, ROW_BYTES, Work, mean_partition
+from kvctl.facts.movetime import (
+    GENTLE_TIMES,
+    LEAVING_TIMES,
+    PROBE_US,
+    ROW_BYTES,
+    Work,
+    mean_partition,
+)
 from kvctl.facts.racks import RackLoss, rack_losses, racks_text
 from kvctl.facts.rules import findings
 from kvctl.facts.shape import cost, progress, progress_text, settled, share_text, shares, transfers
@@ -115,6 +122,13 @@ def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
     quick = report(N1, counters=counters | {"moved_ms": round(work.expected_s * 100)})
     usual = cost(plan, five(n6=free, n1=report(N1))).time_s
     assert first and cost(plan, five(n6=free, n1=quick)).time_s == pytest.approx(usual / 10, 0.05)
+
+
+def test_a_first_move_follows_the_speed_of_the_processors() -> None:
+    plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
+    usual = cost(plan, five(n6=free, n1=report(N1))).time_s
+    slow = report(N1, counters={"speed_probe_us": 3 * PROBE_US})
+    assert cost(plan, five(n6=free, n1=slow)).time_s == pytest.approx(3 * usual)
 
 
 def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> None:
