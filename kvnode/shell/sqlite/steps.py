@@ -142,8 +142,7 @@ class Steps:
         conflict: str = "REPLACE",
     ) -> Iterator[Statement]:
         """Write and delete rows, and collect the deleted keys in `gone`."""
-        for keys in in_order(records, self._rest):
-            helds = list(map(records.__getitem__, keys))
+        for keys, helds in _by_size(in_order(records, self._rest), records, _record_bytes):
             rows = [
                 b"" if held is GONE else encode_row(key, held, self._boot, self._compress_min)
                 for key, held in zip(keys, helds, strict=True)
@@ -161,8 +160,7 @@ class Steps:
         conflict: str = "REPLACE",
     ) -> Iterator[Statement]:
         """The same for registers."""
-        for keys in in_order(kept, self._rest):
-            registers = list(map(kept.__getitem__, keys))
+        for keys, registers in _by_size(in_order(kept, self._rest), kept, _register_bytes):
             rows = list(encode_register_rows(keys, registers))
             if dropped := not all(registers):
                 rows = [register and row for register, row in zip(registers, rows, strict=True)]
@@ -259,6 +257,27 @@ def fact_steps(facts: dict[str, bytes]) -> Iterator[Statement]:
             )
         else:
             yield Statement("DELETE FROM facts WHERE name=?", (name,))
+
+
+def _by_size(
+    pages: Iterable[list[bytes]], values: dict[bytes, T], size: Callable[[list[T]], int]
+) -> Iterator[tuple[list[bytes], list[T]]]:
+    """Keys and their values, cut to `FLUSH_BYTES` or to one key: to encode them is to copy them."""
+    for keys in pages:
+        some = list(map(values.__getitem__, keys))
+        if len(keys) > 1 and size(some) > config.FLUSH_BYTES:
+            half = len(keys) // 2
+            yield from _by_size((keys[:half], keys[half:]), values, size)
+        else:
+            yield keys, some
+
+
+def _record_bytes(helds: list[Held]) -> int:
+    return sum(map(len, map(attrgetter("blob"), helds)))
+
+
+def _register_bytes(registers: list[bytes]) -> int:
+    return sum(map(len, registers))
 
 
 def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]:

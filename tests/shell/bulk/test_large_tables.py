@@ -13,11 +13,14 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.requests.pages import page_of
 from kvnode.core.state.outbox import Outbox
+from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.types import Version
+from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.flusher import Flusher
+from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.store import StoreFailed
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.rowfiles import file_of, taken_in
@@ -160,3 +163,21 @@ def test_a_migration_shows_its_progress_and_goes_on_where_it_was_cut(tmp_path, m
         assert engine.stats().counters["registers"] == 600
     assert [rows for _, rows in steps] == [256, 256, 88] * 2
     assert "256 of about 600 rows" in lines[0] and "1,200 of about 1,200 rows" in lines[-1]
+
+
+@pytest.mark.parametrize("registers", [False, True])
+def test_a_flush_makes_no_second_copy_of_a_memtable_of_large_rows(registers):
+    """Of 40 MB it encodes as much at a time as a statement takes."""
+    memtable, value = Memtable(), Random(1).randbytes(400_000)
+    if registers:
+        memtable.registers = dict.fromkeys(KEYS[:100], register(value, 1))
+    else:
+        memtable.records = dict.fromkeys(KEYS[:100], held(value))
+    steps = Steps(1, 256, lambda: None, 0).of(memtable, HashTree())
+
+    tracemalloc.start()
+    keys = sum(step.keys for step in steps)
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+
+    assert keys == 100 and peak < 8 * config.FLUSH_BYTES
