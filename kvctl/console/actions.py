@@ -75,6 +75,8 @@ RESULTS: dict[tuple[str, ...], str] = {
     ("node", "add"): "a new node runs, and waits outside until it joins",
 }
 """What has happened when a command has succeeded."""
+ON_NODES = {("node", "stop"), *(("fault", kind) for kind in ("kill", "stop", "pause", "wipe"))}
+"""Commands that take any number of nodes."""
 REPORTING = ("scenario", "bench", "simulate")
 """Commands that change something, and whose output is what they are run for."""
 WITHOUT_DRY_RUN = {("delete",), ("cluster", "cancel"), ("node", "add")}
@@ -154,9 +156,12 @@ class Action(Struct, frozen=True):
 
     @property
     def _objects(self) -> tuple[str, ...]:
-        """What the command acts on: the words after its name, or a rack."""
+        """What the command acts on: the words after its name, or a rack. Several nodes are one."""
         racks = (f"rack {name}" for flag, name in pairwise(self.argv) if flag == "--rack")
-        return (*racks, *self.words[2 if self.words[:2] in RESULTS else len(self.verb) :])
+        objects = (*racks, *self.words[2 if self.words[:2] in RESULTS else len(self.verb) :])
+        if self.words[:2] in ON_NODES and len(objects) > 1:
+            return (f"each of {', '.join(objects)}",)
+        return objects
 
     @property
     def effect(self) -> str:

@@ -27,7 +27,6 @@ from textual.widgets import Input
 
 from kvctl.client.endpoints import NoHome, home
 from kvctl.console import keymap
-from kvctl.console.actions import Action
 from kvctl.console.app import Console
 from kvctl.console.completion import Commands
 from kvctl.console.ending import run_console
@@ -37,18 +36,16 @@ from kvctl.console.model.sampler import Poller, Sampler
 from kvctl.console.page import Page
 from kvctl.console.questionpage import QuestionPage
 from kvctl.console.widgets.dialogs import TextDialog
-from kvctl.console.widgets.lesson import OUTPUT_LINES, ConsoleLearner, LessonPane
+from kvctl.console.widgets.lesson import ConsoleLearner, LessonPane, opens_box
 from kvctl.console.widgets.tones import clean
 from kvctl.labs.cluster import LabCluster
 from kvctl.labs.lab import Lab
-from kvctl.labs.lesson import Interrupted, Lesson, LessonState, Score, same_command, words_of
+from kvctl.labs.lesson import Interrupted, Lesson, LessonState, Score, same_command
 from kvctl.local.cluster import load
 from kvctl.local.warden import sweep
 
 END_S = 2.0
 """How long the thread of the lesson may take to end."""
-LONG_OUTPUT = 8
-"""From so many lines on, the output of any command opens in a dialog."""
 LAB_KEYS = (
     keymap.Key(
         "lesson", "l", "lesson", "Lesson", "go to the lesson; there, fold or unfold it", True
@@ -144,10 +141,9 @@ class LabConsole(Console):
 
     def _show_output(self, line: str, output: list[str]) -> None:
         self.feed.poll_now()
-        action = Action(tuple(words_of(line) or ()))
         if isinstance(self.screen, QuestionPage):
             self.screen.action_again()
-        if len(output) > (OUTPUT_LINES if action.read_only else LONG_OUTPUT):
+        if opens_box(line, output):
             self.push_screen(TextDialog(line, [(clean(row),) for row in output]))
 
     def _follow(self) -> None:

@@ -211,7 +211,7 @@ def _value_reason(key: bytes, history: KeyHistory) -> Reason:
         )
         evidence += [
             f"{history.names.of(last)} is dated {later} after {history.names.of(first)}, but "
-            f"clocks decide nothing",
+            "time of day decides nothing",
             suggest("a put with the context from `kvctl get {} -o wide` replaces them all", key),
         ]
     elif history.live:

@@ -85,6 +85,7 @@ async def test_gossip_is_drawn_from_the_events_of_real_nodes() -> None:
         await pilot.press("3", "w")
         await until(pilot, lambda: "Gossip: n3 is down" in screen_text(app))
         assert "down, 2 reporters" in screen_text(app)
+        assert "nodes pass news on every 250ms" in screen_text(app)  # a hop may take less
         await pilot.press("escape", "colon", *"gossip /n1", "enter")
         await until(pilot, lambda: "Gossip: n1 is down" in screen_text(app))
 

@@ -7,6 +7,7 @@ nodes report it; past faults stay in the list. Never: injects a fault without sa
 from __future__ import annotations
 
 from collections.abc import Iterable
+from textwrap import wrap
 from typing import ClassVar
 
 from textual import work
@@ -25,7 +26,7 @@ from kvctl.console.widgets.dialogs import NAME, TextDialog, fact_table
 from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
-from kvctl.console.widgets.tones import Line, clean
+from kvctl.console.widgets.tones import Line, clean, folded
 from kvctl.output import show, suggest, utc
 from kvctl.render.faults import ACTIVE, Listed
 
@@ -112,8 +113,8 @@ class Faults(Page):
         facts: list[Line] = []
         if fault is not None:
             facts = fault_lines(fault, self.board.view, self.size.width - FRAMES)
-        kinds: list[Line] = [((f"{n:<12}", "accent"), k.about) for n, k in KINDS.items()]
-        pane.show([*facts, (), ((CAN_INJECT, "head"),), *kinds] if facts else kinds)
+            facts += [(), ((CAN_INJECT, "head"),)]
+        pane.show([*facts, *kind_lines(pane.size.width, pane.size.height - len(facts))])
         pane.display = not self.has_class("-low")
 
     def _selected(self) -> Listed | None:
@@ -182,6 +183,17 @@ class Faults(Page):
         action = await self.app.push_screen_wait(form)
         if action is not None:
             self.board.act(action, show=self._draft.kind == SCENARIO)
+
+
+def kind_lines(width: int, height: int) -> list[Line]:
+    """Explain every kind of fault; where there is no room for that, name them all."""
+    lines = [
+        part
+        for name, kind in KINDS.items()
+        for part in folded(((f"{name:<12}", "accent"), kind.about), width)
+    ]
+    names = wrap(", ".join(KINDS), max(12, width), break_on_hyphens=False)
+    return lines if len(lines) <= height else [((row, "accent"),) for row in names]
 
 
 def fault_lines(fault: Listed, view: ClusterView, width: int) -> list[Line]:

@@ -65,7 +65,7 @@ class GossipPage(Page):
             return
         nodes, ago = [str(row.id) for row in view.rows], span(max(0, now_ms - news.steps[0].at_ms))
         rounds.border_title = f"Gossip: {show(news.text)}, {ago} ago".replace("[", "\\[")
-        rounds.border_subtitle = f"a round is {took(news.round_ms(len(nodes)))}"
+        rounds.border_subtitle = f"nodes pass news on every {took(news.round_ms(len(nodes)))}"
         rounds.show(round_lines(news, nodes, rounds.room))
 
     def filter(self, text: str) -> None:

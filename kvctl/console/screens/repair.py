@@ -27,7 +27,7 @@ from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Line, wrapped
-from kvctl.output import show
+from kvctl.output import show, tally
 from kvctl.render.merkle import paths_of
 from kvctl.render.repair import repair_word
 from kvnode.protocol.reports import ExchangeView
@@ -298,10 +298,10 @@ def summary_line(view: ClusterView, exchanges: int) -> Line:
     waiting = sum(report.repair.waiting for report in reports if report.repair is not None)
     missed = sum(report.needs_repair for report in reports)
     return (
-        f" {exchanges} exchanges running  ",
+        f" {tally(exchanges, 'exchange')} running  ",
         f"{waiting:,} waiting  ",
         f"{rate(view.point.repaired_s)} keys repaired/s  ",
-        (f"{missed} replicas missed a write", "warn" if missed else "dim"),
+        (f"{tally(missed, 'replica')} missed a write", "warn" if missed else "dim"),
     )
 
 

@@ -19,6 +19,8 @@ LOW_ROWS = 8
 """With fewer rows the caption is the step or the cost, not both."""
 REFILL_SHOWN_MS = 120_000
 """For how long after the start of a node its refill is told, unless that takes longer."""
+START_MS = 5_000
+"""A fault that ended so long before the start of a node was ended by that start."""
 NO_TRACE = (
     "No exchange has ended yet. Owners compare the hash trees of their partitions in the background, "
     "and r compares all of them now."
@@ -59,7 +61,13 @@ def refill_lines(view: ClusterView) -> list[Line]:
     for report in (row.current for row in view.rows if row.current is not None):
         rows = report.counters.get("refilled_rows", 0)
         if rows and (report.recovering or report.uptime_ms < REFILL_SHOWN_MS):
-            lost = "its disk, so nothing could be skipped" if 2 * rows > report.keys else "writes"
+            wiped = 2 * rows > report.keys or any(
+                window.kind == "wipe"
+                and report.id in window.target.split(",")
+                and (window.until_ms or view.at_ms) >= view.at_ms - report.uptime_ms - START_MS
+                for window in view.windows
+            )
+            lost = "its disk, so nothing could be skipped" if wiped else "writes"
             return [
                 ((f" {show(report.id)} lost {lost}: {counted(rows, 'row')} came as files", "head"),)
             ]

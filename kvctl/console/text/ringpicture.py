@@ -287,8 +287,11 @@ def _badges(
             mark = "▸" if node == scene.selected else " " if room > 5 else ""
             text, look = f"{mark}{name}{' ' * bool(mark)}", f"ground on {scene.colour(node)}"
             canvas.label(at, text, look if style.colour else "ground on plain")
+        elif node in scene.rows:
+            canvas.label(at, f"×{name}", tone)
         else:
-            canvas.label(at, f"{'×' if node in scene.rows else '+'}{name}", tone)
+            tone = scene.colour(node)  # that of the arcs which it will take
+            canvas.label(at, f"+{name}", tone)
         hints = scene.hints(node) if circle.inner > 16 else scene.hints(node).partition(" ")[0]
         hints = "" if scene.view.quorums.split else hints  # they stand below each side
         note = roles.get(node) or (state if state != UP else hints)

@@ -7,6 +7,7 @@ and scrolls if it is too long. Never: runs a command.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from textwrap import wrap
 from typing import ClassVar, NamedTuple, TypeVar
@@ -212,6 +213,24 @@ WIDE_CELLS = 110
 """The width of a wide dialog in the style sheet."""
 
 
+GAP, GAPS_MIN = re.compile("  +"), 6
+"""A line with so many gaps of two blanks is taken for a row of a wide table."""
+
+
+def squeezed(lines: Sequence[Line], width: int) -> list[Line]:
+    """Narrow the gaps of a table that is too wide, from the right and down to one blank."""
+    rows = {
+        at: line[0]
+        for at, line in enumerate(lines)
+        if len(line) == 1 and isinstance(line[0], str) and len(GAP.findall(line[0])) >= GAPS_MIN
+    }
+    for x in reversed(range(max(map(len, rows.values()), default=0))):
+        too_wide = any(len(row) > width for row in rows.values())
+        if too_wide and not any(row[x : x + 2].strip() for row in rows.values()):
+            rows = {at: row[:x] + row[x + 1 :] for at, row in rows.items()}
+    return [(rows[at],) if at in rows else line for at, line in enumerate(lines)]
+
+
 class TextDialog(ModalScreen[None]):
     """Shows a text to read."""
 
@@ -237,7 +256,7 @@ class TextDialog(ModalScreen[None]):
     def on_resize(self) -> None:
         """Wrap the sentences to the room that there is."""
         width = min(self.app.size.width, WIDE_CELLS) - 5  # the frame, the padding, a scroll bar
-        lines = [part for line in self._lines for part in folded(line, width)]
+        lines = [part for line in squeezed(self._lines, width) for part in folded(line, width)]
         pane = self.query_one(Pane)
         pane.show(lines)
         pane.styles.height = min(len(lines), max(4, self.app.size.height - 4))

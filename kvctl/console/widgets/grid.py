@@ -151,7 +151,10 @@ class Cells(Toned, ScrollView, can_focus=True):
             cell = self._cells[at]
             spans = cell.blocks or ((cell.owners[: self._wide - STATE] + cell.state, cell.tone),)
             under = self.tone("cursor" if self.has_focus else "blur") if at == self.cursor else None
-            parts += [Segment(text, self.tone(tone) + under) for text, tone in spans]
+            parts += [  # a background of its own, as that of no quorum, stays under the cursor
+                Segment(text, self.tone(tone) + (None if " on " in tone else under))
+                for text, tone in spans
+            ]
             gap = ("◂" if under else "").ljust(self._wide + 1 - sum(len(t) for t, _ in spans))
             parts.append(Segment(gap, self.tone("bright")))
         return Strip(parts).adjust_cell_length(width)

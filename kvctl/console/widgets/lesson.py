@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from queue import Empty, SimpleQueue
 from textwrap import wrap
 from typing import ClassVar
@@ -19,11 +19,12 @@ from textual.binding import BindingType
 from textual.content import Content
 from textual.geometry import Size
 
+from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.labs.lab import LETTERS
-from kvctl.labs.lesson import PASS, QUIT, SKIP, Interrupted, LessonState, Note
+from kvctl.labs.lesson import PASS, QUIT, SKIP, Interrupted, LessonState, Note, words_of
 
 BESIDE_FROM, COLUMNS, ROWS = 116, 43, 12
 """From this width on the pane stands beside the page, so many columns wide; below it, so many rows high."""
@@ -34,11 +35,13 @@ RING_COLUMNS = 40
 """The ring needs rows more than columns: it stays beside the pane while each has so many."""
 OUTPUT_LINES = 4
 """How much of a command's output stands in the pane."""
+LONG_OUTPUT = 8
+"""From so many lines on, the output of any command opens in a dialog."""
 UNBROKEN = re.compile(r"\d (%|s\b)|R \+ W( > N)?|\[\w, \d+\]")
 WIDE_GAP = re.compile(r"^(\S+(?: \S+)*) {16,}(\S+(?: \S+)*)$")
 """A row of two columns that are far apart."""
 TONES = {
-    "ask": "head", "command": "accent", "output": "dim", "right": "good", "wrong": "warn",
+    "ask": "head", "command": "accent", "right": "good", "wrong": "warn",
     "result": "accent", "problem": "bad",
 }  # fmt: skip
 LESSON_KEYS = (
@@ -163,7 +166,7 @@ class LessonPane(Pane):
         lines: list[Line] = []
         self._choice_at, before, choice = {}, "", 0
         asking = progress.phase == "ask"
-        for note in progress.notes:
+        for note in summed_up(progress.notes):
             chosen = choice == (self._learner.cursor if asking else progress.prediction)
             if airy and lines and note.kind not in ("output", "choice", before):
                 lines.append(())
@@ -237,6 +240,34 @@ def _wrapped(text: str, width: int, indent: str = "") -> list[str]:
     return [row.replace("\0", " ") for row in rows]
 
 
+def opens_box(command: str, output: Sequence[str]) -> bool:
+    """Whether the output of a command is too long for the pane, and so opens in a dialog."""
+    action = Action(tuple(words_of(command) or ()))
+    return len(output) > (OUTPUT_LINES if action.read_only else LONG_OUTPUT)
+
+
+def summed_up(notes: Sequence[Note]) -> Iterator[Note]:
+    """The notes, with one line in place of each table that a command printed: the pane would cut
+    its rows. What a failed command printed stays.
+    """
+    for before, note in zip((None, *notes), notes, strict=False):
+        rows = note.text.split("\n")
+        if before is None or (before.kind, note.kind) != ("command", "output"):
+            yield note
+            continue
+        action, failed = Action(tuple(words_of(before.text) or ())), rows[-1].startswith("(exit ")
+        if opens_box(before.text, rows):
+            note = replace(note, text=f"{len(rows)} lines, in a box" + f" {rows[-1]}" * failed)
+        elif (
+            len(rows) > 1
+            and "  " in rows[0].removeprefix("ok  ")
+            and not (failed or action.reports)
+        ):
+            result = action.result(rows, "").partition(";")[0]
+            note = replace(note, text=result.removesuffix(f": {action.short}"))
+        yield note
+
+
 def note_lines(note: Note, width: int, *, airy: bool) -> Iterator[Line]:
     """A paragraph, a command, or the beginning of its output. Rows of tables are not wrapped."""
     tone, parts = TONES.get(note.kind, "plain"), note.text.split("\n")
@@ -246,7 +277,7 @@ def note_lines(note: Note, width: int, *, airy: bool) -> Iterator[Line]:
         if note.kind == "output":
             cells = clean(WIDE_GAP.sub(r"\1  \2", part) if len(part) > width - 2 else part)
             rows = [cells] if "  " in part.removeprefix("ok  ") else _wrapped(part, width - 2)
-            yield from (((f"  {row}", "dim" if len(parts) > 1 else "plain"),) for row in rows)
+            yield from (((f"  {row}", "plain"),) for row in rows)
         elif note.kind == "command":
             yield from (((row, tone),) for row in _wrapped(f"$ {part}", width, "    "))
         else:

@@ -6,6 +6,7 @@ enough, and `LINES_MAX` at most. Never: takes the focus.
 
 from __future__ import annotations
 
+from rich.segment import Segment
 from rich.style import Style
 from textual.strip import Strip
 
@@ -52,5 +53,8 @@ class Toast(Toned):
         if y >= len(self._lines):
             return Strip.blank(self.size.width)
         strip = self.painted(self.strip([" ", *self._lines[y]], self.size.width))
+        if not self.few_colours:
+            return strip
         # Among 16 colours it has no background of its own, and would run into the text below it.
-        return strip.apply_style(Style(reverse=True)) if self.few_colours else strip
+        style = self.rich_style + self.tone(tone_of(self._said[0])) + Style(reverse=True)
+        return Strip([Segment(strip.text, style)])

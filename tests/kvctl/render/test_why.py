@@ -48,7 +48,7 @@ def test_siblings_are_drawn_as_a_fork_from_what_both_writers_had_seen() -> None:
     """The later of two concurrent writes does not win, and `why` says so."""
     text = why(side(*[(EGGS, BREAD)] * 3))
     assert "cart has 2 siblings: none of their writers had seen another of them" in text
-    assert "b:3 is dated 250 ms after a:2, but clocks decide nothing" in text
+    assert "b:3 is dated 250 ms after a:2, but time of day decides nothing" in text
     assert (
         '  a:1 ─┬─► a:2 "eggs"   sibling, on n1, n2, n3\n'
         '       └─► b:3 "bread"  sibling, on n1, n2, n3\n'
