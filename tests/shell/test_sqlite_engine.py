@@ -334,6 +334,30 @@ def test_a_node_that_outruns_its_disk_is_told_to_stop_reading(
         assert not engine.behind
 
 
+def test_the_cache_gives_way_to_memtables_while_a_flush_is_late(tmp_path: Path) -> None:
+    """Together they stay within their bounds. Afterwards the cache has all of its room again."""
+    with opening(tmp_path / "n1", Settings(memtable_bytes=10_000, cache_bytes=20_000)) as engine:
+        layers, turns = engine._layers, iter(range(1, 1_000))
+
+        def write() -> int:
+            engine.submit(turn := next(turns), {b"%d" % turn: held(bytes(1_000))})
+            return turn
+
+        def cached() -> int:
+            return sum(generation.bytes for generation in layers.cache._generations)
+
+        for _ in range(2):
+            while cached() < 15_000:
+                settle(engine, write())
+            with closing(sqlite3.connect(tmp_path / "n1" / "table.db")) as other:
+                other.execute("BEGIN IMMEDIATE")
+                while not engine.behind:
+                    wait(engine, turn := write())
+                    assert cached() <= max(0, 40_000 - layers.memtable.bytes - layers.frozen.bytes)
+            settle(engine, turn)
+            assert layers.cache._room + cached() == 20_000
+
+
 def test_a_failed_commit_is_final(tmp_path: Path) -> None:
     """Nothing more is durable, nothing more is taken, whatever the disk does next; reads go on."""
     with opening(tmp_path / "n1", NO_FLUSH) as engine:

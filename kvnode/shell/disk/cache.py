@@ -35,12 +35,13 @@ class Generation(Struct, gc=False):
 class HotCache:
     """Records and registers by key, under one bound."""
 
-    __slots__ = ("_bytes_max", "_generations", "_room", "hits", "misses")
+    __slots__ = ("_bytes_max", "_generations", "_lent", "_room", "hits", "misses")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._room = bytes_max
-        """The bound less the bytes of all generations."""
+        """The bound less the bytes of all generations, and less what is lent."""
+        self._lent = 0
         self._generations = [Generation({}, {}, 0)]
         """The young one, and then the others from the newest on."""
         self.hits = 0
@@ -127,10 +128,17 @@ class HotCache:
         if self._room < 0:
             self._evict()
 
+    def lend(self, size: int) -> None:
+        """Stay so far below the bound until the next `inherit`, because memtables are over theirs."""
+        if size > self._lent:
+            self._room, self._lent = self._room + self._lent - size, size
+            self._evict()
+
     def inherit(self, flushed: Memtable) -> list[Emptied]:
         """Keep the records and registers of a memtable that is in the table now, if they fit. Returns
         what nobody needs any more.
         """
+        self._room, self._lent = self._room + self._lent, 0
         if flushed.bytes + self._generations[0].bytes > self._bytes_max:
             return flushed.contents
         self._generations.insert(1, Generation(flushed.records, flushed.registers, flushed.bytes))

@@ -326,7 +326,10 @@ class SqliteEngine:
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
             (self._log.appended_bytes - self._frozen_bytes) / self._log_bytes_max,
         )
-        if fill > 1 and not self._table_busy:
+        if layers.frozen is not EMPTY:
+            both = layers.memtable.bytes + layers.frozen.bytes
+            layers.cache.lend(both - 2 * self._settings.memtable_bytes)
+        elif fill > 1 and not self._table_busy:
             self._freeze()
         if self.durability == "none":
             if aside is not None and (aside.facts or aside.registers):
