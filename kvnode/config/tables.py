@@ -76,7 +76,8 @@ RECEIPT_REPLY_BYTES, LONG_REPLY_BYTES, LONG_REPLIES_BYTES = 46, 4 * 1024, 16 * 1
 those. A retry whose reply is gone is told that the write was made."""
 
 SIGNED_LATELY_MS = 2_000
-"""A first attempt that was signed longer ago may have been overtaken, and counts as a retry."""
+"""A first attempt that was signed longer ago may have been overtaken, and counts as a retry. The receipt of
+a retry is dated so far ahead, so that a first attempt that comes sooner finds it too."""
 
 STAMPS_KEPT = 100_000
 """A node remembers of at least so many versions that they are committed, and at most twice as many.

@@ -42,6 +42,21 @@ def test_a_retry_at_another_node_gets_the_first_reply_however_many_writes_came_b
     assert attempt(table, never_arrived, 2, "n3") == {"Attributes": typed(n=between + 2)}
 
 
+def test_a_first_attempt_that_its_retry_and_many_writes_have_overtaken_counts_once():
+    table, call = SimTable(), SdkCall("UpdateItem", COUNT, 10**9, 0)
+    world = table.world
+    world.run(1_000 - world.wall_ms % 1_000)  # a signature tells whole seconds
+    signed_ms, reply = world.wall_ms, attempt(table, call, 2, "n2")
+    for _ in range(700):
+        table.begin("UpdateItem", **COUNT)
+    table.wait()
+    world.run(100)
+    assert len(table.stored(keys.RECEIPTS)) > 1
+    assert attempt(table, call, 1, "n1", signed_ms) == reply == {"Attributes": typed(n=1)}
+    assert world.wall_ms - signed_ms < config.SIGNED_LATELY_MS
+    assert table.get(pk="a")["n"] == 701
+
+
 def test_a_retried_put_does_not_bring_a_deleted_item_back():
     table = SimTable()
     put = table.call("PutItem", Item=typed(pk="a"))
@@ -172,3 +187,16 @@ def test_reads_count_as_requests_so_that_moves_leave_them_time(via):
     table.ok("Query", via, KeyConditionExpression="pk = :k", **values(k="a"))
     table.ok("Scan", via, ConsistentRead=True)
     assert latency.total == before + 3
+
+
+@pytest.mark.parametrize("via", range(4))
+def test_a_query_of_an_index_counts_as_one_request_however_many_items_it_reads(via):
+    table = SimTable("pk:S", index("byN", "n:N"), nodes=4)
+    table.put(*({"pk": str(number), "n": 1} for number in range(20)))
+    query = {"IndexName": "byN", "KeyConditionExpression": "n = :n"} | values(n=1)
+    table.world.run(100)
+    table.ok("Query", via, **query)
+    latencies = [node.local.latency for node in table.world.nodes.values()]
+    before = sum(latency.total for latency in latencies)
+    assert table.ok("Query", via, **query)["Count"] == 20
+    assert sum(latency.total for latency in latencies) == before + 1

@@ -45,22 +45,27 @@ class SingleCopies:
 
     # ---- reading ---------------------------------------------------------------------------
 
-    def item(self, key: bytes, deadline: Millis, *, strong: bool) -> Coroutine[StoredItem]:
-        """An item, by a majority or by one copy. Raises `ApiError`."""
+    def item(
+        self, key: bytes, deadline: Millis, *, strong: bool, counts: bool = True
+    ) -> Coroutine[StoredItem]:
+        """An item, by a majority or by one copy. Raises `ApiError`.
+
+        counts: whether a read of one copy is a request in the node's rates. One of a majority always is.
+        """
         if strong:
             return unpack_item((yield from self._scheduler.get(key, deadline)).value)
         local = self._local
         partition, began = local.routes.partition(key), local.now
         if not self._has_copy(partition):
             page = yield from self.read(KeySpan(key, key + b"\0"), partition, 1, deadline)
-            local.latency.record(int((local.now - began) * 1000))
+            local.latency.record(int((local.now - began) * 1000), counts)
             return unpack_item(page.values.get(key))
         register = own_register(self._local, key)
         value = self._alone(key, register)
         if value is None:
             value = yield from self._confirmed(key, register, deadline)
         else:
-            local.latency.record(0)
+            local.latency.record(0, counts)
         return unpack_item(value)
 
     def read(

@@ -218,7 +218,9 @@ class Queries:
         yield self._scheduler.sleep(0)  # a page of entries may name 100 MB of items
         strong = bool(page.request.consistent_read)
         named = [keys.item_of_entry(page.table.schema, page.index, entry) for entry in rows]
-        reads = [self._copies.item(key, call.deadline, strong=strong) for key in named]
+        reads = [
+            self._copies.item(key, call.deadline, strong=strong, counts=False) for key in named
+        ]
         return unless_failed((yield from gather(map(self._scheduler.spawn, reads))))
 
 

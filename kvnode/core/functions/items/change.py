@@ -130,7 +130,9 @@ def change(write: ItemWrite, content: Content) -> tuple[WriteResult, Changes]:
         return result, {}
     # A write without an id gets a receipt, too: `is_latest` must know of it.
     reply = result.text if done else REJECTED
-    if page := add_receipt(new, write.id, write.wall, reply):
+    # A retry may have overtaken its first attempt, which reads no pages from before its own arrival.
+    dated = write.wall + config.SIGNED_LATELY_MS * (write.since < write.wall)
+    if page := add_receipt(new, write.id, write.wall, reply, dated):
         changes[receipts_key(write.key, new.pages)] = Content(page, _forgotten_at(write))
     new.stamp = int.from_bytes(blake2s(b"%d %b" % (old.stamp, write.nonce)).digest()[:8]) >> 1
     result.stamps = old.stamp, new.stamp
@@ -140,7 +142,7 @@ def change(write: ItemWrite, content: Content) -> tuple[WriteResult, Changes]:
 
 def _forgotten_at(write: ItemWrite) -> int:
     """When the receipts up to this write's are over. Writes that arrived later may have passed it."""
-    return write.wall + config.TABLE_REQUEST_MS + config.RECEIPT_MS
+    return write.wall + config.TABLE_REQUEST_MS + config.SIGNED_LATELY_MS + config.RECEIPT_MS
 
 
 def _carry_out(write: ItemWrite, old: StoredItem, new: StoredItem, changes: Changes) -> WriteResult:

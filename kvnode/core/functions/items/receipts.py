@@ -53,11 +53,15 @@ def _trimmed(page: bytes, wall: WallMillis, room: int = config.LONG_REPLIES_BYTE
     return b""
 
 
-def add_receipt(item: StoredItem, write_id: bytes, wall: WallMillis, reply: bytes) -> bytes:
-    """Give an item a receipt. Returns what must be stored with it as page `item.pages`, if anything."""
+def add_receipt(
+    item: StoredItem, write_id: bytes, wall: WallMillis, reply: bytes, dated: WallMillis
+) -> bytes:
+    """Give an item a receipt with the time `dated`. Returns what must be stored with it as page
+    `item.pages`, if anything.
+    """
     if len(reply) > config.RECEIPT_REPLY_BYTES:
         if len(reply) <= config.LONG_REPLY_BYTES:
-            item.long_replies += _HEAD.pack(write_id, wall, len(reply)) + reply
+            item.long_replies += _HEAD.pack(write_id, dated, len(reply)) + reply
         reply = LONG
     item.long_replies = item.long_replies and _trimmed(item.long_replies, wall)
     item.older_receipts = item.older_receipts and _trimmed(item.older_receipts, wall)
@@ -65,5 +69,5 @@ def add_receipt(item: StoredItem, write_id: bytes, wall: WallMillis, reply: byte
     if len(latest) >= config.RECEIPT_PAGE_BYTES:
         item.left_at = max([item.left_at, *(made for _, made, *_ in _each(item.older_receipts))])
         item.older_receipts, item.pages, latest, full = latest, item.pages + 1, b"", latest
-    item.receipts = latest + _HEAD.pack(write_id, wall, len(reply)) + reply
+    item.receipts = latest + _HEAD.pack(write_id, dated, len(reply)) + reply
     return full
