@@ -16,6 +16,7 @@ from kvctl.console.themes import SIXTEEN
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.grid import Cells, PartitionCell
 from kvctl.console.widgets.lesson import summed_up
+from kvctl.console.widgets.toast import Toast
 from kvctl.console.widgets.tones import text_of
 from kvctl.labs.lesson import Note
 from tests.harness.kvctl.pilot import CALM, KILLED, awaited, opened, screen_text, until, view_of
@@ -56,6 +57,10 @@ async def test_among_16_colours_a_message_is_one_bar_of_one_colour() -> None:
         app.say("it is done", "good")
         await until(pilot, lambda: "it is done" in screen_text(app))
         assert [style.reverse for style in styles_of(app, " it is done ")] == [True]
+        toast = app.screen.query_one(Toast)
+        line = toast.render_line(0)
+        toast.show((), 120, 36)  # behind a dialog it is painted once more after its end
+        assert toast.render_line(0) == line
 
 
 @awaited

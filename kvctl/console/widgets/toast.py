@@ -56,5 +56,5 @@ class Toast(Toned):
         if not self.few_colours:
             return strip
         # Among 16 colours it has no background of its own, and would run into the text below it.
-        style = self.rich_style + self.tone(tone_of(self._said[0])) + Style(reverse=True)
+        style = self.rich_style + self.tone(tone_of(self._lines[y][0])) + Style(reverse=True)
         return Strip([Segment(strip.text, style)])
