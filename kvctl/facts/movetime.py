@@ -14,15 +14,15 @@ from typing import NamedTuple
 
 from kvnode.protocol.reports import NodeReport
 
-PARTITION_S, ROW_S, BYTE_S = 0.006, 5e-5, 4e-8
+PARTITION_S, ROW_S, BYTE_S = 0.007, 6e-5, 4.5e-8
 """What a receiver needs for each partition, row and byte on the machine of docs/performance.md. They
 weigh the three against each other, and stand in until a move has been measured."""
-GENTLE_TIMES = 10
-"""How many times as long that takes beside clients."""
-LEAVING_TIMES = 2
-"""How many times as long a member takes to send the same, and to drop it. Only one that leaves is
-waited for."""
-PROBE_US = 400
+GENTLE_TIMES, GENTLE_BYTE_TIMES = 9, 22
+"""How many times as long its rows take beside clients; and its bytes, which then come in small files."""
+LEAVING_TIMES = 4
+"""How many times as long a member takes to compare the same with its new owners, and to drop it. Only
+one that leaves is waited for."""
+PROBE_US = 340
 """The counter `speed_probe_us` on that machine."""
 TRUSTED_S = 1.0
 """The costs, scaled by that counter, count as much as a measured move of this length."""
@@ -46,6 +46,32 @@ class Work(NamedTuple):
         """How long it takes on the reference machine."""
         return self.partitions * PARTITION_S + self.rows * ROW_S + self.bytes * BYTE_S
 
+    @property
+    def gentle_s(self) -> float:
+        """The same beside clients."""
+        rows, size = self.rows * GENTLE_TIMES, self.bytes * GENTLE_BYTE_TIMES
+        return Work(self.partitions, rows, size).expected_s
+
+
+class Speed(NamedTuple):
+    """How fast a cluster would move partitions now."""
+
+    slowness: float
+    """How many times as long as the reference machine it takes."""
+    serving: bool
+    """Whether it has clients."""
+
+    def receiving_s(self, work: Work, throttle_bytes_per_s: int) -> float:
+        """How long a receiver with this throttle takes; 0 is no throttle."""
+        throttled_s = work.bytes / throttle_bytes_per_s if throttle_bytes_per_s else 0.0
+        return max(
+            (work.gentle_s if self.serving else work.expected_s) * self.slowness, throttled_s
+        )
+
+    def dropping_s(self, work: Work) -> float:
+        """How long a member that leaves takes to drop what it has given away."""
+        return work.expected_s * self.slowness * LEAVING_TIMES
+
 
 def mean_partition(report: NodeReport, owned: int) -> Work:
     """One of the partitions that a node owns. Its tombstones travel, too: they are no keys, but
@@ -55,22 +81,16 @@ def mean_partition(report: NodeReport, owned: int) -> Work:
     return Work(1, rows / owned, (report.value_bytes + ROW_BYTES * rows) / owned)
 
 
-def slowness(reports: Iterable[NodeReport]) -> float:
-    """How many times as long as expected a move would take now, by those to these nodes so far."""
-    measured_s, expected_s, serving = 0.0, TRUSTED_S, False
-    probes = []
-    for report in reports:
-        if probe_us := report.counters.get("speed_probe_us"):
-            probes.append(probe_us / PROBE_US)
-        ms, *work = (report.counters.get(f"moved_{name}", 0) for name in ("ms", *Work._fields))
-        ms += report.counters.get("moved_gentle_ms", 0) // GENTLE_TIMES
-        serving = serving or bool(report.counters.get("serving_clients"))
-        measured_s, expected_s = measured_s + ms / 1000, expected_s + Work(*work).expected_s
-    measured_s += TRUSTED_S * fmean(probes or [1])
-    return measured_s / expected_s * (GENTLE_TIMES if serving else 1)
-
-
-def seconds_for(work: Work, slower: float, throttle_bytes_per_s: int) -> float:
-    """How long a receiver with this throttle takes; 0 is no throttle."""
-    throttled_s = work.bytes / throttle_bytes_per_s if throttle_bytes_per_s else 0.0
-    return max(work.expected_s * slower, throttled_s)
+def speed_of(reports: Iterable[NodeReport]) -> Speed:
+    """The speed of these nodes, by their processors and by the moves to them so far."""
+    counters = [report.counters for report in reports]
+    probes = [each["speed_probe_us"] / PROBE_US for each in counters if each.get("speed_probe_us")]
+    measured_s, expected_s = TRUSTED_S * fmean(probes or [1]), TRUSTED_S
+    for each in counters:
+        names = ("ms", "gentle_ms", *Work._fields)
+        ms, gentle_ms, *amounts = (each.get(f"moved_{name}", 0) for name in names)
+        work = Work(*amounts)
+        idle_share = work.expected_s / work.gentle_s if any(work) else 1 / GENTLE_TIMES
+        measured_s += (ms + gentle_ms * idle_share) / 1000
+        expected_s += work.expected_s
+    return Speed(measured_s / expected_s, any(each.get("serving_clients") for each in counters))

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
-from kvctl.facts.movetime import LEAVING_TIMES, Work, mean_partition, seconds_for, slowness
+from kvctl.facts.movetime import Work, mean_partition, speed_of
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
 from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
 from kvctl.output import show, suggest
@@ -138,18 +138,19 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
             work = _size_of(plan.ring, transfer, sizes)
             incoming[transfer.taker] = incoming.get(transfer.taker, Work()).plus(work)
     throttles = {node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves}
-    slower = slowness(reports.values())
-    times = [seconds_for(work, slower, throttles.get(node, 0)) for node, work in incoming.items()]
-    for node in reports.keys() & plan.ring.leaving:
-        given = (_size_of(plan.ring, each, sizes) for each in moving if each.giver == node)
-        times.append(sum(work.expected_s for work in given) * slower * LEAVING_TIMES)
+    speed = speed_of(reports.values())
+    times = [speed.receiving_s(work, throttles.get(node, 0)) for node, work in incoming.items()]
+    drops = [
+        sum(speed.dropping_s(_size_of(plan.ring, t, sizes)) for t in moving if t.giver == node)
+        for node in reports.keys() & plan.ring.leaving
+    ]
     stays = {
         node: count for node, count in replicas(after).items() if count or node not in after.leaving
     }
     return Cost(
         transfers=moving,
         bytes=round(sum(work.bytes for work in incoming.values())) if sizes else None,
-        time_s=max(times, default=0.0) if sizes else None,
+        time_s=max(times, default=0.0) + max(drops, default=0.0) if sizes else None,
         before=replicas(cluster.ring),
         after=stays,
         quorums_before=of_cluster(cluster),
@@ -282,8 +283,8 @@ def progress(cluster: ClusterReport) -> Progress:
         if (node := transfer.taker) is not None and node in left:
             share = min(1.0, views[node].partitions_left / takes[node])
             left[node] = left[node].plus(_size_of(cluster.ring, transfer, sizes), share)
-    slower = slowness(reports_of(cluster))
-    times = [seconds_for(w, slower, views[n].throttle_bytes_per_s) for n, w in left.items()]
+    speed = speed_of(reports_of(cluster))
+    times = [speed.receiving_s(w, views[n].throttle_bytes_per_s) for n, w in left.items()]
     held_up = _gone_takers(cluster) or any(views[node].waiting for node in left)
     return Progress(
         partitions=len(cluster.ring.moves),

@@ -25,12 +25,16 @@ from kvctl.facts.guards import (
     removal_risk,
 )
 from kvctl.facts.movetime import (
+    BYTE_S,
+    GENTLE_BYTE_TIMES,
     GENTLE_TIMES,
     LEAVING_TIMES,
+    PARTITION_S,
     PROBE_US,
     ROW_BYTES,
     Work,
     mean_partition,
+    speed_of,
 )
 from kvctl.facts.racks import RackLoss, rack_losses, racks_text
 from kvctl.facts.rules import findings
@@ -135,11 +139,21 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
     free = report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
     plan, busy = plan_of(FIVE, [JOIN]), report(N1, counters={"serving_clients": 1})
     idle = cost(plan, five(n6=free, n1=report(N1))).time_s
-    assert cost(plan, five(n6=free, n1=busy)).time_s == pytest.approx(idle * GENTLE_TIMES)
+    beside = cost(plan, five(n6=free, n1=busy))
+    fixed, of_bytes = len(beside.transfers) * PARTITION_S, beside.bytes * BYTE_S
+    expected = fixed + (idle - fixed - of_bytes) * GENTLE_TIMES + of_bytes * GENTLE_BYTE_TIMES
+    assert idle < beside.time_s == pytest.approx(expected, 0.001)
 
     plan = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
     dead = cost(plan, five(n6=free, n3=None)).time_s
-    assert cost(plan, five(n6=free)).time_s == pytest.approx(dead * LEAVING_TIMES, 0.05)
+    assert cost(plan, five(n6=free)).time_s == pytest.approx(dead * (1 + LEAVING_TIMES), 0.05)
+
+
+@pytest.mark.parametrize("work", [Work(2_000), Work(2_000, 1_000_000, 500 * MB)])
+def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work: Work) -> None:
+    counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
+    moved = report(N1, counters=counters | {"moved_gentle_ms": round(work.gentle_s * 1000)})
+    assert speed_of([moved]).slowness == pytest.approx(1)
 
 
 def test_tombstones_count_for_the_size_of_a_move() -> None:
