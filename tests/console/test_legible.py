@@ -10,8 +10,10 @@ from kvctl.console.actions import Action
 from kvctl.console.app import Console
 from kvctl.console.model.view import Window
 from kvctl.console.screens.faults import KINDS
+from kvctl.console.screens.plan import HEAD_MOST, fitted
 from kvctl.console.screens.repair import summary_line
 from kvctl.console.text.exchanges import refill_lines
+from kvctl.console.text.facts import sight_lines
 from kvctl.console.themes import SIXTEEN
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.grid import Cells, PartitionCell
@@ -126,3 +128,19 @@ async def test_a_table_that_is_a_little_too_wide_for_its_box_keeps_its_last_colu
             line for line in screen_text(app).splitlines() if "P99 F" in line or ":49855" in line
         )
         assert head.index("Faults") == row.index("partition")
+
+
+@pytest.mark.parametrize("moment", [CALM, KILLED])
+@awaited
+async def test_a_small_terminal_has_whole_columns_of_what_a_node_sees(moment: int) -> None:
+    async with opened(moment, (80, 24)) as (app, _):
+        row = app.view.rows[0]
+    head, *peers = ("".join(map(text_of, line)).rstrip() for line in sight_lines(row, 35)[1:])
+    assert max(map(len, (head, *peers))) <= 35
+    assert ("SUSPECTED BY" in head) == (moment == KILLED) != ("PHI" in head)
+
+
+def test_a_plan_that_is_too_long_says_where_the_rest_is() -> None:
+    lines = fitted([(("word " * 20, "plain"),)] * 4, 76)
+    assert len(lines) == HEAD_MOST and ":cluster plan" in text_of(lines[-1][0])
+    assert len(fitted([(("word " * 20, "plain"),)] * 3, 76)) == 6

@@ -158,15 +158,15 @@ class PlanScreen(QuestionPage[PlanDetails]):
             details = replace(details, plan=replace(details.plan, changes=()))  # it is outdated
         plan = details.plan if details is not None and details.plan.changes else None
         staged = plan is not None and not plan.problem
+        head = self.query_one("#plan-head", Text)
         lines = [] if staged else moving_lines(view, now_ms)
         if details is not None and plan is not None:
-            lines += plan_lines(plan, details.cost)
+            lines += plan_lines(plan, details.cost, head.size.width)
         elif view.ring is None or not view.ring.moves:
             lines.append(((NOTHING_STAGED, "plain"),) if details else ((str(self.answer), "dim"),))
-        head = self.query_one("#plan-head", Text)
-        lines = [part for line in lines for part in wrapped(line, head.size.width)]
+        lines = fitted(lines, head.size.width)
         head.show(lines)
-        head.styles.height = min(len(lines), HEAD_MOST) + FRAME
+        head.styles.height = len(lines) + FRAME
         last = view.reshaping.ring if view.reshaping is not None else view.ring
         ring = plan.ring if plan is not None and staged else last
         if ring is not None:
@@ -245,15 +245,24 @@ class PlanScreen(QuestionPage[PlanDetails]):
 # ---- the plan in words -------------------------------------------------------------------------
 
 
-def plan_lines(plan: Plan, planned: Cost) -> list[Line]:
+def fitted(lines: Sequence[Line], width: int) -> list[Line]:
+    """Wrap the lines. If they are too many, the last one says where to read the rest."""
+    parts = [part for line in lines for part in wrapped(line, width)]
+    if len(parts) <= HEAD_MOST:
+        return parts
+    return [*parts[: HEAD_MOST - 1], (("… :cluster plan shows all of it", "accent"),)]
+
+
+def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
     """Describe a staged plan, its warnings, and the command that commits it."""
     staged = ", ".join(show(change_text(change)) for change in plan.changes)
     if plan.problem:
         problem = f"this plan cannot be committed: {plan.problem}"
         return [((f"staged: {staged}", "head"),), ((problem, "bad"),)]
     _, share, amount, quorums, *_ = plan_head(plan, planned)
+    first: Line = ((f"staged: {staged}  ", "head"), (share, "bright"))
     return [
-        ((f"staged: {staged}  ", "head"), (share, "bright")),
+        *([first] if len(f"staged: {staged}  {share}") <= width else [first[:1], first[1:]]),
         (amount,),
         (quorums,),
         *(((f"! {warning}", "warn"),) for warning in planned.warnings[:2]),

@@ -148,18 +148,24 @@ def sight_lines(row: NodeRow, width: int) -> list[Line]:
     """Show how the node sees the others; nothing if it is silent."""
     if row.report is None or not row.fresh or not row.report.peers:
         return []
-    lines: list[Line] = [(), ((f"{'SEES':<{NAME}}STATE      PHI  SILENT  SUSPECTED BY", "head"),)]
-    for peer in row.report.peers:
+    peers, wide = row.report.peers, width >= NAME + len("STATE      PHI  SILENT  SUSPECTED BY")
+    name = NAME if wide else min(NAME, max(4, *(len(show(peer.node)) for peer in peers)) + 1)
+    # A narrow pane has room for one of these two.
+    reporters = wide or any(peer.suspected_by for peer in peers)
+    phi = wide or not reporters
+    head = f"{'SEES':<{name}}STATE    {'  PHI  ' * phi}SILENT  {'SUSPECTED BY' * reporters}"
+    lines: list[Line] = [(), ((head.rstrip(), "head"),)]
+    for peer in peers:
         by: Cell = (
-            ", ".join(map(show, peer.suspected_by)) or "-",
+            (", " if wide else ",").join(map(show, peer.suspected_by)) or "-",
             "warn" if peer.suspected_by else "dim",
         )
         lines.append(
             (
-                f"{show(peer.node)[: NAME - 1]:<{NAME}}",
+                f"{show(peer.node)[: name - 1]:<{name}}",
                 (f"{peer.state:<9}", STATES.get(peer.state, "bad")),
-                f"{peer.phi:5.1f}  {age(peer.silent_ms):>6}  ",
-                by,
+                f"{peer.phi:5.1f}  " * phi + f"{age(peer.silent_ms):>6}  ",
+                by if reporters else "",
             )
         )
     return lines

@@ -18,6 +18,7 @@ from kvctl.console.model.view import ClusterView
 from kvctl.console.text.figures import age, clock, count, rate, took, trend
 from kvctl.console.widgets.tones import Cell, Line, spark
 from kvctl.facts.health import DOWN, SUSPECT, UP
+from kvctl.output import tally
 from kvnode.protocol.ring import Ring, majority
 
 STALE_MS = 2_500
@@ -84,7 +85,7 @@ def _members(view: ClusterView, ring: Ring) -> list[Part]:
     quorum = majority(ring.n)
     return [
         Part(1, (f"{ring.cluster}  ", "accent")),
-        Part(2, f"{len(view.rows)} nodes "),
+        Part(2, f"{tally(len(view.rows), 'node')} "),
         Part(2, (f"{states.count(UP)} up ", "plain" if away else "good")),
         Part(2, (away, "bad" if DOWN in states else "warn")),
         Part(2, (f"{len(sides)} sides " if view.quorums.split else "", "warn")),
