@@ -306,7 +306,7 @@ class Reader:
             self._call_last(rid, quorum)
         if not quorum.done and quorum.lost and quorum.hopeless:
             # A fallback took no owner's place: it has nothing of the key.
-            text = f"r={quorum.need} cannot be met: {quorum.have} replicas could tell"
+            text = f"r={quorum.need} cannot be met: {quorum.have} of the replicas could tell"
             self.ledger.fail(quorum, Error.UNAVAILABLE, text)
         if quorum.finished:
             del self._quorums[rid]

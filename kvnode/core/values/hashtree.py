@@ -24,7 +24,7 @@ import sys
 import zlib
 from array import array
 from binascii import crc_hqx
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from hashlib import blake2b
 from operator import xor
@@ -178,12 +178,17 @@ class HashTree:
             seconds[slot] ^= second
             written[slot] = now
 
-    def add(self, other: HashTree) -> None:
-        """Lay all leaves of another tree over these."""
+    def begin_with(self, saved: Mapping[int, bytes]) -> None:
+        """Start an empty tree from these pages, for `add`. The hashes of its slots leave them out."""
+        self._pages = {slot: array("Q", page or _EMPTY) for slot, page in saved.items()}
+
+    def add(self, other: HashTree, saved: Mapping[int, bytes]) -> None:
+        """Make here all changes of another tree, which began with `saved` and is used up by this."""
         pages, (firsts, seconds) = self._pages, self._slots
         more_firsts, more_seconds = other._slots
-        for slot, more in other._pages.items():
-            pages[slot] = array("Q", xor_pages(self.page(slot), more.tobytes()))
+        for slot, page in other._pages.items():
+            own, base = self.page(slot), saved.get(slot, b"")
+            pages[slot] = page if own == base else array("Q", _xor(own, base, page.tobytes()))
             firsts[slot] ^= more_firsts[slot]
             seconds[slot] ^= more_seconds[slot]
             self._written[slot] = self.second
@@ -267,11 +272,9 @@ class HashTree:
         self._slots[0][slot], self._slots[1][slot] = _words(_sum(page))
 
 
-def xor_pages(page: bytes, more: bytes) -> bytes:
-    """Two pages of leaves, one laid over the other. Either may be empty."""
-    if not (page and more):
-        return page or more or _EMPTY
-    return (int.from_bytes(page) ^ int.from_bytes(more)).to_bytes(PAGE_BYTES)
+def _xor(*pages: bytes) -> bytes:
+    """Pages of leaves, laid over each other. Any may be empty."""
+    return reduce(xor, map(int.from_bytes, pages)).to_bytes(PAGE_BYTES)
 
 
 def _sum(hashes: array[int]) -> bytes:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
-from kvnode.core.values.hashtree import HashTree, leaves_of, xor_pages
+from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
 from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.versions import ABSENT
@@ -49,8 +49,10 @@ class Ingest:
         """For each file the rows that go into the table."""
         self._back: HandedBack = []
         self._leaves: dict[bytes, int] = {}
+        self._saved: dict[int, bytes] = {}
+        """Slot -> its leaves in the table without the new rows."""
         self._added = HashTree()
-        """The entries of the new rows."""
+        """Those leaves with the entries of the new rows."""
         self._keys = self._value_bytes = 0
         self.begun = self.done = False
         self.job: EngineJob[HandedBack] = EngineJob()
@@ -89,18 +91,16 @@ class Ingest:
             unseen.difference_update(own.records, own.registers)
             new.add(own)
         self._leaves = places
+        slots = sorted({leaf // SLOT_LEAVES for leaf in places.values()})
+        # A damaged page stays as it is: the next start adds it up from the rows.
+        self._saved = {slot: page for slot in slots if (page := table.page(slot)) is not None}
+        self._added.begin_with(self._saved)
         self._count(new, 1, rest)
         self._layers.table.hidden = places
         register_filter = self._layers.register_filter
         for leaf in map(places.__getitem__, new.registers):
             register_filter[leaf] = True
-        # A damaged page stays as it is: the next start adds it up from the rows.
-        saved = [(slot, table.page(slot)) for slot in sorted(self._added.slots())]
-        pages = {
-            slot: xor_pages(page, self._added.page(slot))
-            for slot, page in saved
-            if page is not None
-        }
+        pages = {slot: self._added.page(slot) for slot in self._saved}
         return NewRows(new, places, pages, register_filter)
 
     def _count(self, rows: CheckedRows, sign: int, rest: Callable[[], None]) -> None:
@@ -142,7 +142,7 @@ class Ingest:
         if self._new:
             layers.keys += self._keys
             layers.value_bytes += self._value_bytes
-            layers.tree.add(self._added)
+            layers.tree.add(self._added, self._saved)
         layers.table.hidden = {}
         self.job.result = self._back
 

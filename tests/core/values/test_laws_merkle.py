@@ -54,14 +54,23 @@ def test_the_order_of_writes_does_not_matter(contents: dict[bytes, bytes], rng: 
     assert tree_of(dict(items)).hash(WHOLE) == tree_of(contents).hash(WHOLE)
 
 
-@given(st.dictionaries(KEYS, DIGESTS, max_size=30), st.integers(0, 30))
+@given(st.dictionaries(KEYS, DIGESTS, max_size=30), st.integers(0, 30), st.integers(0, 30))
 @LAWS
-def test_two_trees_add_up_to_that_of_all_keys(contents: dict[bytes, bytes], cut: int) -> None:
-    """An intake adds the tree of its rows. The hash tag puts keys of both into one slot."""
+def test_two_trees_add_up_to_that_of_all_keys(
+    contents: dict[bytes, bytes], cut: int, flushed: int
+) -> None:
+    """An intake adds the tree of its rows, begun with the saved pages, which lack what is not flushed.
+    The hash tag puts keys of both into one slot.
+    """
     items = [(b"{t}" * (digest[0] % 2) + key, digest) for key, digest in contents.items()]
     tree, whole = tree_of(dict(items[:cut])), tree_of(dict(items))
     tree.second = 7
-    tree.add(tree_of(dict(items[cut:])))
+    table, added = tree_of(dict(items[:cut][:flushed])), HashTree()
+    saved = {slot: table.page(slot) for slot in tree_of(dict(items[cut:])).slots()}
+    added.begin_with(saved)
+    for key, digest in items[cut:]:
+        added.change(key, b"", digest)
+    tree.add(added, saved)
     assert tree.hash(WHOLE) == whole.hash(WHOLE)
     assert all(tree.page(slot) == whole.page(slot) for slot in whole.slots())
     assert (tree.changed(WHOLE) == 7) == bool(items[cut:])
