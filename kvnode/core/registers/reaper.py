@@ -55,6 +55,7 @@ from kvnode.core.values.consensus import (
     expiry_of,
     unpack_ballot,
 )
+from kvnode.core.values.due import lock_due
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.consensus import ReapRegister, RegisterReapAnswer
 from kvnode.protocol.types import (
@@ -83,7 +84,7 @@ def due_at(kept: bytes, grace_ms: int) -> tuple[WallMillis, Chore]:
     if kept < VALUED:
         return _dead_at(unpack_ballot(kept[PROMISED])), Chore.FORGET
     if kept[0] & LOCKED:  # the read that ends a value ends a lock
-        return _dead_at(unpack_ballot(kept[ACCEPTED])), Chore.EXPIRE
+        return lock_due(kept), Chore.EXPIRE
     if kept[0] & DELETED:
         return time_to_wall(unpack_ballot(kept[ACCEPTED]).time) + grace_ms, Chore.REAP
     return (expiry_of(kept), Chore.EXPIRE) if kept[0] & EXPIRING else (NOT_DUE, Chore.NONE)

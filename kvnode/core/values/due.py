@@ -15,6 +15,7 @@ from kvnode.core.values.consensus import (
     ACCEPTED,
     DELETED,
     EXPIRING,
+    HEAD_BYTES,
     LOCKED,
     PROMISED,
     VALUED,
@@ -22,7 +23,7 @@ from kvnode.core.values.consensus import (
 )
 from kvnode.core.values.store import HOLE
 from kvnode.core.values.versions import Held
-from kvnode.protocol.types import WallMillis, time_to_wall
+from kvnode.protocol.types import WallMillis, decode_stored_record, time_to_wall
 
 Row = TypeVar("Row")
 DueTime = tuple[bool, WallMillis]
@@ -47,10 +48,20 @@ def register_due(kept: bytes) -> DueTime | None:
     if kept < VALUED:
         return False, _wall_at(kept, PROMISED) + config.BALLOTS_DEAD_MS
     if kept[0] & LOCKED:
-        return False, _wall_at(kept, ACCEPTED) + config.BALLOTS_DEAD_MS
+        return False, lock_due(kept)
     if kept[0] & DELETED:
         return True, _wall_at(kept, ACCEPTED)
     return (False, _bounded(expiry_of(kept))) if kept[0] & EXPIRING else None
+
+
+def lock_due(kept: bytes) -> WallMillis:
+    """When the intent in a register is stale. Its transaction's time bounds that of its ballot, which
+    a wrong clock may have dated ahead.
+    """
+    locked_at = _wall_at(kept, ACCEPTED)
+    if intent := decode_stored_record(kept[HEAD_BYTES:])[0].intent:
+        locked_at = min(locked_at, time_to_wall(intent.began) + config.BALLOTS_DEAD_MS)
+    return _bounded(locked_at + config.BALLOTS_DEAD_MS)
 
 
 def _wall_at(kept: bytes, ballot: slice) -> WallMillis:
