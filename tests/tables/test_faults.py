@@ -8,6 +8,7 @@ import pytest
 
 from kvctl.scenarios.simulating import Wanted, run_all
 from kvnode import config
+from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
 from tests.tables.shapes import index
@@ -149,6 +150,20 @@ def test_no_read_shows_a_value_that_one_owner_alone_has_accepted(lag_ms):
     world.heal()
     world.converge()
     assert table.get(strong=False, pk="a")["v"] == "later"
+
+
+def test_a_consistent_scan_shows_a_committed_transaction_whose_intents_are_left():
+    table = SimTable()
+    world, names = table.world, ("a", "b")
+    table.put(*({"pk": name, "n": 0} for name in names))
+    world.run(100)
+    updates = [{"Update": ADD | {"Key": typed(pk=name)}} for name in names]
+    call = SdkCall("TransactWriteItems", {"TransactItems": updates}, 10**9, 0)
+    assert attempt(table, call, 1, "n1") == {}
+    world.partition(["n1"], ["n2", "n3"])
+    world.run(20)
+    assert any(world.disk("n2").register(key)[0] & LOCKED for key in table.stored(node="n2"))
+    assert [item["n"] for item in table.all(via=1, ConsistentRead=True)] == [1, 1]
 
 
 def test_a_lagging_copy_and_its_index_are_old_at_every_door_and_catch_up():
