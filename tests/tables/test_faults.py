@@ -8,6 +8,7 @@ import pytest
 
 from kvctl.scenarios.simulating import Wanted, run_all
 from kvnode import config
+from kvnode.core.tables.ranges import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
@@ -157,12 +158,22 @@ def test_a_consistent_scan_shows_a_committed_transaction_whose_intents_are_left(
     world, names = table.world, ("a", "b")
     table.put(*({"pk": name, "n": 0} for name in names))
     world.run(100)
+    disks = world.disk("n2"), world.disk("n3")
+    before = {key: value_in(disks[0].register(key)) for key in table.stored()}
     updates = [{"Update": ADD | {"Key": typed(pk=name)}} for name in names]
     call = SdkCall("TransactWriteItems", {"TransactItems": updates}, 10**9, 0)
-    assert attempt(table, call, 1, "n1") == {}
+    world.node("n1").door.connect_http().post(http_request(call, 1, world.wall_ms), len)
+
+    def changed():
+        return {
+            key for key in before for disk in disks if value_in(disk.register(key)) != before[key]
+        }
+
+    world.run_until(changed)
     world.partition(["n1"], ["n2", "n3"])
     world.run(20)
-    assert any(world.disk("n2").register(key)[0] & LOCKED for key in table.stored(node="n2"))
+    (left,) = before.keys() - changed()
+    assert all(disk.register(left)[0] & LOCKED for disk in disks)
     assert [item["n"] for item in table.all(via=1, ConsistentRead=True)] == [1, 1]
 
 
