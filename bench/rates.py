@@ -58,21 +58,23 @@ LOCK = resp("SET", f"lock:{KEY}", "t", "NX", "PX", "30000"), _call(RELEASE, f"lo
 LIMIT = (_call(COUNT, f"limit:{KEY}", "3600"),)
 MULTI = resp("MULTI"), resp("INCR", "hot"), resp("INCR", f"own:{KEY}"), resp("EXEC")
 CLIENT = Plan(keys=KEYS, in_flight=IN_FLIGHT, duration_s=2)
+WRITE_S = 10
+"""About the time from one flush to the next. A shorter run has all of a flush, or none of it."""
 WORKLOADS: dict[str, Workload | Plan] = {
     "GET": Workload((GET.text,)),
     "GET, pipelines of 16": Workload((GET.text,), pipeline=16),
-    "SET": Workload((SET.text,), seconds=5),
+    "SET": Workload((SET.text,), seconds=WRITE_S),
     "GET, 1 connection": Workload((GET.text,), seconds=1, connections=1),
     "SET, 1 connection": Workload((SET.text,), seconds=1, connections=1),
-    "SET EX": Workload((resp("SET", KEY, VALUE, "EX", "3600"),), seconds=3),
-    "lock and release": Workload(LOCK, seconds=3, script=RELEASE),
-    "limiter call": Workload(LIMIT, seconds=3),
+    "SET EX": Workload((resp("SET", KEY, VALUE, "EX", "3600"),), seconds=WRITE_S),
+    "lock and release": Workload(LOCK, seconds=WRITE_S, script=RELEASE),
+    "limiter call": Workload(LIMIT, seconds=WRITE_S),
     "limiter call, one key, 50 connections": Workload(LIMIT, keys=1, connections=50),
     "`MULTI`, 1 connection": Workload(MULTI, seconds=1, connections=1),
     "`MULTI`, 50 connections": Workload(MULTI, connections=50),
     "eventual get": replace(CLIENT, op="get"),
-    "eventual put": replace(CLIENT, op="put"),
-    "strong put": replace(CLIENT, op="put", mode="strong"),
+    "eventual put": replace(CLIENT, duration_s=WRITE_S, op="put"),
+    "strong put": replace(CLIENT, duration_s=WRITE_S, op="put", mode="strong"),
     "GET, five nodes": Workload((GET.text,), nodes=5),
     "SET, five nodes": Workload((SET.text,), seconds=3, nodes=5),
 }
