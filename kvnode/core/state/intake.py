@@ -81,6 +81,8 @@ class FileIntake:
     def on_tick(self, latest: Time, *, gentle: bool, snapshot_open: bool) -> None:
         """Go on with the files. `latest` bounds ballots; `gentle`: clients are being served."""
         self._gentle = gentle
+        if self._job is not None:
+            self._job.gentle = gentle
         if self._queued and self._job is None and not self._merging:
             self._begin(latest, direct=not snapshot_open)
         if self._job is not None and self._job.result is not None:

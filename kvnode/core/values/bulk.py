@@ -21,6 +21,8 @@ class EngineJob(Struct, Generic[T], eq=False):
 
     result: T | None = None
     """None until it is done."""
+    gentle: bool = False
+    """Whether clients are being served by now. The core keeps this current during an intake."""
 
 
 class FileRequest(Struct, frozen=True, kw_only=True):

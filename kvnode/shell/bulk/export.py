@@ -97,7 +97,7 @@ class Exporter(Thread):
                 job.result = MadeFile(data=b"")
 
     def _read(self, request: FileRequest, unflushed: Unflushed) -> MadeFile:
-        rest = Resting(self._stopping, gentle=request.gentle)
+        rest = Resting(self._stopping, lambda: request.gentle)
         until = time.monotonic() + config.FILE_S_MAX
 
         def go_on() -> bool:

@@ -44,7 +44,7 @@ class Ingest:
         self._files = files
         self._layers = layers
         self._open_table = open_table
-        self._direct, self._gentle = direct, gentle
+        self._direct = direct
         self._new: list[CheckedRows] = []
         """For each file the rows that go into the table."""
         self._back: HandedBack = []
@@ -55,13 +55,14 @@ class Ingest:
         """Those leaves with the entries of the new rows."""
         self._keys = self._value_bytes = 0
         self.begun = self.done = False
-        self.job: EngineJob[HandedBack] = EngineJob()
+        self.job: EngineJob[HandedBack] = EngineJob(gentle=gentle)
 
     # ---- the flusher's thread --------------------------------------------------------------
 
     def run(self, flusher: FlushThread) -> None:
         """Check the files, and add their new keys to the table. Raises `StoreFailed`."""
-        rest = Resting(flusher.stopping, gentle=self._gentle)
+        # A full memtable waits for the end of this job, and clients would wait for it.
+        rest = Resting(flusher.stopping, lambda: self.job.gentle and flusher.fill < 1)
         self._back = [check_file(file, rest) for file in self._files]
         rows = None
         if self._direct:

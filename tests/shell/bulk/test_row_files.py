@@ -5,16 +5,20 @@ from __future__ import annotations
 import threading
 from contextlib import closing
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from kvnode.config import Settings
+from kvnode.core.state.intake import Delivery, FileIntake
+from kvnode.core.values.bulk import EngineJob
 from kvnode.core.values.consensus import decode_register, hole_of, pack_ballot, with_promise
 from kvnode.core.values.hashtree import LEAVES, Span
 from kvnode.core.values.rowfile import decode_rows
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.types import Ballot
+from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.engines import open_engine
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.rowfiles import file_of, files_of, finished, fuzz, incoming, taken_in
@@ -198,3 +202,44 @@ def test_without_room_for_the_transaction_all_is_handed_back(name, tmp_path, mon
 
 def test_a_changed_file_is_refused_or_harmless():
     assert 20 < sum(map(fuzz, range(1_500))) < 1_400
+
+
+@ON_DISK
+@pytest.mark.parametrize(
+    ("clients", "full", "rests"), [(False, False, False), (True, False, True), (True, True, False)]
+)
+def test_an_intake_under_way_rests_for_clients_but_not_beside_a_full_memtable(
+    name, clients, full, rests, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("kvnode.config.BULK_BURST_S", 0)
+    with opening(name, tmp_path, EACH_TURN) as engine:
+        flusher, waits = engine._flusher, []
+        begun, go_on, insert = threading.Event(), threading.Event(), flusher.insert
+        monkeypatch.setattr(
+            flusher, "insert", lambda *a: (begun.set(), go_on.wait(20), insert(*a))[-1]
+        )
+        monkeypatch.setattr(
+            "kvnode.shell.bulk.ingest.Resting",
+            lambda _, gentle: Resting(SimpleNamespace(wait=waits.append), gentle),
+        )
+        job = engine.take_in([file_of({b"a": held(b"1")})], direct=True, gentle=False)
+        engine.durable()
+        assert begun.wait(20) and not waits
+
+        job.gentle = clients
+        if full:
+            engine.submit(1, {b"b": held(b"2")})
+        go_on.set()
+        finished(engine, job)
+
+        assert bool(waits) == rests and engine.get(b"a")
+
+
+def test_the_core_tells_a_running_intake_that_clients_have_come():
+    job = EngineJob()
+    store = SimpleNamespace(take_in=lambda *_, **__: job)
+    intake = FileIntake(store, SimpleNamespace(any_registers=False))
+    intake.add(Delivery(data=b"rows", slots=(), merge=bool, wanted=lambda: True, then=bool))
+    for gentle in (False, True, False):
+        intake.on_tick(0, gentle=gentle, snapshot_open=False)
+        assert job.gentle == gentle
