@@ -122,7 +122,7 @@ bench-metrics: setup
 bench-backup: setup
 	$(BIN)/python -m bench.backup $(FOR)
 
-# Restore, refill, join and start with much data: half an hour, and 18 GB in build/. A cut run goes on.
+# Restore, backup, refill, join and start with much data: half an hour, and 24 GB in build/. A cut run goes on.
 .PHONY: bench-large bench-beyond-memory
 bench-large: setup
 	$(BIN)/python -m bench.large.moves $(FOR)

@@ -15,9 +15,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-from msgspec.structs import replace
-
-from bench.backup import SHAPES, key_of, write_backup
+from bench.backup import SHAPES, change, key_of, write_backup
 from bench.large import floor
 from bench.large.site import Site
 from bench.page import publish, table
@@ -25,18 +23,17 @@ from kvctl.operate.bench import Bench, Plan
 from kvnode import config
 
 LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=12)
-WARM_S = 8
 
 
 class Run:
     """The steps for one shape of data. Each returns its figures."""
 
     def __init__(self, home: Path, keys: int, value_bytes: int) -> None:
-        self.site = Site(home, 7 * keys * (value_bytes + 200))
+        self.site = Site(home, 9 * keys * (value_bytes + 200))
         self._tenth = Site(home / "tenth")
         self._keys, self._value_bytes = keys, value_bytes
         self.steps = (
-            *(self.prepare, self.floor, self.restore, self.beside, self.undo),
+            *(self.prepare, self.floor, self.restore, self.beside, self.backup),
             *(self.refill, self.start, self.join, self.small),
         )
 
@@ -91,38 +88,64 @@ class Run:
         finally:
             self._tenth.down()
 
-    def undo(self) -> None:
-        """Go back to three nodes that know of no move."""
-        self.site.up()
-        self.site.ctl("cluster", "cancel")
-        self.site.ctl("cluster", "clear")
-        timed_change(self.site, "leave", "n5")
-        self.site.down()
-
     def beside(self) -> list[float]:
-        """p99 without a join and beside one that is a sixth done, failed requests, and its keys a second."""
+        """The figures of `_beside_join`, from a cluster that is put back afterwards."""
+        cluster, kept = self.site.home / "cluster", self.site.home / "kept"
+        if kept.exists():
+            self.site.down(wipe=True)
+        else:
+            self.site.down()
+            cluster.rename(kept)
+        shutil.copytree(kept, cluster)
+        os.sync()
+        figures = self._beside_join()
+        self.site.down(wipe=True)
+        kept.rename(cluster)
+        return figures
+
+    def _beside_join(self) -> list[float]:
+        """p99 without a join, while one that is a sixth done slows down for the clients, and from then on.
+        Then the failed requests, and the join's keys a second.
+        """
         bench = Bench(self.site.up(), LOAD)
         bench.load()
         alone = bench.run()
-        _commit(self.site, "join", "n5")
-        self.site.until("n5", lambda report: report.keys > self._keys // 8)
-        Bench(self.site.up(), replace(LOAD, duration_s=WARM_S)).run()
-        before, beside = self.site.until("n5", bool).keys, bench.run()
-        after = self.site.until("n5", bool)
+        _commit(self.site, "join", "n4")
+        met = self.site.until("n4", lambda report: report.keys > self._keys // 8).keys
+        slowing = [bench.run()]
+        while (before := self.site.until("n4", bool).keys) == met:
+            slowing.append(bench.run())
+        beside = bench.run()
+        after = self.site.until("n4", bool)
         assert after.moves and after.moves.partitions_left, (
             "the join has ended first: use more keys"
         )
-        p99s = [result.latency.percentiles_ms((99,))[0] or 0.0 for result in (alone, beside)]
-        return [*p99s, beside.errors.total(), (after.keys - before) / LOAD.duration_s]
+        results = (alone, *slowing, beside)
+        first, *between, last = (one.latency.percentiles_ms((99,))[0] or 0.0 for one in results)
+        failed = sum(one.errors.total() for one in results)
+        return [first, max(between), last, failed, (after.keys - before) / LOAD.duration_s]
+
+    def backup(self) -> list[float]:
+        """Seconds and bytes of a whole backup, and of one with `--since` after 1 % of the keys changed."""
+        client, whole, later = self.site.up(), self.site.home / "whole", self.site.home / "later"
+        create = ("backup", "create", "--yes", "--rate", "none")
+        whole_s = self.site.timed(*create, whole)
+        change(client, self._keys, self._value_bytes)
+        later_s = self.site.timed(*create, later, "--since", whole)
+        figures = [whole_s, whole.stat().st_size, later_s, later.stat().st_size]
+        for file in (whole, later):
+            file.unlink()
+        return figures
 
     def column(self) -> dict[str, str]:
         """The figures, by the names of their rows."""
         figures = self.site.figures
-        (join_s, planned_s, keys), (alone, beside, failed, rate) = (
+        (join_s, planned_s, keys), (alone, slowing, beside, failed, rate) = (
             figures["join"],
             figures["beside"],
         )
         start_s, tenth_s = figures["start"]
+        whole_s, whole_bytes, later_s, later_bytes = figures["backup"]
 
         def to_floor(per_s: float) -> str:
             return f"{per_s:,.0f} ({per_s / figures['floor']:.2f})"
@@ -141,26 +164,32 @@ class Run:
             ),
             "a start after SIGKILL, seconds (to a tenth of the data)": f"{start_s:.2f} ({start_s / tenth_s:.2f})",
             "p99 beside a join, ms (to that without)": f"{beside:.1f} ({beside / alone:.1f})",
+            "the same while that join slows down": f"{slowing:.1f} ({slowing / alone:.1f})",
             "requests that failed": str(failed),
             "that join meanwhile, keys a second": f"{rate:,.0f}",
+            "a whole backup": f"{whole_s:.0f} s, {whole_bytes / 1e6:,.0f} MB",
+            "`--since` after 1 % of the keys changed (to that)": (
+                f"{later_s:.1f} s ({later_s / whole_s:.2f}), "
+                f"{later_bytes / 1e6:.1f} MB ({later_bytes / whole_bytes:.3f})"
+            ),
         }
 
 
-def _commit(site: Site, change: str, node: str) -> tuple[float, float]:
+def _commit(site: Site, action: str, node: str) -> tuple[float, float]:
     """Begin a change, once the last one is cleaned up. When that was, and the seconds of its plan."""
     for member in site.reports():
         site.until(member, lambda report: report.moves and not report.moves.dropping)
-    if change == "join":
+    if action == "join":
         site.ctl("node", "add", node)
-    site.ctl("cluster", change, node, *["--yes"] * (change == "leave"))
+    site.ctl("cluster", action, node, *["--yes"] * (action == "leave"))
     plan, began = site.ctl("cluster", "plan"), time.monotonic()
     site.ctl("cluster", "commit", "--yes")
     return began, plan["time_s"]
 
 
-def timed_change(site: Site, change: str, node: str) -> tuple[float, float]:
+def timed_change(site: Site, action: str, node: str) -> tuple[float, float]:
     """The seconds of a join or a leave, and those of its plan."""
-    began, planned_s = _commit(site, change, node)
+    began, planned_s = _commit(site, action, node)
     site.wait("ring-ready")
     return time.monotonic() - began, planned_s
 
@@ -195,8 +224,9 @@ def main() -> None:
         "alone, which copies as many rows by way of files and checks nothing. A join lasts until "
         "`wait ring-ready`, a refill until the node has converged and votes; it copies during its fixed "
         "wait, too. The plan of the join knows no earlier move. "
-        f"Clients send {LOAD.rate:.0f} gets and puts a second for {LOAD.duration_s:.0f} s, "
-        f"from {WARM_S} s after they have met a join at full speed.",
+        f"Clients send {LOAD.rate:.0f} gets and puts a second in runs of {LOAD.duration_s:.0f} s. "
+        "They meet a join at full speed, which has slowed down once its last large transaction has ended; "
+        "the worst run until then is shown.",
         table(("", *columns), rows),
     )
     for home in homes:
