@@ -79,9 +79,8 @@ class CheckedRows(Struct):
     def take(self, keys: set[bytes]) -> CheckedRows:
         """Remove the rows of these keys, and return them."""
         records, registers = self.records, self.registers
-        if keys.issuperset(records) and keys.issuperset(registers):
-            self.records, self.registers = {}, {}
-            return CheckedRows(records, registers)
+        if not keys:
+            return CheckedRows({}, {})
         return CheckedRows(
             {key: records.pop(key) for key in list(filter(keys.__contains__, records))},
             {key: registers.pop(key) for key in list(filter(keys.__contains__, registers))},

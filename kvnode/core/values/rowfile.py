@@ -124,11 +124,12 @@ def check_file(file: IncomingFile, rest: Callable[[], object]) -> CheckedRows | 
 
 def _within(
     rows: dict[bytes, bytes], slots: Container[int], rest: Callable[[], object]
-) -> Iterator[list[tuple[bytes, bytes]]]:
+) -> Iterator[Iterable[tuple[bytes, bytes]]]:
     """The rows of these slots, a few at a time."""
-    wanted = compress(rows.items(), map(slots.__contains__, hash_slots(list(rows))))
-    while some := list(islice(wanted, config.BULK_ROWS)):
-        yield some
+    inside = list(map(slots.__contains__, hash_slots(list(rows))))
+    wanted = compress(rows.items(), inside)
+    for _ in range(0, inside.count(True), config.BULK_ROWS):
+        yield islice(wanted, config.BULK_ROWS)
         rest()
 
 

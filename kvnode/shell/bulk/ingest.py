@@ -13,8 +13,11 @@ write as one that replaced the row, and hands the row back to be merged.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
+from itertools import repeat
+from operator import attrgetter
+from typing import TypeVar
 
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
@@ -26,6 +29,8 @@ from kvnode.shell.sqlite.flusher import FlushThread, NewRows
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.steps import slices
 from kvnode.shell.sqlite.table import Table
+
+T = TypeVar("T")
 
 
 class Ingest:
@@ -79,22 +84,29 @@ class Ingest:
     def _prepare(self, table: Table, rest: Resting) -> NewRows | None:
         """Set apart the rows of new keys, and hide them from the loop. Raises one of `UNUSABLE`."""
         places: dict[bytes, int] = {}
-        for rows in filter(None, self._back):
-            for keys in slices(rows.records | rows.registers, rest):
+        repeated: list[set[bytes]] = []
+        for rows in self._back:
+            repeated.append(set())
+            for keys in slices(rows.records | rows.registers if rows else (), rest):
+                repeated[-1].update(filter(places.__contains__, keys))
                 places.update(zip(keys, leaves_of(keys), strict=True))
-        for key in table.placed(places):
+        known = set(table.placed(places))
+        for key in known:
             del places[key]
         if not places:
             return None
-        unseen, new = set(places), CheckedRows({}, {})
-        for back in self._back:
-            self._new.append(own := back.take(unseen) if back else CheckedRows({}, {}))
-            unseen.difference_update(own.records, own.registers)
-            new.add(own)
+        new = CheckedRows({}, {})
+        for at, own in enumerate(self._back):
+            self._new.append(own or CheckedRows({}, {}))
+            if own:
+                self._back[at] = back = own.take(known)
+                back.add(own.take(repeated[at]))
+                new.add(own)
         self._leaves = places
         slots = sorted({leaf // SLOT_LEAVES for leaf in places.values()})
         # A damaged page stays as it is: the next start adds it up from the rows.
-        self._saved = {slot: page for slot in slots if (page := table.page(slot)) is not None}
+        for some in slices(slots, rest):
+            self._saved |= table.sound_pages(some)
         self._added.begin_with(self._saved)
         self._count(new, 1, rest)
         self._layers.table.hidden = places
@@ -107,17 +119,13 @@ class Ingest:
     def _count(self, rows: CheckedRows, sign: int, rest: Callable[[], None]) -> None:
         """Add rows to the new entries and counters, or take them out again."""
         sizes: list[int] = []
-        for keys in slices(rows.records, rest):
-            helds = list(map(rows.records.__getitem__, keys))
-            changes = zip(map(self._leaves.__getitem__, keys), keys, helds, strict=True)
-            self._added.change_all(
-                [(leaf, key, ABSENT, held.digest) for leaf, key, held in changes]
-            )
+        for keys, helds in _columns(rows.records, rest):
+            leaves, digests = map(self._leaves.__getitem__, keys), map(attrgetter("digest"), helds)
+            self._added.change_all(list(zip(leaves, keys, repeat(ABSENT), digests)))
             sizes += map(counted, keys, helds)
-        for keys in slices(rows.registers, rest):
-            registers = list(map(rows.registers.__getitem__, keys))
-            terms = zip(map(self._leaves.__getitem__, keys), terms_of(keys, registers), strict=True)
-            self._added.flip([(leaf, first, second) for leaf, (first, second, _) in terms])
+        for keys, registers in _columns(rows.registers, rest):
+            firsts, seconds, _ = zip(*terms_of(keys, registers), strict=True)
+            self._added.flip(zip(map(self._leaves.__getitem__, keys), firsts, seconds, strict=True))
             sizes += map(counted_in, keys, registers)
         self._keys += sign * (len(sizes) - sizes.count(0))
         self._value_bytes += sign * sum(sizes)
@@ -158,3 +166,10 @@ class Ingest:
         )
         self._layers.register_rows -= len(registers)
         self._count(CheckedRows(records, registers), -1, lambda: None)
+
+
+def _columns(
+    rows: dict[bytes, T], rest: Callable[[], None]
+) -> Iterator[tuple[list[bytes], list[T]]]:
+    """Keys and their rows, some at a time."""
+    return zip(slices(rows, rest), slices(rows.values(), lambda: None), strict=True)

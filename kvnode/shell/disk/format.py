@@ -202,9 +202,10 @@ def _with_head(kept: bytes) -> bytes:
 def encode_page(slot: int, page: bytes) -> bytes:
     """The row of a slot's leaves; `page` is empty where all leaves are.
 
-    Below a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
+    Below half a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
+    Above, the short form saves little and takes ten times as long.
     """
-    sparse = page[::HASH_BYTES].count(0) > 16 and _encoder.encode(_WORDS.unpack(page))
+    sparse = page[::HASH_BYTES].count(0) > 42 and _encoder.encode(_WORDS.unpack(page))
     payload = sparse if sparse and len(sparse) < len(page) else page
     return _CRC.pack(zlib.crc32(payload, zlib.crc32(b"%d" % slot))) + payload
 

@@ -96,8 +96,10 @@ class RocksTable(Table):
         for name, row in self._database.under(kind + prefix, kind + after + b"\0"):
             yield name[1:], row
 
-    def _saved(self, slot: int) -> bytes | None:
-        return self._database.get(numbered(PAGE, slot))
+    def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+        for slot in slots:
+            if (row := self._database.get(numbered(PAGE, slot))) is not None:
+                yield slot, row
 
     def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
         get, head = self._database.get, 1 + NUMBER_BYTES

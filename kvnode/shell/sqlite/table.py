@@ -117,18 +117,20 @@ class Table(ABC):
             raise self._unreadable() from error
         return page, b""
 
-    def page(self, slot: int) -> bytes | None:
-        """The saved leaves of a slot: empty if there are none, None if they are damaged."""
-        row = self._saved(slot)
-        try:
-            return b"" if row is None else decode_page(slot, row)
-        except Damaged:
-            return None
+    def sound_pages(self, slots: Sequence[int]) -> dict[int, bytes]:
+        """The saved leaves of these slots: empty if there are none, left out if they are damaged."""
+        pages = dict.fromkeys(slots, b"")
+        for slot, row in self._saved(slots):
+            try:
+                pages[slot] = decode_page(slot, row)
+            except Damaged:
+                del pages[slot]
+        return pages
 
     def register_filter(self) -> bytearray:
         """A flag for each leaf that may have a register: as saved, or else from their keys."""
         with contextlib.suppress(Damaged):
-            return decode_filter(self._saved(FILTER_SLOT) or b"")
+            return decode_filter(dict(self._saved([FILTER_SLOT])).get(FILTER_SLOT) or b"")
         flags = bytearray(LEAVES)
         for key in self.register_keys():
             flags[leaf_of(key)] = True
@@ -141,8 +143,8 @@ class Table(ABC):
         """The rows for `rows`, read one by one."""
 
     @abstractmethod
-    def _saved(self, slot: int) -> bytes | None:
-        """The row of a slot's leaves, if there is one."""
+    def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+        """Those of these slots that have a row of leaves, each with that."""
 
     @abstractmethod
     def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
@@ -253,9 +255,10 @@ class TableReader(Table):
                     raise Damaged("a key is no bytes")
                 yield key, row if type(row) is bytes else self._whole(row)
 
-    def _saved(self, slot: int) -> bytes | None:
-        row = self._connection.execute("SELECT hashes FROM leaves WHERE slot=?", (slot,)).fetchone()
-        return None if row is None else row[0]
+    def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+        for some in _pieces(slots):
+            sql = f"SELECT slot, hashes FROM leaves WHERE slot IN ({','.join('?' * len(some))})"  # noqa: S608 -- only marks
+            yield from self._connection.execute(sql, some).fetchall()
 
     def _begin(self) -> None:
         """See one state of the table from here on. Not for the reader of the loop."""
