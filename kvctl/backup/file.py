@@ -21,6 +21,7 @@ import struct
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from operator import attrgetter, ge
 from pathlib import Path
 from typing import IO, Annotated, TypeVar
 
@@ -236,6 +237,8 @@ class BackupReader:
         self._file = file
         self.path, self.name = name, show(name)
         self.size = file.seek(0, os.SEEK_END)
+        self._counted: BackupCounts | None = None
+        """What a whole reading has found. Blocks with the same checksum need no second count."""
         self._read_header()
         self.manifest, text = self._read_manifest()
         self.identity = hashlib.sha256(text).hexdigest()
@@ -297,16 +300,21 @@ class BackupReader:
             if not packed or zlib.crc32(packed) != crc:
                 raise self._damaged(f"{where} fails its checksum")
             block = self._unpack(_entries, packed, where)
-            for entry in block:
-                if entry.key <= last:
-                    raise self._damaged(f"{where} has a key that is out of order")
-                last = entry.key
+            keys = [last, *map(attrgetter("key"), block)]
+            if any(map(ge, keys, keys[1:])):
+                raise self._damaged(f"{where} has a key that is out of order")
+            last = keys[-1]
             digest.update(head + packed)
-            counts.add(block)
+            if self._counted:
+                counts.blocks += 1
+            else:
+                counts.add(block)
             at += _BLOCK.size + length
             yield block
+        counts = self._counted or counts
         if (digest.hexdigest(), counts) != (self.manifest.sha256, self.manifest.counts):
             raise self._damaged("its blocks are not those that its manifest names")
+        self._counted = counts
         if self.manifest.leaves_bytes:
             self.leaves()
 

@@ -12,6 +12,7 @@ done, and finds what they have written meanwhile.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import compress
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -206,11 +207,11 @@ def _send(
     """Send each member its keys of a block, also if it has none: it notes the block."""
     ring, shift, stamp = plan.ring, shift_of(plan.ring.q), plan.progress.stamp
     keys = [entry.key for entry in entries]
-    shares: list[list[bytes]] = [[] for _ in ring.members]
-    for key, slot in zip(keys, hash_slots(keys), strict=True):
-        for owner in ring.owners[slot >> shift]:
-            shares[owner].append(key)
-    share = {member.id: own for member, own in zip(ring.members, shares, strict=True)}
+    partitions = hash_slots(keys, shift)
+    share: dict[NodeId, list[bytes]] = {}
+    for place, member in enumerate(ring.members):
+        owns = [place in owners for owners in ring.owners]
+        share[member.id] = list(compress(keys, map(owns.__getitem__, partitions)))
     if not plan.as_rows:
         entry_of = dict(zip(keys, entries, strict=True)).__getitem__
         blocks = {node: tuple(map(entry_of, own)) for node, own in share.items()}
@@ -244,9 +245,10 @@ def _wait_while(
     members: MemberAccess, ring: Ring, busy: Callable[[RestoreState], object]
 ) -> dict[NodeId, RestoreState]:
     """The states of all members once none is busy. Raises `KvError` if one could not store a block."""
-    deadline = members.now() + config.RESTORE_STALL_S
+    deadline, pause_s = members.now() + config.RESTORE_STALL_S, POLL_S
     while True:
-        members.sleep(POLL_S)
+        members.sleep(pause_s)
+        pause_s = min(1.5 * pause_s, LOOK_S)
         states = _ask_all(members, ring, RestoreState, lambda rid, _: AskRestore(rid))
         if failures := {node: state.failure for node, state in states.items() if state.failure}:
             raise Refused(reasons(failures))

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -152,7 +153,7 @@ def restore(
     with open_chain(path) as chain:
         manifest, members = chain.manifest, LiveMembers(ctl.client())
         plan = restoring.plan_restore(members, manifest, dry_run=dry_run)
-        expired = _check(chain, lambda entry: has_expired(entry, plan.wall_ms))
+        expired = _check(chain, partial(has_expired, wall=plan.wall_ms) if dry_run else None)
         into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
         if plan.progress.loading:
             into += f", from block {plan.progress.blocks + 1:,} of {manifest.counts.blocks:,} on"
