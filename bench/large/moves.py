@@ -113,7 +113,7 @@ class Run:
         _commit(self.site, "join", "n4")
         met = self.site.until("n4", lambda report: report.keys > self._keys // 8).keys
         slowing = [bench.run()]
-        while (before := self.site.until("n4", bool).keys) == met:
+        while (before := self.site.until("n4", bool).keys) <= met + LOAD.keys:
             slowing.append(bench.run())
         beside = bench.run()
         after = self.site.until("n4", bool)
