@@ -144,6 +144,10 @@ bench-expiry: setup
 bench-engines: setup
 	$(BIN)/python -m bench.engines $(FOR)
 
+# The cost of a new key in each engine, by the size of the table: ten minutes.
+bench-growth: setup
+	$(BIN)/python -m bench.growth
+
 # Twenty minutes, or some parts: FOR="nodes cores simulated keys repair background".
 bench-scale: setup
 	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'

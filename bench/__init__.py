@@ -13,7 +13,8 @@
     expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side
     scale.py     `make bench-scale`: more nodes, cores and keys, repair, a join and a scan
-    backup.py    `make bench-backup`: a backup and a restore of a million keys, and clients beside a backup
+    growth.py    `make bench-growth`: what a new key costs each engine as the table grows
+    backup.py    `make bench-backup`: whole and incremental backups, and clients beside one
     large/       `make bench-large`, `make bench-beyond-memory`: nodes with gigabytes
     systems.py   how each system is started, what it promises, and how it is asked
     load.c       the load generator: it costs a few microseconds a request, whatever it asks

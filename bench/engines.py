@@ -91,13 +91,17 @@ class Trial:
             *((s - self.making_s) / count * 1e6 for s in took)
         )
 
-    def write(self, engine: SqliteEngine) -> None:
-        """Write every key, and have all of them flushed."""
-        for first in range(0, self.keys, TURN_KEYS):
+    def value(self) -> bytes:
+        """The next value."""
+        return VALUES[self.values](self.rng)
+
+    def write(self, engine: SqliteEngine, start: int = 0) -> None:
+        """Write every key from this number on, and have all of them flushed."""
+        for first in range(start, self.keys, TURN_KEYS):
             began, writes = time.thread_time(), {}
             self.turn += 1
             for number in range(first, min(first + TURN_KEYS, self.keys)):
-                actor, value = self.rng.getrandbits(63), VALUES[self.values](self.rng)
+                actor, value = self.rng.getrandbits(63), self.value()
                 version = Version(actor, 2**50 + self.turn * 9973 + number, {}, value)
                 writes[key_of(number)] = held_of((version,), actor)
             self.making_s += time.thread_time() - began
