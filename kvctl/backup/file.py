@@ -306,7 +306,7 @@ class BackupReader:
             last = keys[-1]
             digest.update(head + packed)
             if self._counted:
-                counts.blocks += 1
+                counts.blocks += 1  # errors name the block
             else:
                 counts.add(block)
             at += _BLOCK.size + length

@@ -12,7 +12,6 @@ done, and finds what they have written meanwhile.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from itertools import compress
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -207,11 +206,11 @@ def _send(
     """Send each member its keys of a block, also if it has none: it notes the block."""
     ring, shift, stamp = plan.ring, shift_of(plan.ring.q), plan.progress.stamp
     keys = [entry.key for entry in entries]
-    partitions = hash_slots(keys, shift)
-    share: dict[NodeId, list[bytes]] = {}
-    for place, member in enumerate(ring.members):
-        owns = [place in owners for owners in ring.owners]
-        share[member.id] = list(compress(keys, map(owns.__getitem__, partitions)))
+    shares: list[list[bytes]] = [[] for _ in ring.members]
+    for key, slot in zip(keys, hash_slots(keys), strict=True):
+        for owner in ring.owners[slot >> shift]:
+            shares[owner].append(key)
+    share = {member.id: own for member, own in zip(ring.members, shares, strict=True)}
     if not plan.as_rows:
         entry_of = dict(zip(keys, entries, strict=True)).__getitem__
         blocks = {node: tuple(map(entry_of, own)) for node, own in share.items()}

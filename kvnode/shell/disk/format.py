@@ -203,7 +203,7 @@ def encode_page(slot: int, page: bytes) -> bytes:
     """The row of a slot's leaves; `page` is empty where all leaves are.
 
     Below half a million keys most leaves are empty, and a whole page would be larger than its keys' rows.
-    Above, the short form saves little and takes ten times as long.
+    Above, the short form saves too little for the time that it takes.
     """
     sparse = page[::HASH_BYTES].count(0) > 42 and _encoder.encode(_WORDS.unpack(page))
     payload = sparse if sparse and len(sparse) < len(page) else page
