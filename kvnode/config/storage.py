@@ -43,7 +43,7 @@ FLUSH_BYTES = 1024 * 1024
 FLUSH_STATEMENTS = 8
 """Statements in one transaction of a flush. A checkpoint follows each transaction."""
 
-FLUSH_BURST_S, FLUSH_REST_FACTOR = 0.002, 8
+FLUSH_BURST_S, FLUSH_REST_FACTOR = 0.002, 16
 """Beside requests a flush rests each time it has used this much CPU: so many times as long while the
 next memtable is empty, less as that fills, and not at all once it is full."""
 

@@ -26,8 +26,10 @@ from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.store import StoreFailed, StoreLocked
+from tests.conftest import eventually
 from tests.harness.shell.sqlite import (
     NO_FLUSH,
+    SMALL,
     as_stored,
     edit,
     fill,
@@ -255,7 +257,7 @@ def test_no_part_of_a_flush_passes_over_all_keys_without_a_rest() -> None:
     def bursts() -> list[float]:
         times = [time.thread_time()]
         for _ in Steps(1, 256, lambda: times.append(time.thread_time()), 0).of(
-            memtable, HashTree()
+            memtable, HashTree(), {}
         ):
             times.append(time.thread_time())
         return [after - before for before, after in pairwise(times)]
@@ -286,6 +288,40 @@ def test_a_flush_rests_for_as_long_as_reads_come(
         settle(engine, 1)
 
         assert len(rests) == 20
+
+
+@pytest.mark.parametrize(("memtables", "rests"), [(1.1, True), (2, False)])
+def test_a_flush_that_begins_a_whole_memtable_late_does_not_rest(
+    tmp_path, monkeypatch, memtables, rests
+):
+    with opening(tmp_path / "n1") as engine:
+        waits = []
+        monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
+        monkeypatch.setattr(engine._flusher.stopping, "wait", waits.append)
+        engine.submit(1, {b"k": held(bytes(int(memtables * SMALL.memtable_bytes)))})
+        settle(engine, 1)
+
+        assert bool(set(waits) - {config.FORGET_PAUSE_S}) == rests
+
+
+def test_keys_that_were_written_during_a_flush_leave_its_memtable_in_slices(tmp_path, monkeypatch):
+    """Each key reads as its newest value after every slice, and from the cache in the end."""
+    monkeypatch.setattr(config, "FORGET_ROWS", 10)
+    keys = [b"%d" % n for n in range(100)]
+    with opening(tmp_path / "n1", NO_FLUSH) as engine:
+        engine.submit(1, dict.fromkeys(keys, held(b"old")))
+        engine._freeze()
+        engine.submit(2, dict.fromkeys(keys[:50], held(b"new", 2)))
+        frozen, sizes = engine._layers.frozen, {100}
+
+        def thawed():
+            engine.durable()
+            sizes.add(len(frozen.records))
+            assert list(map(engine.get, keys)) == [held(b"new", 2)] * 50 + [held(b"old")] * 50
+            return engine._layers.frozen is not frozen
+
+        assert eventually(thawed, 20)
+        assert sizes == set(range(50, 101, 10)) and len(engine._layers.cache) == 50
 
 
 # ---- a slow and a failing disk -----------------------------------------------------------------

@@ -25,6 +25,7 @@ from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.versions import ABSENT
 from kvnode.shell.bulk.resting import Resting
+from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
 from kvnode.shell.sqlite.flusher import FlushThread, NewRows
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.steps import slices
@@ -58,6 +59,8 @@ class Ingest:
         """Slot -> its leaves in the table without the new rows."""
         self._added = HashTree()
         """Those leaves with the entries of the new rows."""
+        self._chunks: dict[int, bytearray] = {}
+        """The chunks of the key filter that the new rows change."""
         self._keys = self._value_bytes = 0
         self.begun = self.done = False
         self.job: EngineJob[HandedBack] = EngineJob(gentle=gentle)
@@ -110,11 +113,14 @@ class Ingest:
         self._added.begin_with(self._saved)
         self._count(new, 1, rest)
         self._layers.table.hidden = places
-        register_filter = self._layers.register_filter
-        for leaf in map(places.__getitem__, new.registers):
-            register_filter[leaf] = True
+        live = self._layers.key_filter.copy()
+        key_filter = live.copy()
+        for kind, added in ((RECORDS, new.records), (REGISTERS, new.registers)):
+            for keys in slices(added, rest):
+                key_filter.add_all(kind, keys, places)
+        self._chunks = key_filter.changed_since(live)
         pages = {slot: self._added.page(slot) for slot in self._saved}
-        return NewRows(new, places, pages, register_filter)
+        return NewRows(new, places, pages, key_filter)
 
     def _count(self, rows: CheckedRows, sign: int, rest: Callable[[], None]) -> None:
         """Add rows to the new entries and counters, or take them out again."""
@@ -152,6 +158,7 @@ class Ingest:
             layers.keys += self._keys
             layers.value_bytes += self._value_bytes
             layers.tree.add(self._added, self._saved)
+            layers.key_filter.merge(self._chunks)
         layers.table.hidden = {}
         self.job.result = self._back
 

@@ -14,7 +14,6 @@ the keys that were written again during its flush.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from operator import attrgetter
 
 from msgspec import Struct
 
@@ -142,15 +141,9 @@ class HotCache:
         self._room, self._lent = self._room + self._lent, 0
         if flushed.bytes + self._generations[0].bytes > self._bytes_max:
             return flushed.contents
-        # A third of the keys may go here, in one turn: so no bytecode runs for each.
-        size = flushed.bytes - _bytes_of(
-            flushed.rewritten, map(attrgetter("blob"), map(flushed.records.pop, flushed.rewritten))
-        )
-        size -= _bytes_of(
-            flushed.rewritten_registers, map(flushed.registers.pop, flushed.rewritten_registers)
-        )
-        self._generations.insert(1, Generation(flushed.records, flushed.registers, size))
-        self._room -= size
+        assert not (flushed.rewritten or flushed.rewritten_registers)
+        self._generations.insert(1, Generation(flushed.records, flushed.registers, flushed.bytes))
+        self._room -= flushed.bytes
         dropped = self._evict()
         self._merge()
         return dropped
@@ -181,8 +174,3 @@ class HotCache:
 def entry_bytes(key: bytes, held: Held) -> int:
     """The memory that an entry takes: its bytes, and Python's objects around them."""
     return len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES
-
-
-def _bytes_of(keys: list[bytes], values: Iterable[bytes]) -> int:
-    """The same for many keys and their encoded records or registers."""
-    return sum(map(len, keys)) + sum(map(len, values)) + len(keys) * config.ENTRY_OVERHEAD_BYTES

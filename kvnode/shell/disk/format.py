@@ -10,7 +10,7 @@ key, or a batch under another number. Never: uses pickle.
     register    crc32 | register
     leaves      crc32 | a page of the hash tree, or msgpack [its words of 64 bits]; up to format 3,
                 msgpack [what stands between its empty leaves]
-    filter      crc32 | zlib of a bit for each leaf that may have a register
+    filter      crc32 | zlib of a chunk of the key filter
     meta        0 | crc32 | text; in format 1, and for `format` itself, the text alone
 
 In a log row an empty record means that the key was dropped, or the hint delivered. The aside is one
@@ -33,7 +33,7 @@ from struct import Struct
 import msgspec
 
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.core.values.hashtree import HASH_BYTES, LEAVES, NOTHING, PAGE_BYTES
+from kvnode.core.values.hashtree import HASH_BYTES, NOTHING, PAGE_BYTES
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.ring import SLOTS
@@ -225,22 +225,18 @@ def decode_page(slot: int, row: bytes) -> bytes:
 
 
 FILTER_SLOT = SLOTS
-"""The row after the last page of leaves says which leaves may have a register."""
+"""From here on the rows of leaves are the chunks of the key filter."""
 
 
-def encode_filter(flags: bytes) -> bytes:
-    """The row of one flag for each leaf. Each eighth of the leaves is one bit of every byte."""
-    size = LEAVES // 8
-    bits = sum(int.from_bytes(flags[bit * size : (bit + 1) * size]) << bit for bit in range(8))
-    packer = zlib.compressobj(1, strategy=zlib.Z_RLE)  # only runs repeat in it
-    return _sealed(b"filter", b"", packer.compress(bits.to_bytes(size)) + packer.flush())
+def encode_filter(number: int, chunk: bytearray) -> bytes:
+    """The row of a chunk of the key filter."""
+    packer = zlib.compressobj(1, memLevel=5, strategy=zlib.Z_RLE)  # only runs repeat in it
+    return _sealed(b"filter %d" % number, b"", packer.compress(chunk) + packer.flush())
 
 
-def decode_filter(row: bytes) -> bytearray:
-    """The flags in such a row. Raises `Damaged`."""
-    packed = zlib.decompress(_opened(b"filter", row, 0)[1])
-    tables = (bytes(byte >> bit & 1 for byte in range(256)) for bit in range(8))
-    return bytearray().join(map(packed.translate, tables))
+def decode_filter(number: int, row: bytes) -> bytes:
+    """The chunk in such a row. Raises `Damaged`."""
+    return zlib.decompress(_opened(b"filter %d" % number, row, 0)[1])
 
 
 SEAL = b"\0"

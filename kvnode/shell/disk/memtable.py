@@ -6,6 +6,8 @@ the lists of rewritten keys.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
+from operator import attrgetter
 from typing import Protocol
 
 from kvnode import config
@@ -72,6 +74,15 @@ class Memtable:
         """The parts that the cache may keep after the flush."""
         return [self.records, self.registers]
 
+    def drop_rewritten(self) -> bool:
+        """Once the flush is done, drop a slice of the rows that the next memtable replaces. True if
+        none of them is left.
+        """
+        keys, names = _slice_off(self.rewritten), _slice_off(self.rewritten_registers)
+        self.bytes -= _bytes_of(keys, map(attrgetter("blob"), map(self.records.pop, keys)))
+        self.bytes -= _bytes_of(names, map(self.registers.pop, names))
+        return not (self.rewritten or self.rewritten_registers)
+
     def dismantle(self) -> list[Emptied]:
         """Give up all other large parts, once the flush is done."""
         self.order = self.register_order = KeyOrder(config.SCAN_SORT_MAX)
@@ -97,11 +108,20 @@ class Memtable:
         self.bytes += _noted_bytes(aside)
 
 
+def _slice_off(keys: list[bytes]) -> list[bytes]:
+    some = keys[-config.FORGET_ROWS :]
+    del keys[-config.FORGET_ROWS :]
+    return some
+
+
+def _bytes_of(keys: Collection[bytes], values: Iterable[bytes]) -> int:
+    """The memory that keys take with their encoded records or registers."""
+    return sum(map(len, keys)) + sum(map(len, values)) + len(keys) * config.ENTRY_OVERHEAD_BYTES
+
+
 def aside_bytes(aside: Aside) -> int:
     """About how much memory an aside takes."""
-    registers = aside.registers
-    size = sum(map(len, registers)) + sum(map(len, registers.values()))
-    return size + len(registers) * config.ENTRY_OVERHEAD_BYTES + _noted_bytes(aside)
+    return _bytes_of(aside.registers, aside.registers.values()) + _noted_bytes(aside)
 
 
 def _noted_bytes(aside: Aside) -> int:

@@ -22,7 +22,6 @@ from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE
 from kvnode.shell.disk.format import (
-    FILTER_SLOT,
     Damaged,
     encode_fact,
     encode_hint,
@@ -30,6 +29,7 @@ from kvnode.shell.disk.format import (
     encode_register_row,
     encode_row,
 )
+from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.rocks.database import Change, Database
@@ -88,7 +88,7 @@ class RocksFlusher(FlushThread):
             return False
         rows, batch = Memtable(), []
         rows.records, rows.registers = new.rows.records, new.rows.registers
-        for changes in self._rows(rows, new.register_filter):
+        for changes in self._rows(rows, new.key_filter):
             batch += changes
             rest()
         batch += [
@@ -149,15 +149,15 @@ class RocksFlusher(FlushThread):
         for registers, key in memtable.undue:
             if changes := self._due(REGISTER if registers else RECORD, key, None):
                 yield changes
-        yield from self._rows(memtable, job.register_filter)
+        yield from self._rows(memtable, job.key_filter)
         for slot in slots_of(memtable, self._rest):
             now = job.tree.page(slot)  # first: if there is no copy after this, it had not changed
             yield [(numbered(PAGE, slot), encode_page(slot, memtable.pages.get(slot, now)))]
 
-    def _rows(self, memtable: Memtable, register_filter: bytearray) -> Iterator[list[Change]]:
+    def _rows(self, memtable: Memtable, key_filter: KeyFilter) -> Iterator[list[Change]]:
         """The changes for each record and register."""
-        if saved := self._filter_row(register_filter):
-            yield [(numbered(PAGE, FILTER_SLOT), saved)]
+        if saved := self._filter_rows(key_filter):
+            yield [(numbered(PAGE, slot), row) for slot, row in saved.items()]
         for key, held in memtable.records.items():
             self._count(memtable.replaced.get(key, 0), counted(key, held))
             row = None if held is GONE else encode_row(key, held, self._boot, UNCOMPRESSED)

@@ -188,7 +188,7 @@ class RocksTable(Table):
         for name, row in self._database.under(PAGE):
             slot = int.from_bytes(name[1:])
             empty.discard(slot)
-            if slot != FILTER_SLOT:
+            if slot < FILTER_SLOT:
                 yield slot, decode_page(slot, row)
         yield from ((slot, b"") for slot in empty)
 

@@ -40,6 +40,7 @@ from kvnode.protocol.types import WallMillis
 from kvnode.shell.bulk.export import Exporter
 from kvnode.shell.bulk.ingest import Ingest
 from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
+from kvnode.shell.disk.keyfilter import REGISTERS
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.disk.scratch import FileScratch
@@ -209,8 +210,8 @@ class SqliteEngine:
         return self._layers.register(key)
 
     def may_have_register(self, key: bytes) -> bool:
-        """False if there never was a register in the leaf of this key."""
-        return self._layers.register_filter[leaf_of(key)] != 0
+        """False if this key never had a register."""
+        return self._layers.key_filter.may_have(REGISTERS, key, leaf_of(key))
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
@@ -344,7 +345,7 @@ class SqliteEngine:
         both.
         """
         self._layers.freeze()
-        self._flusher.fill = 0
+        self._flusher.late, self._flusher.fill = max(0.0, self._flusher.fill - 1), 0
         self._frozen_turn = self._last_turn
         self._frozen_mark = self._log.last_batch
         self._frozen_bytes = self._log.appended_bytes
@@ -382,7 +383,7 @@ class SqliteEngine:
             mark=self._frozen_mark,
             logged=self._log.durable_batch,
             number=number,
-            register_filter=layers.register_filter,
+            key_filter=layers.key_filter,
             reindex=layers.table.misplaced,
         )
         self._flusher.flush(flush)
@@ -422,6 +423,10 @@ class SqliteEngine:
             return
         if self._layers.table.meta("flush") != done.number:
             self._flusher.finished.put(done)  # looked at again the next time
+            return
+        if not self._layers.frozen.drop_rewritten():  # half of its keys are too many for one turn
+            self._flusher.finished.put(done)
+            self._wake.ring()
             return
         self._log.trim(done.mark)
         self._flushed_bytes = self._frozen_bytes

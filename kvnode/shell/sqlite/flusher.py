@@ -11,7 +11,7 @@ of ours.
 The thread keeps its bursts short and waits for each statement: Python has one interpreter lock, and
 while this thread holds it the loop waits. Under load it also rests, in proportion to the CPU time that
 it has used: at full speed a flush takes half of a node's time for some seconds. It only has to be done
-before the next memtable is full, so the rests get shorter as that fills.
+before the next memtable is full, so the rests get shorter as that fills, and after a flush that was late.
 
 A transaction that finds the disk full is rolled back, and tried again in single statements until there
 is room. Between flushes the thread gives the pages of deleted keys back to the file system.
@@ -37,10 +37,19 @@ from kvnode.core.values.bulk import (
 from kvnode.core.values.hashtree import HashTree
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
 from kvnode.shell.disk.format import FILTER_SLOT, decode_meta, encode_filter, encode_meta
+from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.disk.memtable import Emptied, Memtable
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
-from kvnode.shell.sqlite.steps import DueEntries, Rest, Statement, Steps, due_steps, fact_steps
+from kvnode.shell.sqlite.steps import (
+    DueEntries,
+    Rest,
+    Statement,
+    Steps,
+    due_steps,
+    fact_steps,
+    leaves_steps,
+)
 from kvnode.shell.store import DiskFull, StoreFailed
 from kvnode.shell.wake import Wake
 
@@ -61,8 +70,8 @@ class Flush(Struct, frozen=True, eq=False):
     """A log batch by which all of it was durable. A log that ends earlier has lost something."""
     number: int
     """A number that is never used again. Once it can be read in the table, the whole flush can."""
-    register_filter: bytearray
-    """The live flags of the leaves that may have a register. They are saved before any row."""
+    key_filter: KeyFilter
+    """The live one. It is saved before any row."""
     reindex: bool = False
     """Whether the index was found damaged: the next start builds it again."""
 
@@ -75,7 +84,8 @@ class NewRows(Struct, frozen=True):
     """Key -> its leaf."""
     pages: dict[int, bytes]
     """Slot -> its saved leaves with these rows."""
-    register_filter: bytearray
+    key_filter: KeyFilter
+    """A copy of the live one, with these rows."""
 
     @property
     def size(self) -> int:
@@ -102,9 +112,11 @@ class FlushThread(Thread, ABC):
         """Why nothing more can be flushed; empty while all is well."""
         self.fill = 0.0
         """How full the next memtable is; at 1 it is due to be flushed. The loop keeps this current."""
+        self.late = 0.0
+        """How much fuller than that the frozen one had become, because the last flush was not done."""
         self.served = False
         """Whether the loop has read or written a key since the last rest. The loop sets it."""
-        self._saved_filter = b""
+        self._saved_filter: KeyFilter | None = None
         self._flushing = False
         self._rested = 0.0
         """This thread's CPU time at its last rest."""
@@ -176,21 +188,20 @@ class FlushThread(Thread, ABC):
     ) -> None:
         """Commit a step of `migration.py`, before the thread starts. Raises `StoreFailed`."""
 
-    def _filter_row(self, flags: bytearray) -> bytes:
-        """The row of the register filter; empty if it is as it was saved last."""
-        if flags == self._saved_filter:
-            return b""
-        self._saved_filter = bytes(flags)
-        return encode_filter(self._saved_filter)
+    def _filter_rows(self, key_filter: KeyFilter) -> dict[int, bytes]:
+        """The rows of the key filter that have changed since it was saved last, by slot."""
+        earlier, self._saved_filter = self._saved_filter, key_filter.copy()
+        changed = self._saved_filter.changed_since(earlier)
+        return {FILTER_SLOT + n: encode_filter(n, chunk) for n, chunk in changed.items()}
 
     def _rest(self) -> None:
         """Leave the time to requests, if some come and this thread has had a burst of work."""
         used = time.thread_time() - self._rested
         if used >= config.FLUSH_BURST_S:
             self._rested += used
-            if self.served and self._flushing and self.fill < 1:
+            if self.served and self._flushing and (spare := 1 - self.fill - self.late) > 0:
                 self.served = False
-                self.stopping.wait(used * config.FLUSH_REST_FACTOR * (1 - self.fill))
+                self.stopping.wait(used * config.FLUSH_REST_FACTOR * spare)
 
     def _reclaim(self) -> None:
         """Give back the space of what a flush has deleted, until the next job comes."""
@@ -242,9 +253,7 @@ class Flusher(FlushThread):
     def _write(self, job: Flush) -> None:
         counts = {"logged": job.logged}
         steps: list[Statement] = []
-        for step in chain(
-            self._filter_steps(job.register_filter), self._steps.of(job.memtable, job.tree)
-        ):
+        for step in self._steps.of(job.memtable, job.tree, self._filter_rows(job.key_filter)):
             steps.append(step)
             self._rest()
             # The WAL needs room for a whole transaction.
@@ -271,10 +280,6 @@ class Flusher(FlushThread):
                 self._worker.ask("PRAGMA wal_checkpoint(TRUNCATE)")
         return self._jobs.get()
 
-    def _filter_steps(self, flags: bytearray) -> Iterator[Statement]:
-        if row := self._filter_row(flags):
-            yield Statement("INSERT OR REPLACE INTO leaves VALUES (?, ?)", (FILTER_SLOT, row))
-
     def insert(self, new: NewRows, rest: Rest) -> bool:
         # Each row may change a page of its table, of the places and of two indexes, in the WAL.
         size = new.size
@@ -282,14 +287,14 @@ class Flusher(FlushThread):
         if 3 * size + pages * PAGE_BYTES[TABLE] > self._space.free_bytes() - self._space.headroom:
             return False
         steps = chain(
-            self._filter_steps(new.register_filter),
+            leaves_steps(self._filter_rows(new.key_filter)),
             self._steps.of_new(new.rows, new.leaves, new.pages),
         )
         if size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
             self._keeps_wal = True
             self._worker.ask("PRAGMA journal_size_limit=-1")
         if self._commit(self._all_new(steps, rest), {}):
-            self._saved_filter = b""
+            self._saved_filter = None
             return False
         rest()
         self._checkpoint()

@@ -66,6 +66,7 @@ from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
+from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
 from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import Table
 
@@ -92,14 +93,13 @@ class Layers:
         damaged."""
         self._facts, self.lost_facts = self.table.facts()
         """Facts by name, and the names of damaged facts that nothing has been noted under since."""
-        self.register_filter = table.register_filter()
-        """Leaf -> whether a register was ever kept in it. Where none was, a look at the table is
-        saved."""
         self.register_rows = table.meta("registers")
         """How many registers there are, tombstones and bare promises included."""
-        self._registers_kept = True in self.register_filter
         self.records_kept = self._has_records()
         """False means that there never was a record, as in a store that only Redis clients use."""
+        self.key_filter = table.key_filter(any_records=self.records_kept)
+        """It has the keys of all layers. One that it denies is not looked for in the table."""
+        self._registers_kept = self.key_filter.any_registers
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
 
@@ -110,7 +110,7 @@ class Layers:
 
     def read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
         """Read what a batch replaces by one statement, not by one for each key. What was read."""
-        found = self.table.records(
+        found = self._flushed_records(
             [k for k in keys if k not in self._held and self.cache.get(k) is None]
         )
         for key, held in found.items():
@@ -119,6 +119,13 @@ class Layers:
             else:
                 self.cache.put(key, held)
         return found
+
+    def _flushed_records(self, keys: list[bytes]) -> dict[bytes, Held | None]:
+        """What the table has for those of these keys that may have a record."""
+        may_have = self.key_filter.may_have
+        return self.table.records(
+            [k for k, leaf in zip(keys, leaves_of(keys), strict=True) if may_have(RECORDS, k, leaf)]
+        )
 
     # ---- reading ---------------------------------------------------------------------------
 
@@ -132,14 +139,12 @@ class Layers:
         held = self.cache.get(key)
         if held is not None:
             return held
-        if key in self._absent:
+        if key in self._absent or not self.key_filter.may_have(RECORDS, key, leaf := leaf_of(key)):
             return None
         held = self.table.get(key)
         if held is not None:
             self.cache.put(key, held)
-        elif self.tree.hash(Span(leaf := leaf_of(key), 1)) != NOTHING and self._is_orphan(
-            leaf, key
-        ):
+        elif self.tree.hash(Span(leaf, 1)) != NOTHING and self._is_orphan(leaf, key):
             self._nameless.add(key)
             raise Unreadable(key)
         else:
@@ -154,7 +159,9 @@ class Layers:
             return
         newest, frozen, absent, cache = self._held, self.frozen.records, self._absent, self.cache
         unknown = [k for k in keys if k not in newest and k not in frozen and k not in absent]
-        found = self.table.records([key for key in unknown if cache.get(key) is None])
+        if not (unknown := [key for key in unknown if cache.get(key) is None]):
+            return
+        found = self._flushed_records(unknown)
         if len(absent) + len(found) > config.ABSENT_REMEMBERED:
             absent.clear()
         for key, held in found.items():
@@ -257,7 +264,7 @@ class Layers:
             found = self.frozen.registers.get(key)
         if found is not None:
             return found
-        if not (self._registers_kept and self.register_filter[leaf_of(key)]):
+        if not (self._registers_kept and self.key_filter.may_have(REGISTERS, key, leaf_of(key))):
             return b""
         (found,) = self.cache.registers((key,))
         if found is None:
@@ -273,7 +280,7 @@ class Layers:
         places, absent = [place for place, kept in enumerate(found) if kept is None], {}
         for at, leaf in enumerate(leaves_of([keys[place] for place in places])) if places else ():
             key = keys[place := places[at]]
-            if self.register_filter[leaf]:
+            if self.key_filter.may_have(REGISTERS, key, leaf):
                 try:
                     found[place] = self.register(key)
                 except Unreadable:
@@ -320,14 +327,12 @@ class Layers:
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
-        while (leaf := self.register_filter.find(1, start, end)) >= 0:
-            yield leaf
-            start = leaf + 1
+        return self.key_filter.register_leaves(start, end if self._registers_kept else start)
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
         found: list[tuple[bytes, bytes | None]] = []
-        for key in self.keys_in(leaf) if self.register_filter[leaf] else ():
+        for key in self.keys_in(leaf) if self.key_filter.bits[REGISTERS + leaf] else ():
             fresh = key in self.memtable.registers or key in self.frozen.registers
             try:
                 register = self.register(key) if fresh else self._flushed_register(key)
@@ -402,7 +407,8 @@ class Layers:
             if old:
                 replaced[key] = counted_in(key, old)
             else:
-                self._registers_kept = self.register_filter[leaf] = True
+                self._registers_kept = True
+                self.key_filter.add(REGISTERS, key, leaf)
             olds[place] = old
             memtable.place(key, leaf)
             memtable.bytes += len(key) + len(old) + config.ENTRY_OVERHEAD_BYTES
@@ -412,8 +418,10 @@ class Layers:
 
     def _replaced_row(self, key: bytes, leaf: int, register: bytes) -> bytes:
         """The register in the table that this one replaces."""
+        if not self.key_filter.may_have(REGISTERS, key, leaf):
+            return b""
         try:
-            return self._flushed_register(key) if self.register_filter[leaf] else b""
+            return self._flushed_register(key)
         except Unreadable:
             self._doubtful.add(leaf)  # as in `_replace`
             return register
@@ -431,7 +439,7 @@ class Layers:
             live, entry = held.live_bytes, len(held.blob)
             old = held_of_key.get(key)
             if old is None:
-                old = self._replace(key, held)
+                old = self._replace(key, leaf, held)
                 if leaves.setdefault(leaf, key) is not key:  # `place`, without the call
                     self.memtable.crowded.setdefault(leaf, []).append(key)
                 if flushing and leaf // SLOT_LEAVES not in pages:
@@ -457,7 +465,7 @@ class Layers:
         if self._doubtful:
             self._settle_doubts()
 
-    def _replace(self, key: bytes, held: Held) -> Held:
+    def _replace(self, key: bytes, leaf: int, held: Held) -> Held:
         """Remember which record the memtable's first one of this key replaces, and return it;
         `GONE` where there is none.
         """
@@ -465,6 +473,10 @@ class Layers:
         if old is not None:
             self.frozen.rewritten.append(key)
         elif (old := self.cache.take(key)) is None:
+            if not self.key_filter.may_have(RECORDS, key, leaf):
+                self.key_filter.add(RECORDS, key, leaf)
+                self._absent.discard(key)
+                return GONE
             if key in self._absent:
                 self._absent.discard(key)
                 return GONE
@@ -477,7 +489,7 @@ class Layers:
                 # The old record is damaged. It was counted while it could be read, but nobody knows
                 # with how many bytes: assume those of the new one. What it added to its leaf is
                 # unknown, too, so the leaf is added up once the new record is in.
-                self._doubtful.add(leaf_of(key))
+                self._doubtful.add(leaf)
                 self._nameless.discard(key)
                 old = held
                 self.memtable.replaced[key] = counted(key, old)

@@ -93,11 +93,14 @@ class Steps:
         self._boot = boot
         self._compress_min = compress_min
 
-    def of(self, memtable: Memtable, tree: HashTree) -> Iterator[Statement]:
+    def of(
+        self, memtable: Memtable, tree: HashTree, key_filter: dict[int, bytes]
+    ) -> Iterator[Statement]:
         """All statements of a flush, except the marks that end its last transaction."""
         yield Statement(
             "INSERT OR REPLACE INTO meta VALUES ('flushing', ?)", (encode_meta("flushing", b"1"),)
         )
+        yield from leaves_steps(key_filter)
         yield from self._hints(memtable)
         yield from fact_steps(memtable.facts)
         for registers in (False, True):
@@ -122,8 +125,7 @@ class Steps:
         yield from self._rows(rows.records, {}, [], "IGNORE")
         yield from self._registers(rows.registers, {}, [], "IGNORE")
         for slots in slices(pages, self._rest):
-            saved = [encode_page(slot, pages[slot]) for slot in slots]
-            yield from _inserts("INSERT OR REPLACE INTO leaves", (slots, saved))
+            yield from leaves_steps({slot: encode_page(slot, pages[slot]) for slot in slots})
 
     def _hints(self, memtable: Memtable) -> Iterator[Statement]:
         for some in in_order(memtable.hints, self._rest):
@@ -246,6 +248,11 @@ def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
         if lasting := [key for key in keys if not entries[key]]:
             sql = f"DELETE FROM due WHERE register=? AND key IN ({','.join('?' * len(lasting))})"  # noqa: S608 -- only marks
             yield Statement(sql, (registers, *lasting))
+
+
+def leaves_steps(rows: dict[int, bytes]) -> Iterator[Statement]:
+    """Keep rows of leaves, or of the key filter, by slot."""
+    return _inserts("INSERT OR REPLACE INTO leaves", (list(rows), list(rows.values())))
 
 
 def fact_steps(facts: dict[str, bytes]) -> Iterator[Statement]:

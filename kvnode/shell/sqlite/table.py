@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kvnode import config
-from kvnode.core.values.hashtree import LEAVES, leaf_of
+from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.store import Hint, HintKey, Unreadable
@@ -35,6 +35,7 @@ from kvnode.shell.disk.format import (
     decode_register_row,
     decode_row,
 )
+from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, REGISTERS, KeyFilter
 
 ORPHAN = (
     "SELECT 1 FROM places WHERE leaf=? AND key=?"
@@ -127,14 +128,23 @@ class Table(ABC):
                 del pages[slot]
         return pages
 
-    def register_filter(self) -> bytearray:
-        """A flag for each leaf that may have a register: as saved, or else from their keys."""
-        with contextlib.suppress(Damaged):
-            return decode_filter(dict(self._saved([FILTER_SLOT])).get(FILTER_SLOT) or b"")
-        flags = bytearray(LEAVES)
-        for key in self.register_keys():
-            flags[leaf_of(key)] = True
-        return flags
+    def key_filter(self, *, any_records: bool) -> KeyFilter:
+        """The key filter as it was saved. Where a chunk is missing or damaged, any key may have a
+        record if the table has one, and a register if its leaf has one.
+        """
+        keys, lost = KeyFilter(), set(range(CHUNKS))
+        for slot, row in self._saved(range(FILTER_SLOT, FILTER_SLOT + CHUNKS)):
+            with contextlib.suppress(Damaged):
+                keys.put(number := slot - FILTER_SLOT, decode_filter(number, row))
+                lost.remove(number)
+        for number in lost:
+            if number * CHUNK_BYTES < REGISTERS and any_records:
+                keys.put(number, bytes([ANY_KEY]) * CHUNK_BYTES)
+        if max(lost, default=0) * CHUNK_BYTES >= REGISTERS:
+            for key in self.register_keys():
+                if (place := REGISTERS + leaf_of(key)) // CHUNK_BYTES in lost:
+                    keys.bits[place] = ANY_KEY
+        return keys
 
     @abstractmethod
     def _rows_from(
@@ -406,7 +416,7 @@ class TableReader(Table):
 
     def pages(self) -> Iterator[tuple[int, bytes | None]]:
         for slot, row in self._connection.execute(
-            "SELECT slot, hashes FROM leaves WHERE slot != ?", (FILTER_SLOT,)
+            "SELECT slot, hashes FROM leaves WHERE slot < ?", (FILTER_SLOT,)
         ):
             try:
                 page = decode_page(slot, row)

@@ -173,7 +173,7 @@ def test_a_flush_makes_no_second_copy_of_a_memtable_of_large_rows(registers):
         memtable.registers = dict.fromkeys(KEYS[:100], register(value, 1))
     else:
         memtable.records = dict.fromkeys(KEYS[:100], held(value))
-    steps = Steps(1, 256, lambda: None, 0).of(memtable, HashTree())
+    steps = Steps(1, 256, lambda: None, 0).of(memtable, HashTree(), {})
 
     tracemalloc.start()
     keys = sum(step.keys for step in steps)

@@ -1,0 +1,89 @@
+"""The key filter: tells without the disk that a key has no record, or no register.
+
+Promises: it never denies a row that was added. Never: forgets one that was dropped, or grows.
+
+Each leaf has one byte for its records and one for its registers. A key sets two bits of it, as in a
+blocked Bloom filter. Of new keys 9 % pass it at a million rows of a kind, and half at five million.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import combinations
+from zlib import crc32
+
+from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES
+
+RECORDS, REGISTERS = 0, LEAVES
+"""Where the bytes of each kind of row begin."""
+CHUNK_BYTES = 4_096
+CHUNKS = 2 * LEAVES // CHUNK_BYTES
+"""It is saved in so many chunks, each when it has changed."""
+ANY_KEY = 0xFF
+MASKS = tuple(1 << low | 1 << high for low, high in combinations(range(8), 2))
+"""The bits that a key may set. Their order is part of the format."""
+_USED = re.compile(rb"[^\0]")
+
+
+def mask_of(key: bytes) -> int:
+    """The bits of a key, by that part of its checksum which has not chosen its leaf."""
+    return MASKS[crc32(key) // SLOT_LEAVES % len(MASKS)]
+
+
+class KeyFilter:
+    """The filter of one store. One thread changes it; others take a `copy`."""
+
+    __slots__ = ("bits",)
+
+    def __init__(self, bits: bytearray | None = None) -> None:
+        self.bits = bytearray(2 * LEAVES) if bits is None else bits
+
+    def copy(self) -> KeyFilter:
+        """The filter as it is now."""
+        return KeyFilter(self.bits.copy())
+
+    def may_have(self, kind: int, key: bytes, leaf: int) -> bool:
+        """False if this key never had a row of this kind."""
+        bits = self.bits[kind + leaf]
+        return bits != 0 and not mask_of(key) & ~bits
+
+    def add(self, kind: int, key: bytes, leaf: int) -> None:
+        """Note that a key has a row."""
+        self.bits[kind + leaf] |= mask_of(key)
+
+    def add_all(self, kind: int, keys: Iterable[bytes], leaves: Mapping[bytes, int]) -> None:
+        """The same for many keys."""
+        bits = self.bits
+        for key in keys:
+            bits[kind + leaves[key]] |= mask_of(key)
+
+    def register_leaves(self, start: int, end: int) -> Iterator[int]:
+        """The leaves from `start` to before `end` that may have a register, in order."""
+        while found := _USED.search(self.bits, REGISTERS + start, REGISTERS + min(end, LEAVES)):
+            start = found.end() - REGISTERS
+            yield start - 1
+
+    @property
+    def any_registers(self) -> bool:
+        """False if there never was a register."""
+        return self.bits.count(0, REGISTERS) < LEAVES
+
+    def chunk(self, number: int) -> bytearray:
+        """The bytes of one chunk."""
+        return self.bits[number * CHUNK_BYTES : (number + 1) * CHUNK_BYTES]
+
+    def put(self, number: int, chunk: bytes) -> None:
+        """Replace one chunk."""
+        self.bits[number * CHUNK_BYTES : (number + 1) * CHUNK_BYTES] = chunk
+
+    def changed_since(self, earlier: KeyFilter | None) -> dict[int, bytearray]:
+        """The chunks that differ from those of another filter, by number. Without one, all."""
+        chunks = enumerate(map(self.chunk, range(CHUNKS)))
+        return {n: ours for n, ours in chunks if earlier is None or ours != earlier.chunk(n)}
+
+    def merge(self, chunks: Mapping[int, bytearray]) -> None:
+        """Add all keys of these chunks."""
+        for number, theirs in chunks.items():
+            both = int.from_bytes(self.chunk(number)) | int.from_bytes(theirs)
+            self.put(number, both.to_bytes(CHUNK_BYTES))
