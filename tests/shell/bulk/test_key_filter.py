@@ -6,7 +6,7 @@ import pytest
 
 from kvnode.config import Settings
 from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.store import Aside
+from kvnode.core.values.store import GONE, Aside
 from kvnode.shell.disk.format import FILTER_SLOT
 from kvnode.shell.disk.keyfilter import RECORDS, KeyFilter, mask_of
 from kvnode.shell.engines import open_engine
@@ -38,7 +38,7 @@ def write(engine, turn, prefix):
 
 def assert_holds(engine, *prefixes):
     for prefix in prefixes:
-        assert [engine.get(key).blob for key in named(prefix)] == [RECORD.blob] * 300
+        assert [(engine.get(key) or GONE).blob for key in named(prefix)] == [RECORD.blob] * 300
         found = engine.registers_of(named(prefix + b"r"))
         assert list(map(decode_register, found)) == [decode_register(REGISTER)] * 300
         assert all(map(engine.may_have_register, named(prefix + b"r")))
