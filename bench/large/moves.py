@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import sys
 import time
 from pathlib import Path
 from statistics import median
@@ -19,10 +20,13 @@ from bench.backup import SHAPES, change, key_of, write_backup
 from bench.large import floor
 from bench.large.site import Site
 from bench.page import publish, table
-from kvctl.operate.bench import Bench, Plan
+from kvctl.operate.bench import WARM_UP_S, Bench, Plan
 from kvnode import config
 
 LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=12)
+RUNS = 5
+"""Runs of that load without a join, and beside one. A disk may stall for a minute after the cluster
+has been copied, which would flatter the join: so the best run without one counts."""
 
 
 class Run:
@@ -109,21 +113,25 @@ class Run:
         """
         bench = Bench(self.site.up(), LOAD)
         bench.load()
-        alone = bench.run()
+        alone = [bench.run() for _ in range(RUNS)]
         _commit(self.site, "join", "n4")
         met = self.site.until("n4", lambda report: report.keys > self._keys // 8).keys
         slowing = [bench.run()]
         while (before := self.site.until("n4", bool).keys) <= met + LOAD.keys:
             slowing.append(bench.run())
-        beside = bench.run()
+        beside = [bench.run() for _ in range(RUNS)]
         after = self.site.until("n4", bool)
         assert after.moves and after.moves.partitions_left, (
             "the join has ended first: use more keys"
         )
-        results = (alone, *slowing, beside)
-        first, *between, last = (one.latency.percentiles_ms((99,))[0] or 0.0 for one in results)
-        failed = sum(one.errors.total() for one in results)
-        return [first, max(between), last, failed, (after.keys - before) / LOAD.duration_s]
+        first, between, last = (
+            [one.latency.percentiles_ms((99,))[0] or 0.0 for one in results]
+            for results in (alone, slowing, beside)
+        )
+        print(f"p99 alone {first}, slowing {between}, beside {last}", file=sys.stderr)
+        failed = sum(one.errors.total() for one in (*alone, *slowing, *beside))
+        rate = (after.keys - before) / (RUNS * (WARM_UP_S + LOAD.duration_s))
+        return [min(first), max(between), median(last), failed, rate]
 
     def backup(self) -> list[float]:
         """Seconds and bytes of a whole backup, and of one with `--since` after 1 % of the keys changed."""
@@ -226,7 +234,8 @@ def main() -> None:
         "wait, too. The plan of the join knows no earlier move. "
         f"Clients send {LOAD.rate:.0f} gets and puts a second in runs of {LOAD.duration_s:.0f} s. "
         "They meet a join at full speed, which has slowed down once its last large transaction has ended; "
-        "the worst run until then is shown.",
+        f"the worst run until then is shown, and the median of the {RUNS} after it. "
+        f"Both are set against the best of {RUNS} runs without a join.",
         table(("", *columns), rows),
     )
     for home in homes:
