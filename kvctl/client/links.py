@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.auth import handshake
 from kvnode.net.dialer import Dialer, new_dealer
-from kvnode.net.resolver import Resolver
+from kvnode.net.resolver import Resolver, prefetch
 from kvnode.protocol.codec import (
     CLIENT,
     PROTOCOL_VERSION,
@@ -147,6 +147,8 @@ class Links:
     def follow(self, ring: Ring | None) -> None:
         """Mean the members of this ring from now on."""
         self.ring = ring
+        if ring is not None:
+            prefetch(member.address for member in ring.members)
         for link in self._links.values():
             link.address_to(self._greeting, ring)
 

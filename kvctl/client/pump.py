@@ -86,6 +86,7 @@ class Pump:
                     session.lost(address)
             session.now = now
             first.answers.clear()
+            self.links.follow(session.ring)
         elif session.ring is None and not first.answers:
             refusing = [address for address in self._addresses if address in self.links.refusals]
             if now >= deadline or len(refusing) == len(self._addresses):

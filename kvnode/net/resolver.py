@@ -1,7 +1,8 @@
 """The resolver: the IP addresses of one `HOST:PORT`, looked up on a thread of their own.
 
-Promises: no call blocks. The last answer is kept while the name server is silent or has forgotten
-the name. Never: has two look-ups of one name under way, or asks again before its back-off is over.
+Promises: no call blocks. The last answer that this process got is kept while the name server is
+silent or has forgotten the name. Never: has two look-ups under way, or asks again before its
+back-off is over.
 
 ZeroMQ would resolve a name itself, with a blocking call at each redial, on the one thread that
 carries all traffic. So it is given numbers only.
@@ -10,8 +11,13 @@ carries all traffic. So it is given numbers only.
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterable
+from contextlib import suppress
 
 from kvnode import config
+
+_answers: dict[str, tuple[str, ...]] = {}
+"""`HOST:PORT` -> the last answer that this process got for it."""
 
 
 def is_numeric(host: str) -> bool:
@@ -34,7 +40,24 @@ def look_up(address: str) -> tuple[str, ...]:
     except UnicodeError as error:
         raise socket.gaierror(socket.EAI_NONAME, "this cannot be the name of a host") from error
     hosts = sorted((str(place[0]) for *_, place in found), key=lambda number: ":" in number)
-    return tuple(dict.fromkeys(f"[{h}]:{port}" if ":" in h else f"{h}:{port}" for h in hosts))
+    numbers = tuple(dict.fromkeys(f"[{h}]:{port}" if ":" in h else f"{h}:{port}" for h in hosts))
+    _answers[address] = numbers
+    return numbers
+
+
+def prefetch(addresses: Iterable[str]) -> None:
+    """Look up the names that have no answer yet, on one thread: the name server may be silent by
+    the time that they are dialled.
+    """
+    unknown = [at for at in addresses if not (at in _answers or is_numeric(at.rpartition(":")[0]))]
+
+    def look_up_each() -> None:
+        for address in unknown:
+            with suppress(OSError):
+                look_up(address)
+
+    if unknown:
+        threading.Thread(target=look_up_each, name="resolver", daemon=True).start()
 
 
 class Resolver:
@@ -52,7 +75,12 @@ class Resolver:
         self._pause = config.RESOLVE_S
 
     def refresh(self, now: float) -> None:
-        """Begin a look-up, unless one is under way or the last one was too recent."""
+        """Begin a look-up, unless one is under way or the last one was too recent.
+
+        If the first one has failed or is late, an earlier answer to this process takes its place.
+        """
+        if not self.numbers and 0 < self._next <= now and self.address in _answers:
+            self.numbers = _answers[self.address]
         if self._named and not self._busy and now >= self._next:
             self._next = now + self._pause
             self._pause = min(2 * self._pause, config.RESOLVE_S_MAX)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import threading
 import time
@@ -12,15 +13,17 @@ import pytest
 import zmq
 from msgspec.structs import replace
 
+from kvctl import AsyncClient, Client
 from kvnode import config
 from kvnode.net.dialer import Dialer, new_dealer
-from kvnode.net.resolver import Resolver
+from kvnode.net.resolver import Resolver, look_up
 from kvnode.protocol.messages import ReplicaRead
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import NodeId
 from kvnode.shell.transport import Transport
 from tests.conftest import eventually
 from tests.harness.core.hand import N1, N2, N3, ring_of
+from tests.harness.kvctl.smallnode import SmallNode
 from tools.live.procs import free_ports
 
 SAID = ReplicaRead(1, b"")
@@ -46,6 +49,7 @@ class NameServer:
 def dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[NameServer]:
     server = NameServer()
     monkeypatch.setattr(socket, "getaddrinfo", server.getaddrinfo)
+    monkeypatch.setattr("kvnode.net.resolver._answers", {})
     yield server
     server.over.set()
 
@@ -69,6 +73,12 @@ def by_name() -> Ring:
     ring, (port,) = ring_of(), free_ports(1)
     members = tuple(replace(m, address=f"{m.id}.test:{port}") for m in ring.members)
     return replace(ring, members=members)
+
+
+def finish_look_ups() -> None:
+    for thread in threading.enumerate():
+        if thread.name == "resolver":
+            thread.join()
 
 
 def arrives(sender: Transport, to: NodeId, receiver: Transport) -> bool:
@@ -124,12 +134,54 @@ def test_a_name_that_leads_nowhere_is_asked_for_less_and_less_often(dns: NameSer
     resolver = Resolver("n2.test:7000")
     for tenth in range(100):
         resolver.refresh(tenth / 10)
-        for thread in threading.enumerate():
-            if thread.name == "resolver":
-                thread.join()
+        finish_look_ups()
         dns.names.clear()
     assert len(dns.asked) == 8
     assert (resolver.numbers, resolver.problem) == (("127.0.0.2:7000",), "no answer")
+
+
+@pytest.mark.parametrize("endpoint", ["n1.test", "127.0.0.1"])
+def test_a_client_first_needs_a_member_when_the_name_server_is_silent(
+    dns: NameServer, endpoint: str
+) -> None:
+    """It has learnt the number as it connected, whether or not that name is one of its endpoints."""
+    dns.names = {"n1.test": "127.0.0.1"}
+    with (
+        SmallNode("n1.test") as node,
+        Client(node.address.replace("127.0.0.1", endpoint), 20) as kv,
+    ):
+        finish_look_ups()
+        assert dns.asked == ["n1.test"]
+        dns.names.clear()
+        kv.put("k", b"v")
+        with kv._pool.take(20):  # as another thread does, so that the next call connects anew
+            assert kv.get("k").value == b"v"
+
+
+def test_so_does_an_asynchronous_client(dns: NameServer) -> None:
+    async def write(address: str) -> None:
+        async with AsyncClient(address, 20) as kv:
+            finish_look_ups()
+            dns.names.clear()
+            await kv.put("k", b"v")
+
+    dns.names = {"n1.test": "127.0.0.1"}
+    with SmallNode("n1.test") as node:
+        asyncio.run(write(node.address))
+        assert node.values == {b"k": b"v"}
+
+
+def test_an_earlier_answer_is_taken_only_when_a_new_one_is_late(dns: NameServer) -> None:
+    """The name may stand for another machine by now."""
+    dns.names = {"n2.test": "127.0.0.2"}
+    look_up("n2.test:7000")
+    dns.names.clear()
+    resolver = Resolver("n2.test:7000")
+    resolver.refresh(0.0)
+    resolver.refresh(config.RESOLVE_S / 2)
+    assert resolver.numbers == ()
+    resolver.refresh(config.RESOLVE_S)
+    assert resolver.numbers == ("127.0.0.2:7000",)
 
 
 def test_a_socket_without_a_connection_tries_the_next_number_of_its_host() -> None:

@@ -26,7 +26,8 @@ from tests.harness.kvctl.sessions import welcome
 class SmallNode:
     """It keeps one value for each key, in memory, and judges nothing. Use it with `with`."""
 
-    def __init__(self) -> None:
+    def __init__(self, host: str = "127.0.0.1") -> None:
+        """`host` is how its ring names the machine."""
         self.mute = False
         """Whether it answers nothing but greetings."""
         self.unanswered = 0
@@ -36,7 +37,7 @@ class SmallNode:
         self._router = self._context.socket(zmq.ROUTER)
         port = self._router.bind_to_random_port("tcp://127.0.0.1")
         self.address = f"127.0.0.1:{port}"
-        ring = found("small", parse_members(f"n1={self.address}"), 1, 16)
+        ring = found("small", parse_members(f"n1={host}:{port}"), 1, 16)
         self._welcome = msgspec.structs.replace(welcome(ring), deadline_ms=60_000)
         self._greeting = encode_greeting(Greeting(PROTOCOL_VERSION, ring.cluster_id, NODE, "n1", 1))
         self._ended = threading.Event()
