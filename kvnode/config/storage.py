@@ -47,6 +47,13 @@ FLUSH_BURST_S, FLUSH_REST_FACTOR = 0.002, 16
 """Beside requests a flush rests each time it has used this much CPU: so many times as long while the
 next memtable is empty, less as that fills, and not at all once it is full."""
 
+FLUSH_RESTS_MAX = 8
+"""Rests in a row, if a commit of the log was slow during each."""
+
+SLOW_COMMIT_FACTOR, RECENT_COMMITS, USUAL_COMMITS = 1.2, 16, 2_048
+"""A commit counts as slow if the moving average over the recent ones is so many times that over the
+usual ones."""
+
 FLUSH_EARLY = 0.25
 """A node flushes earlier than its limits ask by up to this share, which its name decides. So the owners
 of a key, who get the same writes, do not all flush at once."""
@@ -58,9 +65,6 @@ reading."""
 FORGET_ROWS = 500
 """Entries of a flushed memtable that are freed at once. To free all of them would stall the loop.
 """
-
-FORGET_PAUSE_S = 0.001
-"""Pause between two such slices."""
 
 # ---- the table ---------------------------------------------------------------------------------
 

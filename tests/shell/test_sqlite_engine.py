@@ -275,10 +275,9 @@ def test_a_flush_rests_for_as_long_as_reads_come(
         rests: list[float] = []
 
         def rest(seconds: float) -> bool:
-            if seconds != config.FORGET_PAUSE_S:
-                rests.append(seconds)
-                if len(rests) < 20:
-                    read(engine, b"k")
+            rests.append(seconds)
+            if len(rests) < 20:
+                read(engine, b"k")
             return False
 
         monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
@@ -301,7 +300,47 @@ def test_a_flush_that_begins_a_whole_memtable_late_does_not_rest(
         engine.submit(1, {b"k": held(bytes(int(memtables * SMALL.memtable_bytes)))})
         settle(engine, 1)
 
-        assert bool(set(waits) - {config.FORGET_PAUSE_S}) == rests
+        assert bool(waits) == rests
+
+
+@pytest.mark.parametrize(
+    ("slow", "fills", "rests"),
+    [(0, 0, 1), (3, 0, 4), (99, 0, config.FLUSH_RESTS_MAX), (99, 0.5, 2)],
+)
+def test_a_flush_rests_again_while_commits_are_slow(tmp_path, monkeypatch, slow, fills, rests):
+    """But not for ever, and not once the next memtable is full."""
+    with opening(tmp_path / "n1") as engine:
+        flusher, waits = engine._flusher, []
+
+        def rest(seconds):
+            waits.append(seconds)
+            flusher.served = True
+            flusher.fill += fills
+            engine._log.slow_commits += len(waits) <= slow
+            engine.durable()
+
+        monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
+        monkeypatch.setattr(flusher.stopping, "wait", rest)
+        flusher.served = flusher._flushing = True
+        flusher._rest()
+
+        assert len(waits) == rests
+
+
+def test_commits_are_slow_until_their_time_has_become_the_usual_one(tmp_path):
+    with opening(tmp_path / "n1") as engine:
+
+        def slow_among(commits, took_us):
+            before = engine._log.slow_commits
+            for _ in range(commits):
+                engine._log._count_commit(took_us)
+            return engine._log.slow_commits - before
+
+        assert slow_among(5_000, 2_000) == 0
+        assert slow_among(100, 4_000) > 95
+        slow_among(5_000, 4_000)
+        assert slow_among(100, 4_000) == 0
+        assert slow_among(100, 1_000) == 0
 
 
 def test_keys_that_were_written_during_a_flush_leave_its_memtable_in_slices(tmp_path, monkeypatch):

@@ -83,6 +83,8 @@ class CommitLog:
         """The number of the last batch whose commit has returned."""
         self.commits = 0
         self.commit_us = 0
+        self.slow_commits = 0
+        self._recent_us = self._usual_us = 0.0
 
     @property
     def idle(self) -> bool:
@@ -254,8 +256,7 @@ class CommitLog:
             self._returned, self._flying = False, (0, b"")
             self.durable_turn, self._flying_turn = self._flying_turn, 0
             self.durable_batch = self._next - 1
-            self.commits += 1
-            self.commit_us += (time.monotonic_ns() - self._flying_since) // 1000
+            self._count_commit((time.monotonic_ns() - self._flying_since) // 1000)
             self._tidy()
             if self._queued_turn and not self._gathering:
                 self._fly()
@@ -267,6 +268,13 @@ class CommitLog:
             self._looked = now
             if self._waited > COMMIT_NS_MAX:
                 raise self._worker.fail(f"a commit has not returned for {config.COMMIT_S_MAX} s")
+
+    def _count_commit(self, took_us: int) -> None:
+        self.commits = commits = self.commits + 1
+        self.commit_us += took_us
+        self._recent_us += (took_us - self._recent_us) / min(commits, config.RECENT_COMMITS)
+        self._usual_us += (took_us - self._usual_us) / min(commits, config.USUAL_COMMITS)
+        self.slow_commits += self._recent_us > config.SLOW_COMMIT_FACTOR * self._usual_us
 
     def _tidy(self) -> None:
         """Checkpoint, then trim a piece. This happens between commits: behind the acks of one,

@@ -398,6 +398,7 @@ class SqliteEngine:
         if self._flusher.failure:
             raise StoreFailed(self._flusher.failure)
         self._log.poll()
+        self._flusher.slow_commits = self._log.slow_commits
         if self._log.appended_bytes > self._next_look_bytes or time.monotonic() >= self._next_look:
             self._look_at_disk()
         if self._flush_waits:

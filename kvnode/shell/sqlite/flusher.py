@@ -12,6 +12,7 @@ The thread keeps its bursts short and waits for each statement: Python has one i
 while this thread holds it the loop waits. Under load it also rests, in proportion to the CPU time that
 it has used: at full speed a flush takes half of a node's time for some seconds. It only has to be done
 before the next memtable is full, so the rests get shorter as that fills, and after a flush that was late.
+They are repeated while the log's commits are slower than usual: then requests wait longest as it is.
 
 A transaction that finds the disk full is rolled back, and tried again in single statements until there
 is room. Between flushes the thread gives the pages of deleted keys back to the file system.
@@ -116,6 +117,8 @@ class FlushThread(Thread, ABC):
         """How much fuller than that the frozen one had become, because the last flush was not done."""
         self.served = False
         """Whether the loop has read or written a key since the last rest. The loop sets it."""
+        self.slow_commits = 0
+        """How many commits of the log were slower than usual. The loop keeps this current."""
         self._saved_filter: KeyFilter | None = None
         self._flushing = False
         self._rested = 0.0
@@ -197,11 +200,16 @@ class FlushThread(Thread, ABC):
     def _rest(self) -> None:
         """Leave the time to requests, if some come and this thread has had a burst of work."""
         used = time.thread_time() - self._rested
-        if used >= config.FLUSH_BURST_S:
-            self._rested += used
-            if self.served and self._flushing and (spare := 1 - self.fill - self.late) > 0:
-                self.served = False
-                self.stopping.wait(used * config.FLUSH_REST_FACTOR * spare)
+        if used < config.FLUSH_BURST_S:
+            return
+        self._rested += used
+        for _ in range(config.FLUSH_RESTS_MAX):
+            if not (self.served and self._flushing and (spare := 1 - self.fill - self.late) > 0):
+                return
+            self.served, slow = False, self.slow_commits
+            self.stopping.wait(used * config.FLUSH_REST_FACTOR * spare)
+            if self.slow_commits == slow:
+                return
 
     def _reclaim(self) -> None:
         """Give back the space of what a flush has deleted, until the next job comes."""
@@ -211,9 +219,10 @@ class FlushThread(Thread, ABC):
         return True
 
     def _empty(self, part: Emptied) -> None:
-        while part and not self.stopping.wait(config.FORGET_PAUSE_S):
+        while part and not self.stopping.is_set():
             for _ in range(min(config.FORGET_ROWS, len(part))):
                 part.popitem()
+            self._rest()
         part.clear()  # an empty dict keeps its table
 
 
