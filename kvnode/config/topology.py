@@ -103,8 +103,8 @@ LEFTOVERS_ACTIVE_MAX = 2
 """Left-over partitions that are exchanged with their owners at once. The others wait."""
 
 LEFTOVER_LEAVES_MIN, LEFTOVER_LEAVES_MAX = 16, 32
-"""Leaves of the hash tree that are dropped in one turn: one or two milliseconds' work, and one
-commit."""
+"""Leaves of the hash tree that are dropped in one turn, each counted once for each of its keys: one or
+two milliseconds' work, and one commit."""
 
 LEFTOVER_LEAVES_IDLE, LEFTOVER_IDLE_TIMES = 512, 2
 """The most on a node without clients, where a drop may take so many times as long."""
@@ -116,6 +116,9 @@ the next is half as large."""
 LEFTOVER_REST = 2.0
 """How long a node rests after each drop, as a multiple of the time that the drop took. It does
 not rest without clients."""
+
+LEFTOVER_MOVE_REST = 32.0
+"""The same during a move, on a member that stays and has room."""
 
 LEFTOVER_RETRY_MS = 1_000
 """An exchange of a left-over partition that was given up is begun again after this time."""

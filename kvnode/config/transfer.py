@@ -37,6 +37,10 @@ INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 128 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
 
+INTAKE_GENTLE_KEYS = 128
+"""Keys in one transaction beside clients. Each may change a page of the table, and the log's syncs wait
+for the disk while all of those are written."""
+
 INTAKE_WAL_S = 2.0
 """The WAL of the table keeps its size for so long after an intake: to write over it is faster
 than to grow it."""

@@ -16,11 +16,12 @@ from contextlib import suppress
 from itertools import islice
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
-from kvnode.core.values.rowfile import NO_ROWS, FileRows
+from kvnode.core.values.rowfile import NO_ROWS, FileRows, split_file
 from kvnode.core.values.store import OVERFULL, Store, Unreadable
 from kvnode.protocol.types import Time
 
@@ -40,6 +41,8 @@ class Delivery(Struct, frozen=True, kw_only=True, eq=False):
     """Asked before each step. Rows that the engine has been given are added all the same."""
     then: Callable[[bool], object]
     """Told whether the file is stored."""
+    divisible: bool = False
+    """Whether the engine may get it in parts, so that rows show long before `then` is told."""
 
 
 class FileIntake:
@@ -102,8 +105,10 @@ class FileIntake:
         assert self._merges == bool(self._merging), "rows wait, and no commit will merge them"
 
     def _begin(self, latest: Time, *, direct: bool) -> None:
-        files, size = [], 0
+        files, size, keys = [], 0, 0
         while self._queued and size < self._bytes_max:
+            if self._gentle and (keys := keys + self._split_next()) > config.INTAKE_GENTLE_KEYS:
+                break
             delivery = self._queued.popleft()
             size += len(delivery.data)
             self._given.append(delivery)
@@ -118,6 +123,27 @@ class FileIntake:
             # The rows show between two turns, and so before the tick that hears of them.
             self._outbox.any_registers = True
             self._job = self._store.take_in(files, direct=direct, gentle=self._gentle)
+
+    def _split_next(self) -> int:
+        """Cut the next file into parts that fit a transaction beside clients. Returns the keys of the
+        first. Its sender hears of the file with the last one.
+        """
+        whole = self._queued[0]
+        if not (whole.divisible and whole.wanted()):
+            return 0
+        parts = split_file(whole.data, config.INTAKE_GENTLE_KEYS)
+        if len(parts) > 1:
+            outcomes: list[bool] = []
+
+            def then(stored: bool) -> None:
+                outcomes.append(stored)
+                if len(outcomes) == count:
+                    tell(all(outcomes))
+
+            count, tell = len(parts), self._queued.popleft().then
+            self._queued.extendleft(replace(whole, data=data, then=then) for data, _ in parts[::-1])
+            self._queued_bytes += sum(len(data) for data, _ in parts) - len(whole.data)
+        return parts[0][1]
 
     def _merge_some(self, _: None = None) -> None:
         """Merge as many rows as one turn may, and go on after their commit."""

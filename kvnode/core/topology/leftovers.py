@@ -131,15 +131,14 @@ class Leftovers:
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):
             if now >= left.due:
                 self._step(left, now)
-        local = self._local
-        # Nobody waits for the cleanup of a member that stays, and has room.
-        urgent = local.store.fullness or local.me in local.routes.ring.leaving
-        if (
-            dropping
-            and now >= self._next_drop
-            and (urgent or not (local.routes.pending and self._sending()))
-        ):
+        if dropping and now >= self._next_drop and not (self._yields() and self._sending()):
             self._drop(dropping)
+
+    def _yields(self) -> bool:
+        """Whether a move goes first. Nobody waits for the cleanup of a member that stays, and has room."""
+        local = self._local
+        urgent = local.store.fullness or local.me in local.routes.ring.leaving
+        return bool(local.routes.pending) and not urgent
 
     def _on_dropped(self, began: Millis) -> None:
         """The last part is dropped durably: choose the size of the next one, and when it comes."""
@@ -151,7 +150,8 @@ class Leftovers:
             self._leaves = max(self._leaves // 2, config.LEFTOVER_LEAVES_MIN)
         most = config.LEFTOVER_LEAVES_MAX if self._serving() else config.LEFTOVER_LEAVES_IDLE
         self._leaves = min(self._leaves, most)
-        self._next_drop = now + took * config.LEFTOVER_REST * self._serving()
+        rest = config.LEFTOVER_MOVE_REST if self._yields() else config.LEFTOVER_REST
+        self._next_drop = now + took * rest * self._serving()
 
     def _step(self, left: Leftover, now: Millis) -> None:
         left.due = now + config.LEFTOVER_RETRY_MS
@@ -177,7 +177,9 @@ class Leftovers:
             self._outbox.when_durable(self._on_dropped, self._local.now)
 
     def _drop_of(self, left: Leftover, room: int) -> int:
-        """Drop up to `room` leaves of a leftover. Returns how many it dropped."""
+        """Drop up to `room` leaves of a leftover, and return how many. Each counts once for each of
+        its keys.
+        """
         assert not self._local.routes.holds(left.partition)  # these would be the only copy here
         store, outbox = self._local.store, self._outbox
         span = span_of(left.partition, self._local.routes.ring.q)
@@ -190,6 +192,7 @@ class Leftovers:
             except Unreadable:
                 self._local.counters["unreadable_leaves"] += 1
                 continue
+            done += len(keys[1:])
             for key in keys:
                 if _has(store.get, key):
                     outbox.erase(key)

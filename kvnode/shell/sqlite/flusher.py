@@ -299,14 +299,17 @@ class Flusher(FlushThread):
             leaves_steps(self._filter_rows(new.key_filter)),
             self._steps.of_new(new.rows, new.leaves, new.pages),
         )
-        if size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
+        if large := size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
             self._keeps_wal = True
             self._worker.ask("PRAGMA journal_size_limit=-1")
         if self._commit(self._all_new(steps, rest), {}):
             self._saved_filter = None
             return False
         rest()
-        self._checkpoint()
+        if large:
+            self._worker.run(CHECKPOINT)  # while this thread checks the next files
+        else:
+            self._checkpoint()
         return True
 
     def _all_new(self, steps: Iterable[Statement], rest: Rest) -> Iterator[Statement]:
