@@ -41,6 +41,10 @@ INTAKE_GENTLE_KEYS = 128
 """Keys in one transaction beside clients. Each may change a page of the table, and the log's syncs wait
 for the disk while all of those are written."""
 
+INTAKE_SPLIT_LEAVES = 50_000
+"""That limit holds once a receiver has about so many keys. A smaller table has few pages to write, and
+the fixed cost of each transaction would make a short move several times as long."""
+
 INTAKE_WAL_S = 2.0
 """The WAL of the table keeps its size for so long after an intake: to write over it is faster
 than to grow it."""

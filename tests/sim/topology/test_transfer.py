@@ -269,6 +269,7 @@ def beside_clients(world: World, monkeypatch) -> list[int]:
     the keys of each.
     """
     monkeypatch.setattr(config, "INTAKE_GENTLE_KEYS", 2)
+    monkeypatch.setattr(config, "INTAKE_SPLIT_LEAVES", 0)
     monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0)
     replacing(world)
     disk, sizes = world.disk("n4"), []
