@@ -66,6 +66,9 @@ FORGET_ROWS = 500
 """Entries of a flushed memtable that are freed at once. To free all of them would stall the loop.
 """
 
+FORGET_PAUSE_S = 0.001
+"""Pause between two such slices, also when a flush would not rest."""
+
 # ---- the table ---------------------------------------------------------------------------------
 
 LARGE_ROW_BYTES, LARGE_PIECE_BYTES = 1_900, 1_000

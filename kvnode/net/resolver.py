@@ -1,8 +1,8 @@
 """The resolver: the IP addresses of one `HOST:PORT`, looked up on a thread of their own.
 
 Promises: no call blocks. The last answer that this process got is kept while the name server is
-silent or has forgotten the name. Never: has two look-ups under way, or asks again before its
-back-off is over.
+silent or has forgotten the name. Never: has two look-ups of one `Resolver` under way, or asks again
+before its back-off is over.
 
 ZeroMQ would resolve a name itself, with a blocking call at each redial, on the one thread that
 carries all traffic. So it is given numbers only.

@@ -275,9 +275,10 @@ def test_a_flush_rests_for_as_long_as_reads_come(
         rests: list[float] = []
 
         def rest(seconds: float) -> bool:
-            rests.append(seconds)
-            if len(rests) < 20:
-                read(engine, b"k")
+            if seconds != config.FORGET_PAUSE_S:
+                rests.append(seconds)
+                if len(rests) < 20:
+                    read(engine, b"k")
             return False
 
         monkeypatch.setattr(config, "FLUSH_BURST_S", 0)
@@ -300,7 +301,7 @@ def test_a_flush_that_begins_a_whole_memtable_late_does_not_rest(
         engine.submit(1, {b"k": held(bytes(int(memtables * SMALL.memtable_bytes)))})
         settle(engine, 1)
 
-        assert bool(waits) == rests
+        assert bool(set(waits) - {config.FORGET_PAUSE_S}) == rests
 
 
 @pytest.mark.parametrize(

@@ -219,7 +219,7 @@ class FlushThread(Thread, ABC):
         return True
 
     def _empty(self, part: Emptied) -> None:
-        while part and not self.stopping.is_set():
+        while part and not self.stopping.wait(config.FORGET_PAUSE_S):
             for _ in range(min(config.FORGET_ROWS, len(part))):
                 part.popitem()
             self._rest()
