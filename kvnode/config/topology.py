@@ -118,7 +118,7 @@ LEFTOVER_REST = 2.0
 not rest without clients."""
 
 LEFTOVER_MOVE_REST = 32.0
-"""The same during a move, on a member that stays and has room."""
+"""The same during a move, with clients or without, on a member that stays and has room."""
 
 LEFTOVER_RETRY_MS = 1_000
 """An exchange of a left-over partition that was given up is begun again after this time."""

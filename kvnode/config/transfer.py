@@ -24,6 +24,10 @@ FILE_PAGES_MAX = 64
 FILES_ASKED_MAX, FILES_MADE_MAX = 3, 32
 """Open requests of a receiver to one source; and files that a source makes at once. It refuses more."""
 
+BULK_CACHE_KB = 2 * 1024
+"""SQLite's page cache while a span is read. Few pages are read twice, and a cache that is larger than
+the processor's makes each read slower."""
+
 BULK_ROWS = 32
 """Rows after which a thread looks whether it should rest; and rows that a turn merges beside clients."""
 
@@ -36,6 +40,9 @@ BULK_REST_S_MAX = 0.5
 INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 128 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
+
+INTAKE_STATEMENT_ROWS = 1_000
+"""Rows in one statement of an intake. Each statement makes two threads wait for each other."""
 
 INTAKE_GENTLE_KEYS = 128
 """Keys in one transaction beside clients. Each may change a page of the table, and the log's syncs wait

@@ -150,8 +150,8 @@ class Leftovers:
             self._leaves = max(self._leaves // 2, config.LEFTOVER_LEAVES_MIN)
         most = config.LEFTOVER_LEAVES_MAX if self._serving() else config.LEFTOVER_LEAVES_IDLE
         self._leaves = min(self._leaves, most)
-        rest = config.LEFTOVER_MOVE_REST if self._yields() else config.LEFTOVER_REST
-        self._next_drop = now + took * rest * self._serving()
+        rest = config.LEFTOVER_REST * self._serving()
+        self._next_drop = now + took * (config.LEFTOVER_MOVE_REST if self._yields() else rest)
 
     def _step(self, left: Leftover, now: Millis) -> None:
         left.due = now + config.LEFTOVER_RETRY_MS

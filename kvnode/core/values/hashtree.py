@@ -179,8 +179,8 @@ class HashTree:
             written[slot] = now
 
     def begin_with(self, saved: Mapping[int, bytes]) -> None:
-        """Start an empty tree from these pages, for `add`. The hashes of its slots leave them out."""
-        self._pages = {slot: array("Q", page or _EMPTY) for slot, page in saved.items()}
+        """Start empty slots from these pages, for `add`. The hashes of the slots leave them out."""
+        self._pages |= {slot: array("Q", page or _EMPTY) for slot, page in saved.items()}
 
     def add(self, other: HashTree, saved: Mapping[int, bytes]) -> None:
         """Make here all changes of another tree, which began with `saved` and is used up by this."""

@@ -22,6 +22,7 @@ from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
 from kvnode.core.values.rowfile import SpanRow, build_file
 from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.format import Damaged, decode_register_row, record_in
+from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.sqlite.layers import UNUSABLE
 from kvnode.shell.sqlite.table import Table
@@ -51,9 +52,11 @@ class Unflushed:
 class Exporter(Thread):
     """Makes one file after another. It starts with the first."""
 
-    def __init__(self, open_table: Callable[[], Table]) -> None:
+    def __init__(self, open_table: Callable[[], Table], key_filter: KeyFilter) -> None:
+        """`key_filter`: the live one, which only gains keys."""
         super().__init__(name="exporter", daemon=True)
         self._open_table = open_table
+        self._key_filter = key_filter
         self._jobs: SimpleQueue[tuple[FileRequest, Unflushed, EngineJob[MadeFile]] | None] = (
             SimpleQueue()
         )
@@ -105,15 +108,17 @@ class Exporter(Thread):
             return time.monotonic() < until
 
         with closing(self._open_table()) as table:
-            return build_file(request, _newest(table, request, unflushed), go_on)
+            return build_file(request, _newest(table, self._key_filter, request, unflushed), go_on)
 
 
-def _newest(table: Table, request: FileRequest, unflushed: Unflushed) -> Iterator[SpanRow]:
+def _newest(
+    table: Table, keys: KeyFilter, request: FileRequest, unflushed: Unflushed
+) -> Iterator[SpanRow]:
     """The rows of a request in the order of their places, those of the memtables over the table's."""
     places, after, last = sorted(unflushed.places), request.after, b""
     records, registers = unflushed.records, unflushed.registers
     for start, end in request.runs:
-        rows = table.span_rows(start, end, after)
+        rows = table.span_rows(start, end, after, keys)
         fresh = places[
             bisect_left(places, (start, after + b"\0")) : bisect_left(places, (end, b""))
         ]

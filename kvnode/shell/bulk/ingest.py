@@ -85,53 +85,55 @@ class Ingest:
         self.done = True
 
     def _prepare(self, table: Table, rest: Resting) -> NewRows | None:
-        """Set apart the rows of new keys, and hide them from the loop. Raises one of `UNUSABLE`."""
-        places: dict[bytes, int] = {}
-        repeated: list[set[bytes]] = []
-        for rows in self._back:
-            repeated.append(set())
-            for keys in slices(rows.records | rows.registers if rows else (), rest):
-                repeated[-1].update(filter(places.__contains__, keys))
-                places.update(zip(keys, leaves_of(keys), strict=True))
-        known = set(table.placed(places))
-        for key in known:
-            del places[key]
-        if not places:
-            return None
-        new = CheckedRows({}, {})
-        for at, own in enumerate(self._back):
-            self._new.append(own or CheckedRows({}, {}))
-            if own:
-                self._back[at] = back = own.take(known)
-                back.add(own.take(repeated[at]))
-                new.add(own)
-        self._leaves = places
-        slots = sorted({leaf // SLOT_LEAVES for leaf in places.values()})
-        # A damaged page stays as it is: the next start adds it up from the rows.
-        for some in slices(slots, rest):
-            self._saved |= table.sound_pages(some)
-        self._added.begin_with(self._saved)
-        self._count(new, 1, rest)
-        self._layers.table.hidden = places
-        live = self._layers.key_filter.copy()
-        key_filter = live.copy()
-        for kind, added in ((RECORDS, new.records), (REGISTERS, new.registers)):
-            for keys in slices(added, rest):
-                key_filter.add_all(kind, keys, places)
-        self._chunks = key_filter.changed_since(live)
-        pages = {slot: self._added.page(slot) for slot in self._saved}
-        return NewRows(new, places, pages, key_filter)
+        """Set apart the rows of new keys, and hide them from the loop. Raises one of `UNUSABLE`.
 
-    def _count(self, rows: CheckedRows, sign: int, rest: Callable[[], None]) -> None:
+        All steps are taken for one file after another, while its rows are in the processor's cache.
+        """
+        live = self._layers.key_filter.copy()
+        new = NewRows(CheckedRows({}, {}), {}, {}, live.copy())
+        slots: set[int] = set()
+        for at, back in enumerate(self._back):
+            own = back or CheckedRows({}, {})
+            leaves: dict[bytes, int] = {}
+            for keys in slices(own.records | own.registers, rest):
+                leaves.update(zip(keys, leaves_of(keys), strict=True))
+            known = set(table.placed(live.in_used_leaves(leaves)))
+            known.update(filter(new.leaves.__contains__, leaves))
+            for key in known:
+                del leaves[key]
+            self._back[at] = back and own.take(known)
+            self._new.append(own)
+            first_met = {leaf // SLOT_LEAVES for leaf in leaves.values()} - slots
+            slots |= first_met
+            # A damaged page stays as it is: the next start adds it up from the rows.
+            for some in slices(sorted(first_met), rest):
+                self._saved |= (saved := table.sound_pages(some))
+                self._added.begin_with(saved)
+            self._count(own, leaves, 1, rest)
+            for kind, added in ((RECORDS, own.records), (REGISTERS, own.registers)):
+                for keys in slices(added, rest):
+                    new.key_filter.add_all(kind, keys, leaves)
+            new.rows.add(own)
+            new.leaves.update(leaves)
+        if not new.leaves:
+            return None
+        self._layers.table.hidden = self._leaves = new.leaves
+        self._chunks = new.key_filter.changed_since(live)
+        new.pages.update({slot: self._added.page(slot) for slot in sorted(self._saved)})
+        return new
+
+    def _count(
+        self, rows: CheckedRows, leaves: dict[bytes, int], sign: int, rest: Callable[[], None]
+    ) -> None:
         """Add rows to the new entries and counters, or take them out again."""
         sizes: list[int] = []
         for keys, helds in _columns(rows.records, rest):
-            leaves, digests = map(self._leaves.__getitem__, keys), map(attrgetter("digest"), helds)
-            self._added.change_all(list(zip(leaves, keys, repeat(ABSENT), digests)))
+            places, digests = map(leaves.__getitem__, keys), map(attrgetter("digest"), helds)
+            self._added.change_all(list(zip(places, keys, repeat(ABSENT), digests)))
             sizes += map(counted, keys, helds)
         for keys, registers in _columns(rows.registers, rest):
             firsts, seconds, _ = zip(*terms_of(keys, registers), strict=True)
-            self._added.flip(zip(map(self._leaves.__getitem__, keys), firsts, seconds, strict=True))
+            self._added.flip(zip(map(leaves.__getitem__, keys), firsts, seconds, strict=True))
             sizes += map(counted_in, keys, registers)
         self._keys += sign * (len(sizes) - sizes.count(0))
         self._value_bytes += sign * sum(sizes)
@@ -172,7 +174,7 @@ class Ingest:
             {k: counted_in(k, kept) for k, kept in registers.items()}
         )
         self._layers.register_rows -= len(registers)
-        self._count(CheckedRows(records, registers), -1, lambda: None)
+        self._count(CheckedRows(records, registers), self._leaves, -1, lambda: None)
 
 
 def _columns(

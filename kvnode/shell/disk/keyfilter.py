@@ -58,6 +58,11 @@ class KeyFilter:
         for key in keys:
             bits[kind + leaves[key]] |= mask_of(key)
 
+    def in_used_leaves(self, leaves: Mapping[bytes, int]) -> dict[bytes, int]:
+        """Those of these keys, each with its leaf, whose leaf ever had a row."""
+        bits = self.bits
+        return {key: leaf for key, leaf in leaves.items() if bits[leaf] or bits[REGISTERS + leaf]}
+
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
         while found := _USED.search(self.bits, REGISTERS + start, REGISTERS + min(end, LEAVES)):

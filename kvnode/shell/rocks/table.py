@@ -37,6 +37,7 @@ from kvnode.shell.disk.format import (
     decode_register_row,
     encode_meta,
 )
+from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.sqlite.table import StoredRow, Table
 
@@ -101,7 +102,7 @@ class RocksTable(Table):
             if (row := self._database.get(numbered(PAGE, slot))) is not None:
                 yield slot, row
 
-    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+    def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
         get, head = self._database.get, 1 + NUMBER_BYTES
         places = self._database.under(PLACE, numbered(PLACE, start))
         for leaf, group in groupby(places, lambda place: int.from_bytes(place[0][1:head])):

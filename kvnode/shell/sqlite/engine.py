@@ -88,7 +88,6 @@ class SqliteEngine:
         self._flushes = 0
         self._rows_indexed = 0
         self._closed = False
-        self._exporter = Exporter(self._open_table)
         self._ingest: Ingest | None = None
         self._votes: deque[int] = deque()
         """Turns with facts or registers that are not durable yet; used at durability `none`."""
@@ -104,6 +103,7 @@ class SqliteEngine:
             undo.callback(self._flusher.stop, config.STOP_S_MAX)
             self._layers = self._open_layers(self._directory.table)
             undo.callback(self._layers.close)
+            self._exporter = Exporter(self._open_table, self._layers.key_filter)
             self._frozen_value_bytes = self._layers.value_bytes
             self._look_at_disk()
             self._flusher.start()

@@ -118,12 +118,12 @@ class Steps:
         self, rows: CheckedRows, leaves: dict[bytes, int], pages: dict[int, bytes]
     ) -> Iterator[Statement]:
         """The statements of an intake, which have to be one transaction."""
+        numbers = iter(sorted(leaves.values()))
         for keys in slices(sorted(leaves, key=leaves.__getitem__), self._rest):
-            yield from _inserts(
-                "INSERT OR IGNORE INTO places", ([leaves[key] for key in keys], keys)
-            )
-        yield from self._rows(rows.records, {}, [], "IGNORE")
-        yield from self._registers(rows.registers, {}, [], "IGNORE")
+            places = list(islice(numbers, len(keys))), keys
+            yield from _inserts("INSERT OR IGNORE INTO places", places)
+        yield from self._rows(rows.records, {}, [], "IGNORE", config.INTAKE_STATEMENT_ROWS)
+        yield from self._registers(rows.registers, {}, [], "IGNORE", config.INTAKE_STATEMENT_ROWS)
         for slots in slices(pages, self._rest):
             yield from leaves_steps({slot: encode_page(slot, pages[slot]) for slot in slots})
 
@@ -142,9 +142,10 @@ class Steps:
         replaced: dict[bytes, int],
         gone: list[bytes],
         conflict: str = "REPLACE",
+        count: int = 0,
     ) -> Iterator[Statement]:
         """Write and delete rows, and collect the deleted keys in `gone`."""
-        for keys, helds in _by_size(in_order(records, self._rest), records, _record_bytes):
+        for keys, helds in _by_size(in_order(records, self._rest, count), records, _record_bytes):
             rows = [
                 b"" if held is GONE else encode_row(key, held, self._boot, self._compress_min)
                 for key, held in zip(keys, helds, strict=True)
@@ -160,9 +161,10 @@ class Steps:
         replaced: dict[bytes, int],
         gone: list[bytes],
         conflict: str = "REPLACE",
+        count: int = 0,
     ) -> Iterator[Statement]:
         """The same for registers."""
-        for keys, registers in _by_size(in_order(kept, self._rest), kept, _register_bytes):
+        for keys, registers in _by_size(in_order(kept, self._rest, count), kept, _register_bytes):
             rows = list(encode_register_rows(keys, registers))
             if dropped := not all(registers):
                 rows = [register and row for register, row in zip(registers, rows, strict=True)]
@@ -363,10 +365,11 @@ def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:
         rest()
 
 
-def in_order(keys: Iterable[Sortable], rest: Rest) -> Iterator[list[Sortable]]:
-    """Sort keys without holding the interpreter for one long sort, and give them `FLUSH_ROWS` at a
-    time. Short runs are sorted first. A sample of them cuts all into short ranges, each sorted by itself.
+def in_order(keys: Iterable[Sortable], rest: Rest, count: int = 0) -> Iterator[list[Sortable]]:
+    """Sort keys without holding the interpreter for one long sort, and give them `count` at a time, or
+    `FLUSH_ROWS`. Short runs are sorted first. A sample cuts them into short ranges, each sorted by itself.
     """
+    count = count or config.FLUSH_ROWS
     runs = list(map(sorted, slices(keys, rest)))
     sample: list[Sortable] = sorted(
         [key for run in runs for key in run[:: config.FLUSH_ROWS // 8 or 1]]
@@ -377,6 +380,6 @@ def in_order(keys: Iterable[Sortable], rest: Rest) -> Iterator[list[Sortable]]:
         ends = [len(run) if bound is None else bisect_left(run, bound) for run in runs]
         ready += sorted(chain.from_iterable(map(getitem, runs, map(slice, starts, ends))))
         starts = ends
-        while len(ready) >= config.FLUSH_ROWS or (ready and bound is None):
-            yield ready[: config.FLUSH_ROWS]
-            del ready[: config.FLUSH_ROWS]
+        while len(ready) >= count or (ready and bound is None):
+            yield ready[:count]
+            del ready[:count]

@@ -35,7 +35,7 @@ from kvnode.shell.disk.format import (
     decode_register_row,
     decode_row,
 )
-from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, REGISTERS, KeyFilter
+from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, RECORDS, REGISTERS, KeyFilter
 
 ORPHAN = (
     "SELECT 1 FROM places WHERE leaf=? AND key=?"
@@ -44,10 +44,13 @@ ORPHAN = (
 )
 
 SPAN = (
-    "SELECT leaf, places.key, kv.value, registers.value FROM places"
-    " LEFT JOIN kv ON kv.key = places.key LEFT JOIN registers ON registers.key = places.key"
-    " WHERE (leaf, places.key) > (?, ?) AND leaf < ? ORDER BY leaf, places.key"
+    "SELECT leaf, key,"
+    " CASE WHEN may_have(?1, key, leaf) THEN (SELECT value FROM kv WHERE key = places.key) END,"
+    " CASE WHEN may_have(?2, key, leaf) THEN (SELECT value FROM registers WHERE key = places.key) END"
+    " FROM places WHERE (leaf, key) > (?3, ?4) AND leaf < ?5 ORDER BY leaf, key"
 )
+"""Most keys have one row, and to look for the other would read as many pages again."""
+BOTH_ROWS = "SELECT (SELECT value FROM kv WHERE key=?1), (SELECT value FROM registers WHERE key=?1)"
 DUE = "SELECT at, key FROM due WHERE register=? AND dead=? AND (at, key) > (?, ?) ORDER BY at, key LIMIT ?"
 ANY_ROW = (
     "SELECT 1 FROM kv WHERE key BETWEEN ?1 AND ?2"
@@ -157,8 +160,10 @@ class Table(ABC):
         """Those of these slots that have a row of leaves, each with that."""
 
     @abstractmethod
-    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
-        """What the index names from a key of leaf `start` to before leaf `end`, in order."""
+    def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
+        """What the index names from a key of leaf `start` to before leaf `end`, in order. Of a key
+        with two rows, one that `keys` denies may be left out.
+        """
 
     @abstractmethod
     def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
@@ -273,19 +278,26 @@ class TableReader(Table):
     def _begin(self) -> None:
         """See one state of the table from here on. Not for the reader of the loop."""
         if not self._connection.in_transaction:
+            self._connection.execute(f"PRAGMA cache_size=-{config.BULK_CACHE_KB}")
             self._connection.execute("BEGIN")
 
-    def span_rows(self, start: int, end: int, after: bytes) -> Iterator[StoredRow]:
+    def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
         self._begin()  # so that pieces fit their keys
-        whole = self._whole
-        for leaf, key, record, register in self._connection.execute(SPAN, (start, after, end)):
+        self._connection.create_function("may_have", 3, keys.may_have)
+        whole, execute = self._whole, self._connection.execute
+        for row in execute(SPAN, (RECORDS, REGISTERS, start, after, end)):
+            leaf, key, record, register = row
             if type(key) is not bytes or leaf != leaf_of(key):
                 raise Damaged("the index has a key under the wrong leaf")
+            if (
+                record is None and register is None
+            ):  # the filter learns of an intake after the table
+                record, register = execute(BOTH_ROWS, (key,)).fetchone()
             yield (
                 leaf,
                 key,
-                None if record is None else whole(record),
-                None if register is None else whole(register),
+                record if record is None or type(record) is bytes else whole(record),
+                register if register is None or type(register) is bytes else whole(register),
             )
 
     def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:

@@ -5,7 +5,9 @@ from contextlib import closing
 import pytest
 
 from kvnode.config import Settings
+from kvnode.core.values.bulk import FileRequest
 from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.hashtree import LEAVES
 from kvnode.core.values.store import GONE, Aside
 from kvnode.shell.disk.format import FILTER_SLOT
 from kvnode.shell.disk.keyfilter import RECORDS, KeyFilter, mask_of
@@ -126,3 +128,19 @@ def test_keys_of_one_leaf_are_told_apart_by_their_bits():
 
     assert 50 < passing < 150
     assert [mask_of(key) for key in (b"city", b"a", b"user:1")] == [33, 5, 129]
+
+
+@ON_DISK
+def test_a_file_has_the_rows_of_an_intake_that_it_does_not_know_yet(name, tmp_path):
+    """They are in the table a moment before they show, and are no damage."""
+    with opening(tmp_path, name) as engine:
+        write(engine, 1, b"a")
+        rows = dict.fromkeys(named(b"b"), RECORD), dict.fromkeys(named(b"br"), REGISTER)
+        job = engine.take_in([file_of(*rows)], direct=True, gentle=False)
+        engine.durable()
+        assert eventually(lambda: engine._ingest.done, 20)
+
+        export = engine.make_file(FileRequest(runs=[(0, LEAVES)], end=LEAVES, bytes_max=1 << 20))
+
+        assert eventually(lambda: export.result, 20) and job.result is None
+        assert (export.result.rows, export.result.damaged) == (1_200, [])
