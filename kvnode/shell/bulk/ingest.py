@@ -26,7 +26,7 @@ from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.versions import ABSENT
 from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
-from kvnode.shell.sqlite.flusher import FlushThread, NewRows
+from kvnode.shell.sqlite.flushthread import FlushThread, NewRows
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.steps import slices
 from kvnode.shell.sqlite.table import Table

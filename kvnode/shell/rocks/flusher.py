@@ -46,7 +46,7 @@ from kvnode.shell.rocks.table import (
     meta_rows,
     numbered,
 )
-from kvnode.shell.sqlite.flusher import COUNTERS, Flush, FlushThread, NewRows
+from kvnode.shell.sqlite.flushthread import COUNTERS, Flush, FlushThread, NewRows
 from kvnode.shell.sqlite.steps import DueEntries, Rest, slots_of
 from kvnode.shell.wake import Wake
 

@@ -3,7 +3,8 @@
 engine.py      the engine: log, layers and flusher as one store
 layers.py      reads and writes over all layers. Read this first: it explains how they fit together
 replay.py      brings the layers from the table to the end of the log, at a start
-flusher.py     a thread that copies full memtables into the table; `steps.py` are its statements
+flushthread.py the thread that writes to the table, and rests beside requests
+flusher.py     copies full memtables into the table on that thread; `steps.py` are its statements
 table.py       reads the table
 duekeys.py     finds the keys that are due to expire or to be reaped
 migration.py   gives a table of an older format its index of due rows

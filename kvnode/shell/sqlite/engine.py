@@ -45,7 +45,8 @@ from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.disk.scratch import FileScratch
 from kvnode.shell.sqlite.duekeys import due_keys
-from kvnode.shell.sqlite.flusher import Flush, Flusher, FlushThread
+from kvnode.shell.sqlite.flusher import Flusher
+from kvnode.shell.sqlite.flushthread import Flush, FlushThread
 from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.migration import migrate

@@ -13,7 +13,7 @@ from contextlib import suppress
 from kvnode import config
 from kvnode.core.values.due import record_due, register_due
 from kvnode.core.values.store import Unreadable
-from kvnode.shell.sqlite.flusher import FlushThread
+from kvnode.shell.sqlite.flushthread import FlushThread
 from kvnode.shell.sqlite.steps import DueEntries
 from kvnode.shell.sqlite.table import Table
 
