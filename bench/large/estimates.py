@@ -18,7 +18,7 @@ from bench.large.moves import restore_s, timed_change
 from bench.large.site import Site
 from bench.page import publish, table
 
-SHAPES = ((200, 100), (40_000, 100), (5_000, 5_000))
+SHAPES = ((200, 100), (40_000, 100), (200_000, 100), (5_000, 5_000))
 """Keys, and the bytes of a value."""
 RATES = (0, 100)
 

@@ -32,6 +32,8 @@ from kvctl.facts.movetime import (
     PARTITION_S,
     PROBE_US,
     ROW_BYTES,
+    SPLIT_TIMES,
+    Speed,
     Work,
     mean_partition,
     speed_of,
@@ -150,10 +152,21 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
 
 
 @pytest.mark.parametrize("work", [Work(2_000), Work(2_000, 1_000_000, 500 * MB)])
-def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work: Work) -> None:
+@pytest.mark.parametrize("held", [0, 30_000, 5_000_000])
+def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work, held) -> None:
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
-    moved = report(N1, counters=counters | {"moved_gentle_ms": round(work.gentle_s * 1000)})
+    counters["moved_gentle_ms"] = round(work.gentle_s(held) * 1000)
+    moved = report(N1, keys=held + work.rows, counters=counters)
     assert speed_of([moved]).slowness == pytest.approx(1)
+
+
+@pytest.mark.parametrize(("held", "whole"), [(0, 40_000), (35_000, 15_000), (2_000_000, 0)])
+def test_beside_clients_rows_take_longer_once_their_receiver_is_large(held, whole) -> None:
+    work, receiver = Work(rows=40_000), report(N6, keys=held)
+    times = (whole * GENTLE_TIMES + (work.rows - whole) * SPLIT_TIMES) / work.rows
+    idle = Speed(1, serving=False).receiving_s(work, receiver)
+    assert idle == work.expected_s
+    assert Speed(1, serving=True).receiving_s(work, receiver) == pytest.approx(idle * times)
 
 
 def test_tombstones_count_for_the_size_of_a_move() -> None:
