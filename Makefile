@@ -127,7 +127,7 @@ bench-backup: setup
 bench-large: setup
 	$(BIN)/python -m bench.large.moves $(FOR)
 
-# The times that plans expect, beside those of their moves: five minutes.
+# The times that plans expect, beside those of their moves: ten minutes.
 bench-estimates: setup
 	$(BIN)/python -m bench.large.estimates
 

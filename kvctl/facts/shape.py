@@ -137,8 +137,9 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         if transfer.taker is not None:
             work = _size_of(plan.ring, transfer, sizes)
             incoming[transfer.taker] = incoming.get(transfer.taker, Work()).plus(work)
+    throttles = {node: r.moves.throttle_bytes_per_s for node, r in reports.items() if r.moves}
     speed = speed_of(reports.values())
-    times = [speed.receiving_s(work, reports.get(node)) for node, work in incoming.items()]
+    times = [speed.receiving_s(work, throttles.get(node, 0)) for node, work in incoming.items()]
     drops = [
         sum(speed.dropping_s(_size_of(plan.ring, t, sizes)) for t in moving if t.giver == node)
         for node in reports.keys() & plan.ring.leaving
@@ -283,7 +284,7 @@ def progress(cluster: ClusterReport) -> Progress:
             share = min(1.0, views[node].partitions_left / takes[node])
             left[node] = left[node].plus(_size_of(cluster.ring, transfer, sizes), share)
     speed = speed_of(reports_of(cluster))
-    times = [speed.receiving_s(left[r.id], r) for r in reports_of(cluster) if r.id in left]
+    times = [speed.receiving_s(w, views[n].throttle_bytes_per_s) for n, w in left.items()]
     held_up = _gone_takers(cluster) or any(views[node].waiting for node in left)
     return Progress(
         partitions=len(cluster.ring.moves),

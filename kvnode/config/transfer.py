@@ -44,20 +44,16 @@ keys of a span lie all over the table, so a large transaction writes far fewer p
 INTAKE_STATEMENT_ROWS = 1_000
 """Rows in one statement of an intake. Each statement makes two threads wait for each other."""
 
-INTAKE_GENTLE_KEYS = 128
-"""Keys in one transaction beside clients. Each may change a page of the table, and the log's syncs wait
-for the disk while all of those are written."""
-
-INTAKE_SPLIT_LEAVES = 50_000
-"""That limit holds once a receiver has about so many keys. A smaller table has few pages to write, and
-the fixed cost of each transaction would make a short move several times as long."""
-
 INTAKE_WAL_S = 2.0
 """The WAL of the table keeps its size for so long after an intake: to write over it is faster
 than to grow it."""
 
 INTAKE_MERGE_ROWS, INTAKE_MERGE_BYTES = 512, 4_096
 """Rows of known keys that one turn merges. A row counts once more for each so many bytes."""
+
+PACED_BYTES = 512
+"""Beside clients a transfer merges `BULK_ROWS` at each slow tick. A row then counts once more for each
+so many bytes, which bounds the flushes that follow."""
 
 CLIENTS_REQUESTS, CLIENTS_WINDOW_MS = 10, 1_000
 """A node serves clients if it has coordinated so many requests within this time."""

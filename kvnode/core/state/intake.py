@@ -16,12 +16,11 @@ from contextlib import suppress
 from itertools import islice
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
-from kvnode.core.values.rowfile import NO_ROWS, FileRows, split_file
+from kvnode.core.values.rowfile import NO_ROWS, FileRows
 from kvnode.core.values.store import OVERFULL, Store, Unreadable
 from kvnode.protocol.types import Time
 
@@ -41,8 +40,9 @@ class Delivery(Struct, frozen=True, kw_only=True, eq=False):
     """Asked before each step. Rows that the engine has been given are added all the same."""
     then: Callable[[bool], object]
     """Told whether the file is stored."""
-    divisible: bool = False
-    """Whether the engine may get it in parts, so that rows show long before `then` is told."""
+    paced: bool = False
+    """Whether its keys lie all over the table, and no client waits for it. Beside clients its rows then
+    go through log and memtable, a few at each tick: a transaction would write a page for each."""
 
 
 class FileIntake:
@@ -57,7 +57,7 @@ class FileIntake:
         self._given: list[Delivery] = []
         self._merging: deque[tuple[Delivery, CheckedRows | None]] = deque()
         self._merges = False
-        """Whether `_merge_some` waits for a commit."""
+        """Whether more rows are to be merged, and the last ones wait for their commit."""
         self._gentle = self._had_registers = False
         self.finished = 0
         """How many jobs the engine has done. Their rows were in no turn, so the sweep looks here."""
@@ -96,20 +96,19 @@ class FileIntake:
                 self._outbox.any_registers = self._had_registers or bool(
                     self._outbox.registers(b"", b"", 1)
                 )
-            if not self._merges:
-                self._merge_some()
+        if self._merging and not self._merges:
+            self._merge_some()
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert bool(self._given) == (self._job is not None), "files wait for no job of the engine"
-        assert self._merges == bool(self._merging), "rows wait, and no commit will merge them"
+        assert self._merging or not self._merges, "a commit is waited for, and no rows are left"
 
     def _begin(self, latest: Time, *, direct: bool) -> None:
-        files, size, keys = [], 0, 0
+        files, size = [], 0
         while self._queued and size < self._bytes_max:
-            if self._gentle and (keys := keys + self._split_next()) > config.INTAKE_GENTLE_KEYS:
-                break
             delivery = self._queued.popleft()
+            direct = direct and not self._paces(delivery)
             size += len(delivery.data)
             self._given.append(delivery)
             files.append(
@@ -124,35 +123,18 @@ class FileIntake:
             self._outbox.any_registers = True
             self._job = self._store.take_in(files, direct=direct, gentle=self._gentle)
 
-    def _split_next(self) -> int:
-        """Cut the next file into parts that fit a transaction beside clients. Returns the keys of the
-        first. Its sender hears of the file with the last one.
-        """
-        whole = self._queued[0]
-        if not (whole.divisible and whole.wanted()):
-            return 0
-        parts = split_file(whole.data, config.INTAKE_GENTLE_KEYS)
-        if len(parts) > 1:
-            outcomes: list[bool] = []
+    def _paces(self, delivery: Delivery) -> bool:
+        return self._gentle and delivery.paced
 
-            def then(stored: bool) -> None:
-                outcomes.append(stored)
-                if len(outcomes) == count:
-                    tell(all(outcomes))
-
-            count, tell = len(parts), self._queued.popleft().then
-            self._queued.extendleft(replace(whole, data=data, then=then) for data, _ in parts[::-1])
-            self._queued_bytes += sum(len(data) for data, _ in parts) - len(whole.data)
-        return parts[0][1]
-
-    def _merge_some(self, _: None = None) -> None:
-        """Merge as many rows as one turn may, and go on after their commit."""
+    def _merge_some(self) -> None:
+        """Merge as many rows as one turn may."""
         outbox, room = self._outbox, config.BULK_ROWS if self._gentle else config.INTAKE_MERGE_ROWS
         while self._merging and room > 0:
             delivery, rows = self._merging[0]
             sound = rows is not None and delivery.wanted()
             if sound and rows is not None and (rows.records or rows.registers):
-                some, room = _first_rows(rows, room)
+                unit = config.PACED_BYTES if self._paces(delivery) else config.INTAKE_MERGE_BYTES
+                some, room = _first_rows(rows, room, unit)
                 if self._store.fullness < OVERFULL and delivery.merge(some):
                     continue
                 sound = False
@@ -162,11 +144,19 @@ class FileIntake:
             outbox.when_durable(delivery.then, sound)
         self._merges = bool(self._merging)
         if self._merges:
-            outbox.when_durable(self._merge_some, None)
+            outbox.when_durable(self._on_merged, None)
+
+    def _on_merged(self, _: None) -> None:
+        """Go on at once, or at the next tick."""
+        self._merges = False
+        if not self._paces(self._merging[0][0]):
+            self._merge_some()
 
 
-def _first_rows(rows: CheckedRows, room: int) -> tuple[FileRows, int]:
-    """Remove both rows of some keys. Returns them, and the room that is left."""
+def _first_rows(rows: CheckedRows, room: int, unit: int) -> tuple[FileRows, int]:
+    """Remove both rows of some keys. Returns them, and the room that is left. A key takes one of
+    it, and one more for each `unit` bytes.
+    """
     some = FileRows({}, {})
     for key in list(islice(rows.records or rows.registers, room)):
         held, register = rows.records.pop(key, None), rows.registers.pop(key, b"")
@@ -174,7 +164,7 @@ def _first_rows(rows: CheckedRows, room: int) -> tuple[FileRows, int]:
             some.records[key] = held.blob
         if register:
             some.registers[key] = register
-        room -= 1 + (len(register) + len(some.records.get(key, b""))) // config.INTAKE_MERGE_BYTES
+        room -= 1 + (len(register) + len(some.records.get(key, b""))) // unit
         if room <= 0:
             break
     return some, room

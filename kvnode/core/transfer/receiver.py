@@ -232,7 +232,7 @@ class Receiver:
             merge=self._merge,
             wanted=lambda: not stream.void,
             then=partial(self._on_stored, stream, request, file),
-            divisible=local.store.tree.leaves_used() >= config.INTAKE_SPLIT_LEAVES,
+            paced=True,
         )
         local.intake.add(delivery)
         if file.leaf == start + size:

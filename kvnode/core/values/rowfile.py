@@ -74,25 +74,6 @@ def decode_rows(data: bytes) -> FileRows:
         raise BadFile(f"the row file is malformed: {error}") from error
 
 
-def split_file(data: bytes, keys_max: int) -> list[tuple[bytes, int]]:
-    """Files of at most so many keys that have the rows of this one, each with its number of keys.
-
-    What is no row file stays as it is, to be refused by its check.
-    """
-    try:
-        rows = decode_rows(data)
-    except BadFile:
-        return [(data, 0)]
-    keys, kinds = list(rows.records | rows.registers), (rows.records, rows.registers)
-    if len(keys) <= keys_max:
-        return [(data, len(keys))]
-    parts = [keys[start : start + keys_max] for start in range(0, len(keys), keys_max)]
-    return [
-        (encode_rows(FileRows(*({k: of[k] for k in part if k in of} for of in kinds))), len(part))
-        for part in parts
-    ]
-
-
 def build_file(
     request: FileRequest, span: Iterable[SpanRow], go_on: Callable[[], bool]
 ) -> MadeFile:

@@ -25,14 +25,12 @@ from kvctl.facts.guards import (
     removal_risk,
 )
 from kvctl.facts.movetime import (
-    BYTE_S,
-    GENTLE_BYTE_TIMES,
-    GENTLE_TIMES,
+    GENTLE_PARTITION_S,
+    GENTLE_ROW_S,
     LEAVING_TIMES,
     PARTITION_S,
     PROBE_US,
     ROW_BYTES,
-    SPLIT_TIMES,
     Speed,
     Work,
     mean_partition,
@@ -120,14 +118,24 @@ def test_bytes_and_time_are_unknown_where_nobody_tells() -> None:
 
 
 def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
-    """Where the last move was ten times as fast as on the reference machine, so is the estimate."""
+    """Where the last move was ten times as fast as on the reference machine, so are rows and bytes."""
     plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
     first = cost(plan, five(n6=free)).time_s
     work = Work(10_000, 10_000_000, 10_000 * MB)
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
     quick = report(N1, counters=counters | {"moved_ms": round(work.expected_s * 100)})
-    usual = cost(plan, five(n6=free, n1=report(N1))).time_s
-    assert first and cost(plan, five(n6=free, n1=quick)).time_s == pytest.approx(usual / 10, 0.05)
+    usual = cost(plan, five(n6=free, n1=report(N1)))
+    waits_s = len(usual.transfers) * PARTITION_S
+    rows_s = cost(plan, five(n6=free, n1=quick)).time_s - waits_s
+    assert first and rows_s == pytest.approx((usual.time_s - waits_s) / 10, 0.05)
+
+
+@pytest.mark.parametrize(("slowness", "times"), [(0.1, 1), (1, 1), (3, 3)])
+def test_a_faster_machine_shortens_no_timer(slowness, times) -> None:
+    empty, small_rows = Work(100), Work(0, 1_000, 150_000)
+    assert Speed(slowness, False).receiving_s(empty, 0) == pytest.approx(100 * PARTITION_S * times)
+    paced_s = Speed(slowness, True).receiving_s(small_rows, 0)
+    assert paced_s == pytest.approx(1_000 * GENTLE_ROW_S * times)
 
 
 def test_a_first_move_follows_the_speed_of_the_processors() -> None:
@@ -142,8 +150,7 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
     plan, busy = plan_of(FIVE, [JOIN]), report(N1, counters={"serving_clients": 1})
     idle = cost(plan, five(n6=free, n1=report(N1))).time_s
     beside = cost(plan, five(n6=free, n1=busy))
-    fixed, of_bytes = len(beside.transfers) * PARTITION_S, beside.bytes * BYTE_S
-    expected = fixed + (idle - fixed - of_bytes) * GENTLE_TIMES + of_bytes * GENTLE_BYTE_TIMES
+    expected = len(beside.transfers) * GENTLE_PARTITION_S + beside.bytes / 512 * GENTLE_ROW_S
     assert idle < beside.time_s == pytest.approx(expected, 0.001)
 
     plan = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
@@ -152,21 +159,10 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
 
 
 @pytest.mark.parametrize("work", [Work(2_000), Work(2_000, 1_000_000, 500 * MB)])
-@pytest.mark.parametrize("held", [0, 30_000, 5_000_000])
-def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work, held) -> None:
+def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work: Work) -> None:
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
-    counters["moved_gentle_ms"] = round(work.gentle_s(held) * 1000)
-    moved = report(N1, keys=held + work.rows, counters=counters)
+    moved = report(N1, counters=counters | {"moved_gentle_ms": round(work.gentle_s * 1000)})
     assert speed_of([moved]).slowness == pytest.approx(1)
-
-
-@pytest.mark.parametrize(("held", "whole"), [(0, 40_000), (35_000, 15_000), (2_000_000, 0)])
-def test_beside_clients_rows_take_longer_once_their_receiver_is_large(held, whole) -> None:
-    work, receiver = Work(rows=40_000), report(N6, keys=held)
-    times = (whole * GENTLE_TIMES + (work.rows - whole) * SPLIT_TIMES) / work.rows
-    idle = Speed(1, serving=False).receiving_s(work, receiver)
-    assert idle == work.expected_s
-    assert Speed(1, serving=True).receiving_s(work, receiver) == pytest.approx(idle * times)
 
 
 def test_tombstones_count_for_the_size_of_a_move() -> None:

@@ -15,7 +15,7 @@ from kvnode.core.state.intake import Delivery, FileIntake
 from kvnode.core.values.bulk import CheckedRows, EngineJob
 from kvnode.core.values.consensus import decode_register, hole_of, pack_ballot, with_promise
 from kvnode.core.values.hashtree import LEAVES, Span
-from kvnode.core.values.rowfile import FileRows, decode_rows, encode_rows, split_file
+from kvnode.core.values.rowfile import decode_rows
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.types import Ballot
@@ -246,38 +246,39 @@ def test_the_core_tells_a_running_intake_that_clients_have_come():
         assert job.gentle == gentle
 
 
-def test_the_parts_of_a_file_have_all_its_rows_and_keep_those_of_a_key_together():
-    data = encode_rows(FileRows({b"a": b"1", b"b": b"2", b"c": b"3"}, {b"d": b"4", b"a": b"5"}))
-
-    assert [(decode_rows(part), keys) for part, keys in split_file(data, 3)] == [
-        (FileRows({b"a": b"1", b"b": b"2", b"c": b"3"}, {b"a": b"5"}), 3),
-        (FileRows({}, {b"d": b"4"}), 1),
-    ]
-    assert split_file(data, 4) == [(data, 4)]
-    assert split_file(data[:-1] + b"6", 1) == [(data[:-1] + b"6", 0)]
-
-
-@pytest.mark.parametrize("refused", [None, 0, 1, 2])
-def test_a_file_in_parts_is_stored_only_if_all_of_them_are(monkeypatch, refused):
-    monkeypatch.setattr("kvnode.config.INTAKE_GENTLE_KEYS", 1)
-    given, told = [], []
-
-    def take_in(files, **_):
-        given.extend(files)
-        return EngineJob([None if len(given) - 1 == refused else CheckedRows({}, {})])
-
+@pytest.mark.parametrize(
+    ("clients", "paced", "value_bytes", "direct", "by_tick"),
+    [
+        (False, True, 10, True, [100]),
+        (True, False, 10, True, [100]),
+        (True, True, 10, False, [32, 64, 96, 100]),
+        (True, True, 5_000, False, list(range(4, 101, 4))),
+    ],
+)
+def test_beside_clients_a_transfer_merges_few_rows_at_each_tick(
+    clients, paced, value_bytes, direct, by_tick
+):
+    """The engine hands back all rows here, as it does with those of known keys."""
+    records = {b"%d" % number: held(bytes(value_bytes)) for number in range(100)}
+    store = Mock(fullness=0, **{"take_in.return_value": EngineJob([CheckedRows(records, {})])})
     outbox = Mock(number=1, when_durable=lambda then, stored: then(stored))
-    intake = FileIntake(SimpleNamespace(take_in=take_in), outbox)
-    data = encode_rows(FileRows(dict.fromkeys([b"a", b"b", b"c"], b"v"), {}))
+    intake, merged, told = FileIntake(store, outbox), [], []
     intake.add(
         Delivery(
-            data=data, slots=(), merge=bool, wanted=lambda: True, then=told.append, divisible=True
+            data=b"rows",
+            slots=(),
+            merge=lambda rows: merged.extend(rows.records) or True,
+            wanted=lambda: True,
+            then=told.append,
+            paced=paced,
         )
     )
-    for parts in (1, 2, 3):
+    for count in by_tick:
         assert not told
-        intake.on_tick(0, gentle=True, snapshot_open=False)
-        assert len(given) == parts
+        intake.on_tick(0, gentle=clients, snapshot_open=False)
+        intake.check_invariants()
+        assert len(merged) == count
+    intake.on_tick(0, gentle=clients, snapshot_open=False)
 
-    assert told == [refused is None]
-    assert not intake.active and intake._queued_bytes == 0
+    assert told == [True] and not intake.active
+    assert store.take_in.call_args.kwargs["direct"] == direct

@@ -9,7 +9,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.state.floors import floor_of, raise_floor
 from kvnode.core.values.consensus import decode_register, pack_ballot, with_promise
-from kvnode.core.values.rowfile import FileRows, decode_rows
+from kvnode.core.values.rowfile import FileRows
 from kvnode.core.values.versions import held_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Ballot, Version
@@ -264,35 +264,17 @@ def test_members_that_speak_protocol_2_still_join_and_refill(refill):
     assert world.disk(name).live_keys == 2 * KEYS and not world.node(name).local.standing.voteless
 
 
-def beside_clients(world: World, monkeypatch) -> list[int]:
-    """n4 replaces n3 at the pace for clients, with transactions of two keys. Returns a list that gets
-    the keys of each.
-    """
-    monkeypatch.setattr(config, "INTAKE_GENTLE_KEYS", 2)
-    monkeypatch.setattr(config, "INTAKE_SPLIT_LEAVES", 0)
-    monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0)
-    replacing(world)
-    disk, sizes = world.disk("n4"), []
-    take_in = disk.take_in
-
-    def counting(files, **how):
-        rows = [decode_rows(file.data) for file in files if file.data]
-        sizes.append(sum(len(each.records | each.registers) for each in rows))
-        return take_in(files, **how)
-
-    monkeypatch.setattr(disk, "take_in", counting)
-    return sizes
-
-
 @pytest.mark.parametrize("crash", [False, True])
-def test_beside_clients_a_file_is_stored_in_parts(monkeypatch, crash):
-    """Its keys share a hash tag. A crash between two parts loses none of them."""
+def test_beside_clients_a_file_is_stored_by_turns(monkeypatch, crash):
+    """Its keys share a hash tag. A crash between two turns loses none of them."""
     world, keys = filled(), [f"{{tag}}{number}" for number in range(21)]
     for number, key in enumerate(keys):
         mode = "strong" if number % 2 else "quorum"
         assert world.wait(world.put(key, "v", "n1", mode=mode)).written
     world.settle()
-    sizes = beside_clients(world, monkeypatch)
+    monkeypatch.setattr(config, "BULK_ROWS", 2)
+    monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0)
+    replacing(world)
 
     def arrived() -> int:
         disk = world.disk("n4")
@@ -305,4 +287,4 @@ def test_beside_clients_a_file_is_stored_in_parts(monkeypatch, crash):
         world.restart("n4")
     until_shaped(world)
 
-    assert arrived() == len(keys) and max(sizes) == 2
+    assert arrived() == len(keys)
