@@ -79,6 +79,12 @@ class Speed(NamedTuple):
         return waits_s * max(1, self.slowness) + (work.expected_s - waits_s) * self.slowness
 
 
+def whole_move_s(receiving_s: float, dropping_s: float) -> float:
+    """How long both take: a member drops the first partitions that flip while the others still move."""
+    shorter_s, longer_s = sorted((receiving_s, dropping_s))
+    return longer_s + min(shorter_s, config.FLIP_GATHER_MS / 1_000)
+
+
 def mean_partition(report: NodeReport, owned: int) -> Work:
     """One of the partitions that a node owns. Its tombstones travel, too: they are no keys, but
     they take leaves of the hash tree.

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
-from kvctl.facts.movetime import Work, mean_partition, speed_of
+from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
 from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
 from kvctl.output import show, suggest
@@ -150,7 +150,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
     return Cost(
         transfers=moving,
         bytes=round(sum(work.bytes for work in incoming.values())) if sizes else None,
-        time_s=max(times, default=0.0) + max(drops, default=0.0) if sizes else None,
+        time_s=whole_move_s(max(times, default=0.0), max(drops, default=0.0)) if sizes else None,
         before=replicas(cluster.ring),
         after=stays,
         quorums_before=of_cluster(cluster),

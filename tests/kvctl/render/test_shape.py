@@ -35,6 +35,7 @@ from kvctl.facts.movetime import (
     Work,
     mean_partition,
     speed_of,
+    whole_move_s,
 )
 from kvctl.facts.racks import RackLoss, rack_losses, racks_text
 from kvctl.facts.rules import findings
@@ -163,6 +164,13 @@ def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(w
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
     moved = report(N1, counters=counters | {"moved_gentle_ms": round(work.gentle_s * 1000)})
     assert speed_of([moved]).slowness == pytest.approx(1)
+
+
+@pytest.mark.parametrize(
+    ("receiving", "dropping", "whole"), [(60, 0, 60), (2, 8, 10), (60, 40, 70), (30, 120, 130)]
+)
+def test_a_member_that_leaves_drops_while_a_long_move_goes_on(receiving, dropping, whole) -> None:
+    assert whole_move_s(receiving, dropping) == whole
 
 
 def test_tombstones_count_for_the_size_of_a_move() -> None:
