@@ -85,11 +85,10 @@ class Story:
                 self.values |= pairs
                 del self.values[deleted]
 
-    def dies(self, name, step, *flags):
+    def dies(self, name, step, *flags, serving=False):
         """Start a node, which must come to this step. Then clients write without it."""
-        assert self.nodes.start(name, *flags, wrap=after(step)).wait(60) == -signal.SIGKILL, (
-            self.nodes.log(name)
-        )
+        node = self.nodes.start(name, *flags, wrap=after(step, serving=serving))
+        assert node.wait(60) == -signal.SIGKILL, self.nodes.log(name)
         self.write(10)
 
     def source_dies(self, step):
@@ -161,6 +160,26 @@ def test_a_move_loses_nothing_whichever_step_is_the_last_of_a_process(nodes, eng
         nodes.start("n4")
         story.operator.wait_settled({"n1", "n2", "n4"}, 300)
         story.assert_holds_all("n4", engine)
+
+
+@pytest.mark.slow
+def test_nor_does_a_move_beside_clients(nodes):
+    """Its rows go through log and memtable."""
+    story = Story(nodes)
+    with closing(story.operator):
+        nodes.join("n4")
+        story.replace("n3", "n4")
+        nodes.kill("n4")
+        for step in [
+            "core.transfer.receiver:Receiver._merge",
+            "core.state.intake:FileIntake._on_merged",
+            "core.transfer.receiver:Receiver._on_stored",
+            "shell.sqlite.flusher:Flusher._transact",
+        ]:
+            story.dies("n4", step, serving=True)
+        nodes.start("n4")
+        story.operator.wait_settled({"n1", "n2", "n4"}, 300)
+        story.assert_holds_all("n4")
 
 
 @pytest.mark.slow
