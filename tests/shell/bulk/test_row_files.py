@@ -20,6 +20,7 @@ from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.versions import NO_ACTOR
 from kvnode.protocol.types import Ballot
 from kvnode.shell.bulk.resting import Resting
+from kvnode.shell.disk.keyfilter import ANY_KEY
 from kvnode.shell.engines import open_engine
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.rowfiles import file_of, files_of, finished, fuzz, incoming, taken_in
@@ -100,14 +101,19 @@ def test_a_key_that_has_a_row_is_handed_back(name, tmp_path):
 
 @ON_DISK
 @pytest.mark.parametrize("flushes", [True, False])
+@pytest.mark.parametrize("crowded", [True, False])
 def test_writes_during_an_intake_win_and_its_rows_show_at_once(
-    name, flushes, tmp_path, monkeypatch
+    name, flushes, crowded, tmp_path, monkeypatch
 ):
-    """The table has the rows already, and the loop goes on reading and writing their keys."""
+    """The table has the rows already, and the loop goes on reading and writing their keys. The key
+    filter of a crowded store lets those reads through.
+    """
     keys = neighbours(4)
     with opening(name, tmp_path, EACH_TURN if flushes else SMALL) as engine:
         engine.submit(1, {b"x": held(b"x")}, Aside({}, {}, {b"x": BARE}))
         settle(engine, 1)
+        if crowded:
+            engine._layers.key_filter.bits[:] = bytes([ANY_KEY]) * (2 * LEAVES)
         inserted, go_on, insert = threading.Event(), threading.Event(), engine._flusher.insert
         monkeypatch.setattr(
             engine._flusher, "insert", lambda *a: (insert(*a), inserted.set(), go_on.wait(20))[0]
