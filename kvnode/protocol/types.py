@@ -108,7 +108,8 @@ class Version(Struct, frozen=True, array_like=True, gc=False):
     """The client that asked for it: the same in every attempt at one write (`authors.py`); 0 if it
     did not say."""
     number: Time = 0
-    """Which write of that author it is. Later writes of a key have higher numbers."""
+    """Which write of that author it is. Later writes of a key have higher numbers. A value that a
+    transaction has released late has no author, and here the time of that transaction."""
     meta: int = 0
     """What a front door keeps beside a value: its kind, and the flags of a memcached client.
     A tombstone may have `CLIENT_DELETE`."""
@@ -162,8 +163,9 @@ def missed_deletes(versions: Record, register: Record) -> Record:
     """
     if not register or register[0].value is None:
         return ()
-    written, tombstones = register[0].time, [v for v in versions if v.value is None]
-    about = written - (config.SKEW_MS << 16)
+    value, tombstones = register[0], [v for v in versions if v.value is None]
+    written = value.time if value.author else value.number or value.time
+    about = value.time - (config.SKEW_MS << 16)
     converted = any(
         v.author and v.time >= about and not (v.meta or v.expires_at) for v in tombstones
     )

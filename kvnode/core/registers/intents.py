@@ -23,6 +23,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from kvnode import config
 from kvnode.core.functions import GONE, Outcome, Reply, apply
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of
@@ -85,7 +86,7 @@ def intent_effect(
     elif held is None or held.id != own.id:
         reply = NO_INTENT
     elif ask.function == RELEASE:
-        new = _applied(old, held.write, ballot)
+        new = _released(old, held, ballot)
     elif held.committed:
         reply = held.others
     elif ask.function == ABORT:
@@ -111,3 +112,11 @@ def _run(
 def _applied(old: Version, write: tuple[bytes | None, int, int] | None, ballot: Ballot) -> Version:
     """The version that a committed transaction leaves."""
     return replace(old, intent=None) if write is None else version_of(ballot, write)
+
+
+def _released(old: Version, held: Intent, ballot: Ballot) -> Version:
+    """The same after a release, which may come long after the transaction was acknowledged. The value
+    then tells when it was written, or a delete from in between would seem to be older (`missed_deletes`).
+    """
+    new, written = _applied(old, held.write, ballot), held.began + (config.CLOCK_TOLERANCE_MS << 16)
+    return replace(new, number=written) if held.write and written < ballot.time else new

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from kvctl.client.typist import Typist
 from kvnode.config import Settings
+from kvnode.core.registers.intents import MISSING
 from kvnode.core.values.consensus import decode_register
 from kvnode.protocol.messages import Condition, Error, Get, Put, Scan, Written
-from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, STRONG, NodeId
+from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, STRONG, NodeId, Version, decode_record
 from kvnode.sim.judge.redis import ErrorReply
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
@@ -56,6 +57,12 @@ def strays(world: World, limit: int = 100) -> list[bytes]:
             return found
 
 
+def accepted(world: World, name: str, key: bytes) -> Version:
+    """The version in a node's register."""
+    blob = decode_register(world.disk(name).register(key)).value
+    return decode_record(blob)[0] if blob else MISSING
+
+
 def test_a_delete_that_a_minority_has_acknowledged_is_reported() -> None:
     """The owners of the strong key are on the other side of a split, and keep its value."""
     world = World(seed=1, nodes=5)
@@ -73,6 +80,40 @@ def test_a_delete_that_a_minority_has_acknowledged_is_reported() -> None:
 
     assert strays(world) == [b"token"]
     ask(world, owners[0], "DEL token")
+    world.run(100)
+    assert strays(world) == []
+
+
+def test_so_is_one_between_the_commit_of_a_transaction_and_its_release() -> None:
+    """The coordinator dies at its commit, and a reader releases the key after the delete."""
+    world = World(seed=1, nodes=5)
+    world.run(1_000)
+    routes = world.node("n1").local.routes
+    owners = routes.owners[routes.partition(b"{t}b")]
+    others = [name for name in world.nodes if name not in owners]
+    wire = world.node(owners[0]).door.connect()
+    wire.send([(b"MSET", b"{t}a", b"1", b"{t}b", b"2")], lambda _: None)
+    world.run_until(lambda: accepted(world, owners[1], b"{t}a").value == b"1")
+    world.crash(owners[0])
+    world.partition(owners, others)
+    world.run(4_000)
+    assert accepted(world, owners[1], b"{t}b").intent
+
+    assert isinstance(put(world, "{t}b", None, via=others[0]).result, Written)
+    world.run(100)
+    assert ask(world, owners[1], "GET {t}b") == [b"2"]
+    world.restart(owners[0])
+    world.heal()
+    world.run(10_000)
+
+    assert strays(world) == [b"{t}b"]
+
+
+def test_a_delete_just_before_a_transaction_is_no_stray(world: World) -> None:
+    put(world, "b", None)
+
+    assert ask(world, "n2", "MSET a 1 b 2") == [b"OK"]
+
     world.run(100)
     assert strays(world) == []
 
