@@ -20,7 +20,7 @@ from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
 from kvnode.sim.judge.transactions import Store, Transaction, expired, replay
 
-STEPS_MAX = 1_000_000
+STEPS_MAX = 10_000_000
 """Steps of one search. A history that needs more is not judged."""
 
 
