@@ -241,6 +241,7 @@ class TableReader(Table):
         super().__init__(boot)
         self._connection = open_to_read(path)
         self._whole = partial(whole_row, self._connection)
+        self._key_filter: KeyFilter | None = None
         self._connection.execute("PRAGMA wal_autocheckpoint=0")
         self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
 
@@ -283,15 +284,16 @@ class TableReader(Table):
 
     def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
         self._begin()  # so that pieces fit their keys
-        self._connection.create_function("may_have", 3, keys.may_have)
+        if keys is not self._key_filter:  # a new function has each statement compiled again
+            self._key_filter = keys
+            self._connection.create_function("may_have", 3, keys.may_have)
         whole, execute = self._whole, self._connection.execute
         for row in execute(SPAN, (RECORDS, REGISTERS, start, after, end)):
             leaf, key, record, register = row
             if type(key) is not bytes or leaf != leaf_of(key):
                 raise Damaged("the index has a key under the wrong leaf")
-            if (
-                record is None and register is None
-            ):  # the filter learns of an intake after the table
+            # The filter learns of an intake after the table.
+            if record is None and register is None:
                 record, register = execute(BOTH_ROWS, (key,)).fetchone()
             yield (
                 leaf,
