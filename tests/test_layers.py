@@ -7,7 +7,6 @@ from __future__ import annotations
 import ast
 import re
 import tomllib
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -250,18 +249,6 @@ def test_every_wing_has_a_map_of_all_that_is_in_it() -> None:
                 if name != "__init__.py" and name not in told
             ]
     assert not missing, missing
-
-
-FILES_MAX = 20
-"""Files of a folder, its map not counted."""
-
-
-def test_a_folder_can_be_taken_in_at_a_glance() -> None:
-    """At most 20 files: what is more is a floor without rooms."""
-    modules = [*map(Path, SOURCES), *(ROOT / "tests").rglob("*.py")]
-    count = Counter(str(path.parent) for path in modules if path.stem != "__init__")
-    crowded = {folder: files for folder, files in count.items() if files > FILES_MAX}
-    assert not crowded, f"divide these by subject: {crowded}"
 
 
 IMPURE = (

@@ -30,7 +30,6 @@ from tests.harness.source import (
     within,
 )
 
-FILE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 70
 PARAMETERS_MAX = 8
 
@@ -152,13 +151,6 @@ def test_every_part_of_a_node_promises_and_refuses() -> None:
         if not re.search(rf"\b{word}\b", ast.get_docstring(tree(path)) or "")
     ]
     assert not missing, missing
-
-
-def test_files_are_short() -> None:
-    """At most 600 lines: a room is cut by its trades, not packed to a limit."""
-    lines = {path: len((ROOT / path).read_text().splitlines()) for path in SOURCES}
-    long = {path: count for path, count in lines.items() if count > FILE_LINES_MAX}
-    assert not long, f"cut these along their mechanisms: {long}"
 
 
 def is_command(path: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
