@@ -9,7 +9,7 @@ resources:
 
 images:
   - name: kvctl
-    newTag: 0.3.0
+    newTag: 0.4.0
 
 # The Secret's name ends with a hash of these files, so after a change roll.sh restarts the pods.
 secretGenerator:
