@@ -154,12 +154,9 @@ again."""
 HOLE_ASK_MS = 1_000
 """How often an owner that has not told such a register is asked again."""
 
-REGISTERS_PAGE = 1_000
-"""Registers in one message to a member that lost its own."""
-
 MANY_OWNERS = 5
-"""From so many owners on, such a member is told their promises, too. With fewer, each majority that
-it joins has an owner that remembers them, or whose value it has learned."""
+"""From so many owners on, a member that lost its registers is told their promises, too. With fewer,
+each majority that it joins has an owner that remembers them, or whose value it has learned."""
 
 COPY_RETRY_MS = 500
 """How often such a member asks again for a page that has not come."""

@@ -31,7 +31,6 @@ from kvnode.core.state.dispatch import Handler
 from kvnode.core.state.local import Local
 from kvnode.core.topology.speakers import name_of
 from kvnode.core.values.consensus import highest_promise
-from kvnode.core.values.hashtree import LEAVES
 from kvnode.protocol import messages as m
 from kvnode.protocol.names import dialable, valid_name
 from kvnode.protocol.reports import Nonsense
@@ -71,13 +70,11 @@ class Judge:
                 rule(m.Promised, self._accepted),
                 rule(m.Outbid, self._promised),
                 rule(m.RegisterRead, self._register_read),
-                rule(m.RegistersCopied, self._registers_copied),
                 rule(m.Glance, self._glance),
                 rule(m.WriteBatch, self._write_batch),
                 rule(m.PrepareBatch, self._prepare_batch),
                 rule(m.AcceptBatch, self._accept_batch),
                 rule(m.SpanFile, self._span_file),
-                rule(m.Batch, self._batch),
                 rule(m.VotesKnown, self._votes_known),
             ]
         )
@@ -179,21 +176,8 @@ class Judge:
     def _register_read(self, _: Address, told: m.RegisterRead) -> str:
         return self._dated(told.promised, told.accepted) or half_a_value(told.accepted, told.record)
 
-    def _registers_copied(self, _: Address, told: m.RegistersCopied) -> str:
-        floors = [floor.ballot for floor in told.floors]
-        rows = [max(row.accepted, row.promised) for row in told.rows]
-        halves = (half_a_value(row.accepted, row.record) for row in told.rows)
-        return self._dated(NO_BALLOT, *floors, *rows) or next(filter(None, halves), "")
-
     def _span_file(self, _: Address, file: m.SpanFile) -> str:
         return self._dated(file.floor)  # its rows are checked outside the loop
-
-    def _batch(self, _: Address, told: m.Batch) -> str:
-        if told.leaf > LEAVES:
-            return f"there are {LEAVES} leaves, not {told.leaf}"
-        ballots = [ballot for row in told.registers for ballot in (row.promised, row.accepted)]
-        halves = (half_a_value(row.accepted, row.record) for row in told.registers)
-        return self._dated(told.floor, *ballots) or next(filter(None, halves), "")
 
     def _glance(self, _: Address, ask: m.Glance) -> str:
         return "" if len(ask.keys) == len(ask.digests) else "not every key has one digest"

@@ -9,7 +9,6 @@ Never: are accepted from a client.
     WantRegister                       a round waits its turn; it is not answered
     Prepare ─► Promised, Accept ─► Accepted, either ─► Outbid      the same for one key, in protocol 2
     ReadRegister ─► RegisterRead       what was promised and accepted: a majority that agrees needs no ballot
-    CopyRegisters ─► RegistersCopied   a page of registers, for a member that lost its own
     ReapRegister ─► RegisterReapAnswer a deleted register goes once all owners hold just its tombstone
 """
 
@@ -176,15 +175,6 @@ class RegisterRead(Wire, frozen=True, tag=72):
     """As in `Promised`."""
 
 
-class CopyRegisters(Wire, frozen=True, tag=73):
-    """Asks for the registers above a key that both members keep, because the sender lost its own."""
-
-    rid: Rid
-    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
-    partitions: Partitions = ()
-    """The partitions whose registers were lost; empty for all that both share."""
-
-
 class RegisterRow(Struct, frozen=True, array_like=True, gc=False):
     """A key, and what was accepted for it."""
 
@@ -193,30 +183,6 @@ class RegisterRow(Struct, frozen=True, array_like=True, gc=False):
     record: Blob
     promised: Ballot = NO_BALLOT
     """Told only to one of many owners that lost its registers (`core/registers/recovery/rejoin.py`)."""
-
-
-class Floor(Struct, frozen=True, array_like=True, gc=False):
-    """The ballot below which a partition accepts nothing for a register that is not there."""
-
-    partition: Count
-    ballot: Ballot
-
-
-class RegistersCopied(Wire, frozen=True, tag=74):
-    """A page of registers. `after` is where the next one begins; empty on the last page."""
-
-    rid: Rid
-    rows: Annotated[tuple[RegisterRow, ...], Meta(max_length=config.REGISTERS_PAGE)]
-    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
-    floors: tuple[Floor, ...] = ()
-    """The floors of these partitions: on the last page, and on each one where owners are many."""
-    lost: Partitions = ()
-    """Partitions that were asked for but are missing here, because this node lost their registers,
-    too."""
-    damaged: Annotated[tuple[WireKey, ...], Meta(max_length=config.REGISTERS_PAGE)] = ()
-    """Keys whose registers this node has but cannot read."""
-    thinned: Partitions = ()
-    """Partitions in which a register that is missing here may have been chosen all the same."""
 
 
 class ReapRegister(Wire, frozen=True, tag=75):

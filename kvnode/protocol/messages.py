@@ -21,7 +21,6 @@ from kvnode.protocol.consensus import (
     Accept,
     Accepted,
     AcceptRegisters,
-    CopyRegisters,
     Outbid,
     Prepare,
     PrepareRegisters,
@@ -30,7 +29,6 @@ from kvnode.protocol.consensus import (
     ReapRegister,
     RegisterRead,
     RegisterReapAnswer,
-    RegistersCopied,
     Votes,
     WantRegister,
 )
@@ -133,11 +131,9 @@ from kvnode.protocol.requests import (
     safe_to_retry,
 )
 from kvnode.protocol.topology import (
-    AskBatch,
     AskFile,
     AskRing,
     AskVotes,
-    Batch,
     ClaimAddress,
     ClaimRefused,
     DecreeAccept,
@@ -146,7 +142,6 @@ from kvnode.protocol.topology import (
     DecreePrepare,
     DecreePromised,
     Founder,
-    KeptRegister,
     Knock,
     MovesReady,
     RingTold,
@@ -206,8 +201,6 @@ Message: TypeAlias = (
     | Outbid
     | ReadRegister
     | RegisterRead
-    | CopyRegisters
-    | RegistersCopied
     | ReapRegister
     | RegisterReapAnswer
     | AskRing
@@ -227,8 +220,6 @@ Message: TypeAlias = (
     | VotesKnown
     | AskFile
     | SpanFile
-    | AskBatch
-    | Batch
     | MovesReady
     | ReadRange
     | RangeRead
@@ -250,13 +241,11 @@ __all__ = [
     "Accepting",
     "Alive",
     "Answer",
-    "AskBatch",
     "AskDisk",
     "AskFile",
     "AskPlan",
     "AskRing",
     "AskVotes",
-    "Batch",
     "BatchAnswer",
     "Beat",
     "Blob",
@@ -275,7 +264,6 @@ __all__ = [
     "CompareKeys",
     "CompareTree",
     "Condition",
-    "CopyRegisters",
     "Count",
     "DecreeAccept",
     "DecreeAccepted",
@@ -313,7 +301,6 @@ __all__ = [
     "Hinted",
     "HintsFor",
     "KeepHint",
-    "KeptRegister",
     "KeysCompared",
     "Knock",
     "ListFaults",
@@ -341,7 +328,6 @@ __all__ = [
     "RegisterRead",
     "RegisterReapAnswer",
     "RegisterState",
-    "RegistersCopied",
     "RepairView",
     "ReplicaExplained",
     "ReplicaRead",

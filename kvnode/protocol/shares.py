@@ -15,17 +15,11 @@ from collections import Counter
 from collections.abc import Sequence
 from fractions import Fraction
 
-from msgspec.structs import replace
-
 from kvnode.protocol.ring import Member, majority
 
 
-def exact_shares(
-    members: Sequence[Member], q: int, copies: int, *, racks_first: bool = True
-) -> list[Fraction]:
+def exact_shares(members: Sequence[Member], q: int, copies: int) -> list[Fraction]:
     """The share of each member, when `q` partitions have so many copies each."""
-    if not racks_first:
-        members = [replace(member, rack="") for member in members]
     hosts = by_host(members)
     if len(hosts) < copies:
         return _capped(q * copies, [member.weight for member in members], q)

@@ -7,7 +7,7 @@ partition. Never: spread a ring that was not chosen.
     client ── StageChange, AskPlan ──► any node ── Planned ──► client ── CommitPlan ──► Committed
     member ── DecreePrepare, DecreeAccept ──► the members of epoch e: most of them choose the ring of e+1
     member ── AskRing ──► RingTold         a member that is behind fetches it
-    taker  ── AskFile ──► SpanFile         it copies a partition; in protocol 2 by AskBatch and Batch
+    taker  ── AskFile ──► SpanFile         it copies a partition
     taker  ── MovesReady ──► the member that proposes the flip
 """
 
@@ -20,7 +20,7 @@ from msgspec import Meta, Struct, field
 
 from kvnode import config
 from kvnode.protocol.liveness import DoorAddress, Wall
-from kvnode.protocol.requests import Change, Row
+from kvnode.protocol.requests import Change
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
@@ -239,47 +239,6 @@ class SpanFile(Wire, frozen=True, tag=151):
     """About what one partition takes on the source's disk."""
     serving: bool = False
     """Whether the source serves clients."""
-
-
-class KeptRegister(Struct, frozen=True, array_like=True, gc=False):
-    """What was promised and accepted for a key. It must not be merged with another register."""
-
-    key: WireKey
-    promised: Ballot
-    accepted: Ballot
-    record: Blob
-
-
-class AskBatch(Wire, frozen=True, tag=89):
-    """Asks for what an owner holds of a partition from a leaf on, because the sender takes it over."""
-
-    rid: Rid
-    epoch: Count
-    """Epoch of the partition."""
-    partition: Count
-    leaf: Count
-    bytes_max: Count
-    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
-    """The last key of that leaf that the sender has already; empty for none."""
-
-
-class Batch(Wire, frozen=True, tag=90):
-    """All that is held in some leaves, durably, and where the next ones begin."""
-
-    rid: Rid
-    rows: tuple[Row, ...]
-    registers: tuple[KeptRegister, ...]
-    floor: Ballot
-    """The ballot below which this partition accepts nothing for a register that is not there."""
-    leaf: Count
-    """The leaf from which to continue."""
-    done: bool
-    bytes_left: Count
-    """About how many bytes come after this batch."""
-    damaged: tuple[WireKey, ...] = ()
-    """Keys in these leaves whose registers the source cannot read."""
-    after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
-    """If `leaf` is too large for one batch: its last key in this one."""
 
 
 class MovesReady(Wire, frozen=True, tag=91):

@@ -15,7 +15,6 @@ from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.soundness import ring_problem, successor_problem
 from kvnode.core.placement.transitions import cancelled, departed, flipped
 from kvnode.protocol import messages as m
-from kvnode.protocol.consensus import Floor, RegisterRow
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version, encode_record
 from kvnode.sim.world.world import World
@@ -169,9 +168,7 @@ def test_who_was_not_leaving_cannot_have_been_removed() -> None:
         m.Outbid(5, END),
         m.DecreeOutbid(5, END),
         m.RegisterRead(5, END, NO_BALLOT, b""),
-        m.RegistersCopied(5, (RegisterRow(b"k", END, VALUE),), b""),
-        m.RegistersCopied(5, (), b"", (Floor(0, END),)),
-        m.Batch(rid=5, rows=(), registers=(), floor=END, leaf=1, done=False, bytes_left=0),
+        m.SpanFile(rid=5, data=b"", rows=0, leaf=1, after=b"", runs=[], floor=END),
         m.StagedTold((m.Staged(N2, END, None),)),
     ],
     ids=lambda message: type(message).__name__,
@@ -257,18 +254,13 @@ def world() -> World:
 
 
 def test_an_answer_to_a_question_that_was_never_asked_is_ignored() -> None:
-    """`RegistersCopied` under the number nought ended the node."""
     hand = Hand()
     hand.say(
         N2,
-        m.RegistersCopied(0, (), b""),
         m.ReplicaRefused(0, "no"),
-        m.Batch(rid=0, rows=(), registers=(), floor=LOW, leaf=1, done=True, bytes_left=0),
+        m.SpanFile(rid=0, data=b"", rows=0, leaf=1, after=b"", runs=[], floor=LOW),
     )
-    assert [
-        hand.counters[f"ignored_{what}"]
-        for what in ("registers_copied", "replica_refused", "batch")
-    ] == [1] * 3
+    assert [hand.counters[f"ignored_{what}"] for what in ("replica_refused", "span_file")] == [1, 1]
 
 
 def test_half_a_register_is_dropped() -> None:

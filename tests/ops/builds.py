@@ -78,8 +78,8 @@ TODAY = Build(__version__, ROOT)
 
 
 def last_release(directory: Path) -> Build | None:
-    """Release 0.2.0, from the history of this checkout; None if that lacks it."""
-    command = ["git", "-C", ROOT, "archive", "76a8dfe2", "kvnode"]
+    """Release 0.3.0, from the history of this checkout; None if that lacks it."""
+    command = ["git", "-C", ROOT, "archive", "397f16b2", "kvnode"]
     packed = (
         subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
     )
@@ -87,7 +87,7 @@ def last_release(directory: Path) -> Build | None:
         return None
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
         archive.extractall(directory, filter="data")
-    return Build("0.2.0", directory)
+    return Build("0.3.0", directory)
 
 
 def later(directory: Path, releases: int, *, new_format: bool = False) -> Build:

@@ -143,13 +143,13 @@ def test_the_last_release_is_upgraded_node_by_node_under_load(tmp_path: Path, kv
             for count, name in enumerate(fleet.names, 1):
                 fleet.install(name, TODAY)
                 builds = [TODAY] * count + [old] * (3 - count)
-                reports = fleet.wait_for(2 if old in builds else MEMBER_PROTOCOL, *builds)
+                reports = fleet.wait_for(3 if old in builds else MEMBER_PROTOCOL, *builds)
                 more()
                 assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
         assert fleet.stop("n1") == 0
         fleet.start("n1", wrap=old.wrap)
         assert fleet.processes["n1"].wait(START_S) == 1
-        assert f"has format {FORMAT}, this kvnode reads format 3" in fleet.log("n1")
+        assert f"has format {FORMAT}, this kvnode reads format 4" in fleet.log("n1")
 
 
 def test_two_releases_are_rolled_out_under_load_and_no_request_fails(

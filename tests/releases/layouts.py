@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import ast
 import json
+import re
 import struct
 import sys
 from collections.abc import Iterator
@@ -149,6 +150,8 @@ def numbers() -> dict[str, int]:
 
 
 NUMBERED = {"protocol": protocol, "format": data_format}
+RETIRED_TAGS = {66, 67, 68, 69, 70, 73, 74, 89, 90, 104, 105}
+"""Messages that the last release declares, but sends only in a protocol that is no longer spoken."""
 
 
 def released(name: str) -> int:
@@ -213,6 +216,7 @@ def cannot_roll(releases: list[Path], new: Layout, oldest: int) -> list[str]:
         for release, number in numbers.items()
         if number >= oldest
         for why in breaks(read(release / "protocol.txt"), new)
+        if int(re.match(r"\d*", why)[0] or 0) not in RETIRED_TAGS
     ]
 
 

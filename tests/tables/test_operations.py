@@ -192,9 +192,3 @@ def test_no_other_client_can_change_a_table():
     world.node("n1").door.connect().send([(b"FLUSHALL",), (b"SELECT", b"16")], replies.append)
     world.run(500)
     assert replies[0] == b"OK" != replies[1] and table.all() == [{"pk": "a"}]
-
-
-def test_the_door_is_shut_while_a_member_is_of_the_last_release():
-    table = SimTable()
-    table.world.node("n1").local.protocol = 2
-    assert table.call("PutItem", Item=typed(pk="a")).error == "ServiceUnavailable"

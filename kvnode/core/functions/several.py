@@ -139,7 +139,7 @@ def content_in(reply: Reply) -> Content:
 
 def content_held(replies: Sequence[Reply]) -> Content:
     """What a hold with `kv:read` shows. It ends with the expiry and the lease of the version, which a
-    tombstone has too, unless its proposer speaks only protocol 2.
+    tombstone has too.
     """
     match replies[1:]:
         case [(int(expires_at), int(lease))]:

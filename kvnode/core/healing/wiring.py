@@ -91,6 +91,6 @@ class Healing:
     def _on_exchanged(self, pair: Pair, since: Millis, alike: bool) -> None:
         self.rounds.on_exchanged(pair, since, alike=alike)
         local = self._local
-        if alike and local.protocol > 2:  # release 0.2.0 may keep a register to itself
+        if alike:
             local.promises.on_alike(*pair, since - local.started, local.routes)
         self._exchanged(*pair)

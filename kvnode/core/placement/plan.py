@@ -25,18 +25,14 @@ from kvnode.core.placement.reassignment import reassign
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan
 from kvnode.protocol.ring import Member, Move, Ring
-from kvnode.protocol.shares import exact_shares, full_racks, rack_limit
+from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
 
 ID_BYTES = 6
-NOT_UPGRADED = "balance goes before racks until all members are upgraded and up: plan again then"
 
 
-def plan_of(ring: Ring, changes: Iterable[Change], *, upgraded: bool = True) -> Plan:
-    """What a commit of these changes would do to this ring.
-
-    upgraded: no member runs 0.2.0, which puts balance before racks.
-    """
+def plan_of(ring: Ring, changes: Iterable[Change]) -> Plan:
+    """What a commit of these changes would do to this ring."""
     staged = tuple(sorted(changes, key=lambda change: (change.node, change.kind)))
     name = plan_id(ring, staged)
     problem = problem_of(ring, staged)
@@ -51,38 +47,22 @@ def plan_of(ring: Ring, changes: Iterable[Change], *, upgraded: bool = True) -> 
             problem=problem,
         )
     base = without(ring, {c.node for c in staged if c.kind == ChangeKind.FORCE_REMOVE})
-    racks_first = upgraded or _has_racks_first(ring)
-    stays, after = _changed(ring, base, staged, racks_first)
+    stays, after = _changed(ring, base, staged)
     uneven = bool(full_racks(stays, min(base.n, len(stays))))
-    if base is not ring or (uneven and racks_first):
-        # An older release plans another ring here. It must not commit its own under this id, which
-        # would give up the racks, or begin this branch with a second ring.
+    if base is not ring or uneven:
+        # The id covers the planned ring, so that a release which plans differently cannot commit it.
         name = plan_id(after, staged)
     if not staged and (after.owners, after.moves) == (base.owners, ()):
         problem = "nothing is staged, and every partition is where it belongs"
     warnings = tuple(_warnings(ring, base, stays, staged))
-    if uneven and not racks_first:
-        warnings += (NOT_UPGRADED,)
-        problem = problem and f"nothing is staged, and {NOT_UPGRADED}"
     return Plan(
         id=name,
         epoch=ring.epoch,
         changes=staged,
         ring=after,
-        optimum=_optimum(base, stays, racks_first),
+        optimum=_optimum(base, stays),
         warnings=warnings,
         problem=problem,
-    )
-
-
-def _has_racks_first(ring: Ring) -> bool:
-    """Whether a ring has given up balance for its racks. It keeps them when the protocol falls, as it
-    does if all members restart while one is dead.
-    """
-    copies = min(ring.n, len(ring.members))
-    in_racks = (Counter(ring.members[i].rack for i in owners) for owners in set(ring.owners))
-    return bool(full_racks(ring.members, copies)) and all(
-        max(counts.values()) <= rack_limit(copies) for counts in in_racks
     )
 
 
@@ -161,9 +141,7 @@ def without(ring: Ring, gone: set[NodeId]) -> Ring:
     )
 
 
-def _changed(
-    ring: Ring, base: Ring, staged: Sequence[Change], racks_first: bool
-) -> tuple[list[Member], Ring]:
+def _changed(ring: Ring, base: Ring, staged: Sequence[Change]) -> tuple[list[Member], Ring]:
     """The members that stay in the end, and the ring that leads there.
 
     base: the ring without the members that are removed by force.
@@ -178,7 +156,7 @@ def _changed(
     names = [[replaced.get(node, node) for node in base.owner_ids(p)] for p in range(base.q)]
     owners, moves, since = list(base.owners), [], list(base.since)
     unsettled = {move.partition for move in ring.moves}
-    for p, indices in enumerate(reassign(stays, names, base.q, base.n, racks_first=racks_first)):
+    for p, indices in enumerate(reassign(stays, names, base.q, base.n)):
         to = tuple(index[stays[i].id] for i in indices)
         if not owners[p] or set(owners[p]) == set(to):
             # No copy is left, or the owners stay and only their order changes: nothing to move.
@@ -201,14 +179,14 @@ def _changed(
     )
 
 
-def _optimum(base: Ring, stays: Sequence[Member], racks_first: bool) -> int:
+def _optimum(base: Ring, stays: Sequence[Member]) -> int:
     """How many places at least must change hands, whatever the plan.
 
     Either because members lack so many, or because members hold more than they may keep.
     """
     copies = min(base.n, len(stays))
     held = Counter(node for p in range(base.q) for node in base.owner_ids(p))
-    shares = exact_shares(stays, base.q, copies, racks_first=racks_first)
+    shares = exact_shares(stays, base.q, copies)
     lacking = sum(max(0, floor(share) - held[m.id]) for m, share in zip(stays, shares, strict=True))
     kept = sum(min(held[m.id], ceil(share)) for m, share in zip(stays, shares, strict=True))
     # A partition without any owner left cannot be copied: its new owners have it at once.

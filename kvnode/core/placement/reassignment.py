@@ -130,8 +130,6 @@ def reassign(
     owners_before: Sequence[Sequence[NodeId]],
     q: int,
     n: int,
-    *,
-    racks_first: bool = True,
 ) -> Owners:
     """Owners of each partition as indices into `members_after`, the first place first.
 
@@ -143,7 +141,7 @@ def reassign(
     copies = min(n, len(members_after))
     index = {member.id: i for i, member in enumerate(members_after)}
     before = [[index.get(node, HOLE) for node in owners] for owners in owners_before]
-    shares = exact_shares(members_after, q, copies, racks_first=racks_first)
+    shares = exact_shares(members_after, q, copies)
     layout = Layout(members_after, before, copies, shares)
     _fill(layout)
     _even(layout)

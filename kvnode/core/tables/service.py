@@ -42,8 +42,6 @@ from kvnode.protocol.faults import LAG, THROTTLE, Fault
 from kvnode.protocol.messages import Get, Put, Transact
 from kvnode.protocol.types import ClientId, Millis, NodeId
 
-TABLES_PROTOCOL = 3
-"""The member protocol from which on all members can store tables."""
 Operation = tuple[type, Callable[[Invocation, Any], Coroutine[object]], int]
 """Its parameters, its coroutine, and the least memory that it is reckoned to need."""
 
@@ -121,8 +119,6 @@ class TableService:
     def _weight_of(self, request: TableRequest) -> int:
         """The memory that a request is reckoned to need. Raises `ApiError` if it cannot be served."""
         local, body = self._local, request.body
-        if local.protocol < TABLES_PROTOCOL:
-            raise ApiError(errors.UNAVAILABLE, "tables need kvnode 0.3.0 or newer on all members")
         if not local.routes.is_member:
             raise ApiError(errors.UNAVAILABLE, f"{local.me} is no member of this cluster")
         least = self.operations[request.operation][2]

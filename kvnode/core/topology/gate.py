@@ -53,7 +53,7 @@ OfKey = (
     | m.Get
     | m.Put
 )
-OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskFile | m.AskBatch
+OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskFile
 OfKeys = m.PrepareRegisters | m.AcceptRegisters | m.WriteBatch
 Gated = OfKey | OfKeys | OfPartition | m.ScanReplica
 GATED = frozenset(Gated.__args__)

@@ -90,7 +90,7 @@ class Steward:
         """Why the last proposal failed. The same reason is not told twice for one ring."""
         self._due_since: Millis = 0.0
         """Since when the next ring has been due; 0 while none is."""
-        self._planned: tuple[Ring, tuple[tuple[Change, ...], bool], Plan] | None = None
+        self._planned: tuple[Ring, tuple[Change, ...], Plan] | None = None
         self._next: Millis = 0.0
         self._absent: frozenset[NodeId] = frozenset()
         """Takers that are down, as the last event said."""
@@ -139,10 +139,8 @@ class Steward:
         second in a cluster of a thousand members.
         """
         ring, changes = self._local.routes.ring, self._staging.changes()
-        upgraded = self._local.protocol > 2
-        inputs = changes, upgraded
-        if self._planned is None or self._planned[0] is not ring or self._planned[1] != inputs:
-            self._planned = ring, inputs, plan_of(ring, changes, upgraded=upgraded)
+        if self._planned is None or self._planned[0] is not ring or self._planned[1] != changes:
+            self._planned = ring, changes, plan_of(ring, changes)
         return self._planned[2]
 
     def on_ask_plan(self, client: Address, ask: AskPlan) -> None:

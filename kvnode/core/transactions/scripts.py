@@ -236,7 +236,7 @@ class Scripts:
         for key in contents:
             if key in result.changes:
                 changes[key] = result.changes[key]
-        after = time_of(result.latest) if result.latest and self._local.protocol >= 3 else 0
+        after = time_of(result.latest) if result.latest else 0
         return tuple(result.replies), changes, after
 
     def _tell(self, batch: Batch, result: Reply | Failed) -> None:

@@ -4,6 +4,5 @@ receiver.py    asks for the row files of a partition, and stores them. Read this
 source.py      has its engine make such a file
 refill.py      which files a disk asks for that has lost something
 pace.py        the operator's limit, and whether clients are being served
-protocol2.py   the same with members of release 0.2.0
 wiring.py      puts them together
 """

@@ -59,14 +59,12 @@ class Receiver:
         local: Local,
         pace: Pace,
         *,
-        send: Callable[[NodeId, AskFile], None],
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
     ) -> None:
-        """`send` puts a request to a source. `heal` fetches a damaged copy from all owners."""
+        """`heal` fetches a damaged copy from all owners."""
         self._local = local
         self._outbox = local.outbox
         self._pace = pace
-        self._send = send
         self._heal = heal
         self._rids = local.questions.asker(from_node(ReplicaRefused, self.on_refused))
         self.streams: dict[Fetch, Stream] = {}
@@ -144,12 +142,12 @@ class Receiver:
                 request, asked = self._request(stream), asked + 1
                 self._asked[request.rid] = stream, request, local.now
                 self._queues[source] = self._queues.pop(source)  # the others come first next time
-                self._send(source, request)
+                self._outbox.send(source, request)
 
     def _request(self, stream: Stream) -> AskFile:
         local, fetch, (leaf, after) = self._local, stream.fetch, stream.cursor
         end, pages = sum(span_of(fetch.partition, local.routes.ring.q)), {}
-        if not fetch.purpose.needs_promises(local.routes.ring.n) and local.protocol > 2:
+        if not fetch.purpose.needs_promises(local.routes.ring.n):
             for slot in range(leaf // SLOT_LEAVES, end // SLOT_LEAVES):
                 if page := local.store.tree.page(slot):
                     pages[slot] = page
@@ -173,10 +171,6 @@ class Receiver:
         """The open request of this id, if it was put to that source."""
         stream, request, _ = self._asked.get(rid, (None, None, 0))
         return request if stream and stream.asking and stream.fetch.source == source else None
-
-    def wait_on(self, rid: int) -> None:
-        """A part of the answer to an open request has come."""
-        self._asked[rid] = *self._asked[rid][:2], self._local.now
 
     def _close(self, rid: int, size: int = 0) -> Stream:
         stream, request, at = self._asked.pop(rid)

@@ -36,7 +36,7 @@ class Refill:
     def on_tick(self, now: Millis) -> None:
         """See which fetches have ended, and start the next ones."""
         local, standing = self._local, self._local.standing
-        lacking = self._lacking() if local.protocol > 2 else set()
+        lacking = self._lacking()
         for partition, fetch in list(self._fetches.items()):
             if partition not in lacking:
                 self._fetcher.cancel(fetch)

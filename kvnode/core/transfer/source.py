@@ -28,7 +28,6 @@ from kvnode.core.values.hashtree import (
 )
 from kvnode.core.values.rowfile import NO_ROWS
 from kvnode.core.values.store import Unreadable, is_hole
-from kvnode.protocol.messages import Message
 from kvnode.protocol.replication import BUSY, RECOVERING, UNREADABLE, ReplicaRefused
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
@@ -45,7 +44,6 @@ class Export(Struct, frozen=True, kw_only=True):
     floor: Ballot
     """Epoch and floor of the partition when it was asked for."""
     job: EngineJob[MadeFile]
-    as_message: Callable[[SpanFile], Message]
 
 
 class Source:
@@ -68,12 +66,6 @@ class Source:
 
     def on_ask_file(self, sender: NodeId, request: AskFile) -> None:
         """Begin the next file of a partition."""
-        self.export(sender, request, lambda file: file)
-
-    def export(
-        self, sender: NodeId, request: AskFile, as_message: Callable[[SpanFile], Message]
-    ) -> None:
-        """The same, for a receiver that is to get the file in another message."""
         local, partition = self._local, request.partition
         busy = BUSY if len(self.exports) >= config.FILES_MADE_MAX else ""
         if why := self._refusal(sender, request) or busy:
@@ -99,7 +91,6 @@ class Source:
             since=local.routes.since[partition],
             floor=local.promises.floor(partition, local.routes),
             job=local.store.make_file(wanted) if self._holds_any(wanted) else nothing,
-            as_message=as_message,
         )
         if export.job.result is None:
             return self.exports.append(export)
@@ -164,7 +155,7 @@ class Source:
             serving=self._pace.serving,
         )
         # An ack, because the rows may not be durable yet.
-        return self._outbox.ack(export.receiver, export.as_message(file))
+        return self._outbox.ack(export.receiver, file)
 
     def _damage(self, request: AskFile, made: MadeFile) -> str:
         """Have damaged rows mended. Returns why the file may not leave; empty if it lacks only

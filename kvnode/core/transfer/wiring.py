@@ -11,7 +11,6 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.transfer.pace import Pace
-from kvnode.core.transfer.protocol2 import Protocol2Copies
 from kvnode.core.transfer.receiver import Receiver
 from kvnode.core.transfer.refill import Refill
 from kvnode.core.transfer.source import Source
@@ -37,8 +36,7 @@ class Transfers:
         self._snapshot_open = snapshot_open
         self.pace = Pace(local.settings.transfer_bytes_per_s)
         self.source = Source(local, self.pace, heal)
-        self.receiver = Receiver(local, self.pace, send=self._send, heal=heal)
-        self._protocol2 = Protocol2Copies(local, self.source, self.receiver)
+        self.receiver = Receiver(local, self.pace, heal=heal)
         self._refill = Refill(local, self.receiver, lacking)
 
     def rows(self) -> tuple[Handled, ...]:
@@ -46,14 +44,7 @@ class Transfers:
         return (
             from_node(AskFile, self.source.on_ask_file),
             from_node(SpanFile, self.receiver.on_span_file),
-            *self._protocol2.rows(),
         )
-
-    def _send(self, source: NodeId, request: AskFile) -> None:
-        if self._local.protocol > 2:
-            self._local.outbox.send(source, request)
-        else:
-            self._protocol2.ask(source, request)
 
     @property
     def wake_at(self) -> Millis:
@@ -63,7 +54,7 @@ class Transfers:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        for part in (self.source, self.receiver, self._refill, self._protocol2, self._local.intake):
+        for part in (self.source, self.receiver, self._refill, self._local.intake):
             part.check_invariants()
 
     def on_peer_lost(self, peer: NodeId) -> None:

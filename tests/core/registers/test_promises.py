@@ -7,11 +7,12 @@ from kvnode import config
 from kvnode.core.state.floors import raise_floor
 from kvnode.core.state.promises import CEILING
 from kvnode.core.values.consensus import NO_REGISTER, NOT_ACCEPTED, decode_register, pack_ballot
-from kvnode.core.values.hashtree import span_of
+from kvnode.core.values.rowfile import decode_rows
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import Verdict
+from kvnode.protocol.topology import Purpose
 from kvnode.protocol.types import NO_BALLOT, STRONG, Ballot
-from tests.harness.core.hand import N2, N3, WALL, Hand, one, to
+from tests.harness.core.hand import N2, N3, WALL, Hand, ask_file, one, to
 from tests.harness.core.trio import EARLY, NOW, accept, keep_register, newest, prepare, verdicts
 
 
@@ -100,10 +101,9 @@ def test_after_a_start_every_key_has_promised_the_ceiling(key):
 def test_a_new_owner_is_handed_the_promises_that_are_in_no_row(start):
     hand = start()
     partition = hand.local.routes.partition(b"a")
-    leaf = span_of(partition, hand.ring.q).start
-    request = m.AskBatch(rid=1, epoch=1, partition=partition, leaf=leaf, bytes_max=10_000)
-    batch = one(N2, hand.say(N2, request), m.Batch)
-    assert batch.registers[0].promised >= NOW and batch.floor >= NOW
+    file = one(N2, hand.say(N2, ask_file(hand, partition, Purpose.MOVE)), m.SpanFile)
+    assert decode_register(decode_rows(file.data).registers[b"a"]).promised >= NOW
+    assert file.floor >= NOW
 
 
 def test_a_partition_is_verified_by_all_other_owners_once_old_ballots_are_dead():

@@ -13,6 +13,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Move, Partition, Ring
+from kvnode.protocol.topology import LOST_VOTES, Purpose
 from kvnode.protocol.types import AUTHOR_BIT, STRONG, NodeId
 from tests.harness.core.hand import (
     CLIENT,
@@ -24,6 +25,7 @@ from tests.harness.core.hand import (
     WALL,
     Hand,
     Sent,
+    ask_file,
     blob,
     put,
     remembered,
@@ -297,9 +299,9 @@ def test_who_votes_in_some_partitions_is_not_said_to_have_lost_all(some: bool) -
     hand.say(N2, m.RingTold(without(N1, hand.ring)))
     if some:
         hand.local.standing.voteless.discard(0)
-    (told,) = to(N2, hand.say(N2, m.CopyRegisters(7, b"", (0, 1))))
-    assert isinstance(told, m.RegistersCopied)
-    assert told.lost == ((1,) if some else (0, 1))
+    replies = to(N2, hand.say(N2, *(ask_file(hand, p, Purpose.VOTES) for p in (0, 1))))
+    refusals = [reply.reason for reply in replies if isinstance(reply, m.ReplicaRefused)]
+    assert len(replies) == 2 and refusals == [LOST_VOTES] * (1 if some else 2)
 
 
 def passing(hand: Hand, ms: int) -> None:

@@ -25,13 +25,14 @@ from kvnode.core.placement.assignment import assign
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.values.contents import Contents
+from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol import messages as m
-from kvnode.protocol.codec import OLDEST_PROTOCOL
 from kvnode.protocol.context import encode_context, join
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Suspicion
 from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.topology import Purpose
 from kvnode.protocol.types import (
     EVENTUAL,
     Address,
@@ -110,7 +111,7 @@ class Hand:
         founded: bool = True,
         breakable: Breakable | None = None,
         on_bug: OnBug = raise_bug,
-        protocol: int = OLDEST_PROTOCOL,
+        protocol: int = 2,
     ) -> None:
         """In the oldest protocol a batch leaves as one message for each key, which a test answers
         more easily. `trio.py` speaks the newest.
@@ -280,6 +281,13 @@ def put(
 def get(key: bytes = b"k", r: int = 0, mode: int = EVENTUAL, **more: object) -> m.Get:
     """A get with everything a test does not care about filled in."""
     return m.Get(1, key, r, mode, 1_000, **more)  # type: ignore[arg-type]
+
+
+def ask_file(hand: Hand, partition: int, purpose: Purpose) -> m.AskFile:
+    """A request for all rows of a partition."""
+    start, size = span_of(partition, hand.ring.q)
+    epoch = hand.local.routes.since[partition]
+    return m.AskFile(7, epoch, partition, purpose, start, b"", start + size, 10_000)
 
 
 def version(

@@ -87,13 +87,11 @@ ANSWERS: dict[type, tuple[type[m.Wire], ...]] = {
     m.Prepare: (m.Promised, m.Outbid, m.Accepted),
     m.Accept: (m.Accepted, m.Outbid, m.Promised),
     m.ReadRegister: (m.RegisterRead, m.Outbid),
-    m.CopyRegisters: (m.RegistersCopied,),
     m.ReapRegister: (m.RegisterReapAnswer,),
     m.DecreePrepare: (m.DecreePromised, m.DecreeOutbid, m.DecreeAccepted),
     m.DecreeAccept: (m.DecreeAccepted, m.DecreeOutbid),
     m.AskVotes: (m.VotesKnown,),
     m.AskFile: (m.SpanFile,),
-    m.AskBatch: (m.Batch,),
 }
 """Question -> what an honest member might say to it. `ReplicaRefused` answers any of them."""
 

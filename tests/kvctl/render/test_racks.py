@@ -44,21 +44,6 @@ def test_a_join_relieves_only_its_own_rack_and_the_plan_says_so() -> None:
     assert plan.id != plan_id(ring, plan.changes)
 
 
-def test_balance_goes_first_until_all_are_upgraded_but_racks_are_never_given_up() -> None:
-    ring, new = ring_in("abc"), node(4, rack="a")
-    plan = plan_of(ring, [Change(ChangeKind.JOIN, new.id, new)], upgraded=False)
-    planned = cost(plan, status(ring))
-    assert plan.id == plan_id(ring, plan.changes), "the id that 0.2.0 commits"
-    assert set(planned.after.values()) == {48}
-    assert "until all members are upgraded" in planned.warnings[0]
-    assert "relieves only" not in str(planned.warnings)
-    assert "upgraded" in plan_of(settled(plan.ring), [], upgraded=False).problem
-
-    replacement = [Change(ChangeKind.REPLACE, "n2", node(5, rack="b"))]
-    racked = ring_in("abca")
-    assert plan_of(racked, replacement, upgraded=False) == plan_of(racked, replacement)
-
-
 def test_a_cluster_that_was_placed_by_balance_is_told_and_mended_by_a_plan_of_nothing() -> None:
     old = ring_in("abca", by_balance=True)
     assert rule(old).state == "WARN" and rule(old).next == "kvctl cluster plan"

@@ -17,7 +17,6 @@ from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
 from kvnode.protocol.consensus import (
     Accept,
     Accepted,
-    CopyRegisters,
     Prepare,
     Promised,
     ReapRegister,
@@ -30,10 +29,11 @@ from kvnode.protocol.messages import (
     ReplicaRefused,
     WaiveVotes,
 )
+from kvnode.protocol.topology import Purpose
 from kvnode.protocol.types import Address, Ballot, NodeId
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
-from tests.harness.core.hand import N2, N3, WALL, Hand, Sent, blob, one, ring_of, version
+from tests.harness.core.hand import N2, N3, WALL, Hand, Sent, ask_file, blob, one, ring_of, version
 from tests.harness.sim.guarding import HOUR_MS
 from tests.harness.sim.registers import get, put
 from tests.harness.sim.reshaping import LEAVE, committed
@@ -347,9 +347,8 @@ def test_an_owner_on_an_older_ring_is_not_told_that_there_are_no_registers() -> 
     hand.wait(1)
     routes = hand.local.routes
     given_away = next(p for p, owners in enumerate(routes.owners) if hand.local.me not in owners)
-    shared = next(p for p, peers in enumerate(routes.peers) if N2 in (peers or ()))
 
-    told = hand.say(N2, CopyRegisters(1, b"", (shared, given_away)))
+    told = hand.say(N2, ask_file(hand, given_away, Purpose.VOTES))
 
     assert one(N2, told, ReplicaRefused)
 

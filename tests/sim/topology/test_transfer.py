@@ -247,23 +247,6 @@ def test_a_value_that_came_in_a_file_expires():
     world.run_until(lambda: world.disk("n4").live_keys == KEYS, 20_000)
 
 
-@pytest.mark.parametrize("refill", [False, True])
-def test_members_that_speak_protocol_2_still_join_and_refill(refill):
-    world, name = of_both_modes(), "n3" if refill else "n4"
-    if refill:
-        world.wipe("n3")
-        world.restart("n3")
-    else:
-        outside(world, "n4")
-    for each, node in world.nodes.items():
-        node.local.protocol = 2
-        intercept(world, each, m.AskFile, lambda _: pytest.fail("a message of protocol 3"))
-    if not refill:
-        committed(world, "n1", (REPLACE, "n3", "n4"))
-    world.run(config.BALLOTS_DEAD_MS + 3_000)
-    assert world.disk(name).live_keys == 2 * KEYS and not world.node(name).local.standing.voteless
-
-
 @pytest.mark.parametrize("crash", [False, True])
 def test_beside_clients_a_file_is_stored_by_turns(monkeypatch, crash):
     """Its keys share a hash tag. A crash between two turns loses none of them."""
