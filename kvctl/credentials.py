@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 KeyPath: TypeAlias = str | os.PathLike[str] | None
 """A key file. None lets the client look for one, and the empty text means no key."""
 
+NamedKey: TypeAlias = tuple[str | None, str]
+"""A key file, if there is one, and the source that names it."""
+
 KEYS_FOLDER = "keys"
 """In the directory of a local cluster with keys."""
 CLUSTER_SECRET, ADMIN_IDENTITY = "cluster.secret", "admin"
@@ -46,20 +49,26 @@ def find_key(given: KeyPath, addresses: tuple[str, ...]) -> CurveKey | None:
     return load_key(path) if path else None
 
 
-def key_source(addresses: tuple[str, ...]) -> tuple[str | None, str]:
+def configured_key() -> NamedKey:
+    """The key file of the environment, or else of the current context. Raises `Invalid`."""
+    if of_environment := os.environ.get("KVCTL_KEY"):
+        return of_environment, "env"
+    config = endpoints.read_config()
+    context = config.contexts.get(config.context)
+    return (context.key, f"context {config.context}") if context else (None, "default")
+
+
+def key_source(addresses: tuple[str, ...], configured: NamedKey | None = None) -> NamedKey:
     """The key file for these addresses, if any, and what names it: `env`, `context NAME`,
     `cluster NAME` or `default`. Raises `Invalid` or `Refused`.
     """
     directory, secure = local_cluster_at(addresses)
     if directory is not None and not secure:
         return None, f"cluster {directory.name}"
-    if of_environment := os.environ.get("KVCTL_KEY"):
-        return of_environment, "env"
-    config = endpoints.read_config()
-    context = config.contexts.get(config.context)
+    path, source = configured or configured_key()
     # A context for a remote cluster stays in use while `--connect` names a local one.
-    if context is not None and context.key and (directory is None or fits(context.key, directory)):
-        return context.key, f"context {config.context}"
+    if path and (source == "env" or directory is None or fits(path, directory)):
+        return path, source
     if directory is None:
         return None, "default"
     return str(directory / KEYS_FOLDER / f"{ADMIN_IDENTITY}.key"), f"cluster {directory.name}"

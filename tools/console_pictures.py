@@ -19,14 +19,11 @@ from pathlib import Path
 from textual.pilot import Pilot
 
 from kvctl import Client, KvError
-from kvctl.console.actions import Runner
+from kvctl.cli.programs.dashboard import live_console
 from kvctl.console.app import Console
-from kvctl.console.model.asker import Asker
-from kvctl.console.model.feeds import LiveFeed
-from kvctl.console.model.sampler import Poller, Sampler
-from kvctl.console.traffic import Traffic
 from kvctl.local import cluster as local
 from kvctl.render.merkle import paths_of
+from kvctl.target import named_target
 from kvnode.protocol.ring import partition_of
 from tests.conftest import Kvctl
 from tools.console_svg import Frame, cells_of, svg_of
@@ -186,8 +183,7 @@ def fill() -> str:
 async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
     """Open the console, and take all pictures."""
     cluster = local.load("local")
-    feed = LiveFeed(Sampler(Poller(cluster.addresses, cluster)))
-    app = Console(feed, runner=Runner(), asker=Asker(None), cluster=cluster, traffic=Traffic())
+    app = live_console(named_target(cluster.name), readonly=False)
     async with app.run_test(size=SIZE) as pilot:
         session = Session(kvctl, app, pilot, directory)
         await session.until(lambda: app.view.ring)

@@ -56,10 +56,9 @@ def fitting(advice: str, shared: Shared) -> str:
 
     if is_local(advice):
         from kvctl.cli.nodes.localcluster import local_cluster
-        from kvctl.client.endpoints import resolve
 
         with suppress(KvError, OSError):
-            addresses = resolve(shared.connect).addresses
+            addresses = Ctl(shared).target.addresses
             here = all(at.startswith(("127.", "localhost:", "[::1]")) for at in addresses)
             if not (here and advice.startswith("kvctl up")) and local_cluster(Ctl(shared)) is None:
                 return elsewhere(advice)

@@ -200,12 +200,18 @@ def _last_up() -> Endpoints:
     files = sorted((home() / "clusters").glob("*/cluster.json"), key=lambda p: p.stat().st_mtime)
     if not files:
         raise NoEndpoint("no cluster is known", "kvctl up, or --connect HOST:PORT")
+    return of_local(files[-1].parent.name)
+
+
+def of_local(name: str) -> Endpoints:
+    """The nodes of a local cluster. Raises `NoEndpoint`."""
+    file = home() / "clusters" / name / "cluster.json"
     try:
-        cluster = msgspec.json.decode(files[-1].read_bytes())
+        cluster = msgspec.json.decode(file.read_bytes())
         addresses = tuple(str(node["address"]) for node in cluster["nodes"])
     except (OSError, msgspec.MsgspecError, KeyError, TypeError) as error:
-        raise NoEndpoint(f"{files[-1]} cannot be read", "kvctl up") from error
-    return Endpoints(addresses, f"cluster {files[-1].parent.name}")
+        raise NoEndpoint(f"{file} cannot be read", "kvctl up") from error
+    return Endpoints(addresses, f"cluster {name}")
 
 
 # ---- a local cluster that is stopped -----------------------------------------------------------

@@ -14,93 +14,25 @@ import shlex
 import signal
 import sys
 from collections.abc import Mapping, Sequence
-from itertools import pairwise
 from typing import Any
 
 import msgspec
 from msgspec import Struct
 
+from kvctl.client.errors import Invalid, Refused
+from kvctl.effects import Invocation, Parser
 from kvctl.facts.quorums import counts_text, puts_text, side_text
+from kvctl.target import Target
 
 SECONDS_MAX = 300.0
 """How long a command may run."""
 
-EFFECTS: dict[tuple[str, ...], str] = {
-    ("fault", "kill"): "Kill {0} (SIGKILL). It stops at once and stays down until you heal it.",
-    ("fault", "stop"): "Stop {0} (SIGTERM). It keeps all acknowledged writes and stays down "
-    "until you heal it.",
-    ("fault", "restart"): "Stop {0} and start it again.",
-    ("fault", "pause"): "Pause {0} (SIGSTOP). Its process remains, but answers nothing.",
-    ("fault", "wipe"): "Kill {0} and DELETE ITS DATA DIRECTORY.",
-    ("fault", "partition"): "Cut the network between {0} and {1}.",
-    ("fault", "delay"): "Delay every message that {0} sends by {1}.",
-    ("fault", "drop"): "Drop {1} of the messages that {0} sends.",
-    ("fault", "duplicate"): "Send {1} of the messages of {0} twice.",
-    ("fault", "reorder"): "Deliver {1} of the messages of {0} after later ones.",
-    ("fault", "corrupt"): "Damage {1} of the messages that {0} sends.",
-    ("fault", "slow-disk"): "Make each commit of {0} take {1} longer.",
-    ("fault", "full-disk"): "Fail the next write of {0} as on a full disk. The node then stops.",
-    ("fault", "fail-fsync"): "Fail the next fsync of {0}. The node then stops.",
-    ("fault", "lag"): "Make the copies of {0} stale by {1} for DynamoDB clients.",
-    ("fault", "throttle"): "Let {0} admit only {1} items of DynamoDB clients a second.",
-    ("fault", "skew"): "Set the clock of {0} off by {1}.",
-    ("node", "stop"): "Stop {0} (SIGTERM). It keeps all acknowledged writes.",
-    ("hints", "drop"): "Delete the hints for {0}. ACKNOWLEDGED WRITES MAY BE LOST.",
-    ("scenario", "run"): "Run the scenario {0} on this cluster, with its load and its faults.",
-    ("down",): "Stop all nodes of this cluster that `kvctl up` started.",
-    ("delete",): "Delete the value of {0}.",
-    ("cluster", "leave"): "Stage that {0} hands its data to other nodes and leaves. "
-    "Nothing moves before a commit.",
-    ("cluster", "force-remove"): "Stage the removal of {0} WITHOUT COPYING ITS DATA. "
-    "Nothing moves before a commit.",
-    ("cluster", "commit"): "Commit the plan {0}. Its replicas begin to move.",
-    ("cluster", "cancel"): "Cancel the pending moves. Partitions that have moved stay where they "
-    "are.",
-}
-"""The commands that need a confirmation, with their effects. The numbers stand for the words after
-the command.
-"""
-RESULTS: dict[tuple[str, ...], str] = {
-    ("fault", "kill"): "{0} was killed; {heal} heals",
-    ("fault", "stop"): "{0} was stopped; {heal} heals",
-    ("fault", "pause"): "{0} is paused; {heal} heals",
-    ("fault", "wipe"): "{0} was killed, and its data is gone; {heal} starts it empty",
-    ("fault", "restart"): "{0} runs again",
-    ("fault", "partition"): "{0} is cut off from {1}; {heal} heals",
-    ("hints", "drop"): "the hints for {0} were dropped",
-    ("cluster", "commit"): "the plan is committed; screen 0 shows the moves",
-    ("cluster", "join"): "the join of {0} is staged; screen 0 shows the plan",
-    ("cluster", "leave"): "the leave of {0} is staged; screen 0 shows the plan",
-    ("cluster", "throttle"): "the limit for moves is {0}",
-    ("node", "add"): "a new node runs, and waits outside until it joins",
-}
-"""What has happened when a command has succeeded."""
-ON_NODES = {("node", "stop"), *(("fault", kind) for kind in ("kill", "stop", "pause", "wipe"))}
-"""Commands that take any number of nodes."""
-REPORTING = ("scenario", "bench", "simulate")
-"""Commands that change something, and whose output is what they are run for."""
-WITHOUT_DRY_RUN = {("delete",), ("cluster", "cancel"), ("node", "add")}
-DESTRUCTIVE = {("fault", "wipe"), ("hints", "drop"), ("cluster", "force-remove")}
-"""Commands that cost data: the user must type a word, even if every quorum survives."""
-READ_ONLY: tuple[tuple[str, ...], ...] = (
-    ("status",), ("check",), ("get",), ("scan",), ("explain",), ("events",), ("wait",), ("tables",),
-    ("node", "ls"), ("node", "info"), ("node", "stats"), ("node", "logs"), ("ring",),
-    ("hints", "ls"), ("repair", "status"), ("fault", "ls"), ("scenario", "ls"), ("config", "view"),
-    ("config", "path"), ("cluster", "plan"), ("demo",), ("why",), ("node", "can-stop"),
-)  # fmt: skip
-"""Commands that change nothing."""
 WRONG_VALUE = ("Usage", "Invalid")
 """The errors of a command that is wrong whatever the cluster does."""
 WORD_MAX = 32
 """A longer word, such as the context of a write, is cut in messages."""
 CONTEXTS = ("--context", "--if-match")
 """Flags whose value says nothing to people."""
-NEED_A_TERMINAL = ("dashboard", "serve")
-FLAGS_WITH_VALUE = (
-    "--for", "--name", "--jitter", "--seed", "--on", "--partition", "--timeout", "-w", "-r",
-    "--mode", "--via", "--context", "--if-match", "--ttl", "--rack",
-)  # fmt: skip
-"""Flags that are followed by a value."""
 
 
 class Action(Struct, frozen=True):
@@ -108,27 +40,6 @@ class Action(Struct, frozen=True):
 
     argv: tuple[str, ...]
     stdin: bytes | None = None
-
-    @property
-    def verb(self) -> tuple[str, ...]:
-        """The words that name the command, such as `fault kill`."""
-        words = self.words
-        known = words[:2] in EFFECTS or words[:2] in READ_ONLY or words[:2] in WITHOUT_DRY_RUN
-        return words[:2] if known else words[:1]
-
-    @property
-    def words(self) -> tuple[str, ...]:
-        """The words of the command line without its flags."""
-        found: list[str] = []
-        rest = iter(self.argv)
-        for word in rest:
-            if word == "--":
-                found += rest
-            elif word in FLAGS_WITH_VALUE:
-                next(rest, None)
-            elif not word.startswith("-") or word[1:2].isdigit():  # `-5s` is a value
-                found.append(word)
-        return tuple(found)
 
     @property
     def line(self) -> str:
@@ -144,49 +55,13 @@ class Action(Struct, frozen=True):
         ]
         return "kvctl " + " ".join(w if "…" in w else shlex.quote(w) for w in words)
 
-    @property
-    def read_only(self) -> bool:
-        """Whether the command changes nothing."""
-        return self.verb in READ_ONLY or "--dry-run" in self.argv or "--help" in self.argv
-
-    @property
-    def needs_confirmation(self) -> bool:
-        """Whether the user must confirm the command first."""
-        return self.verb in EFFECTS and "--dry-run" not in self.argv
-
-    @property
-    def _objects(self) -> tuple[str, ...]:
-        """What the command acts on: the words after its name, or a rack. Several nodes are one."""
-        racks = (f"rack {name}" for flag, name in pairwise(self.argv) if flag == "--rack")
-        objects = (*racks, *self.words[2 if self.words[:2] in RESULTS else len(self.verb) :])
-        if self.words[:2] in ON_NODES and len(objects) > 1:
-            return (f"each of {', '.join(objects)}",)
-        return objects
-
-    @property
-    def effect(self) -> str:
-        """What the command will do, in one sentence."""
-        rest = self._objects
-        return EFFECTS[self.verb].format(*rest, *("?", "?"))
-
-    @property
-    def reports(self) -> bool:
-        """Whether its output is meant to be read."""
-        return self.read_only or any(word in REPORTING for word in self.words[:1])
-
-    def result(self, output: Sequence[str], heal_key: str) -> str:
+    def result(self, call: Invocation, output: Sequence[str], heal_key: str) -> str:
         """What has come of the command, in one line. `output` is what it printed."""
-        if self.words[:2] in RESULTS and not self.read_only:
-            return RESULTS[self.words[:2]].format(*self._objects, "?", "?", heal=heal_key)
+        if call.effect.result and not call.only_reads:
+            return call.fill(call.effect.result, heal=heal_key)
         if len(output) == 1:
             return f"{self.short}: {output[0].removeprefix('ok  ')}"
         return f"done: {self.short}"
-
-    @property
-    def target(self) -> str:
-        """The word that the user types to confirm: the name of what the command changes."""
-        rest = self.words[len(self.verb) :]
-        return rest[0] if rest else self.verb[-1]
 
 
 class Preview(Struct, frozen=True):
@@ -214,39 +89,62 @@ class Outcome(Struct, frozen=True):
 class Runner:
     """Runs kvctl commands on the cluster that the console shows."""
 
-    def __init__(self, connect: str | None = None) -> None:
-        """`connect` is the value of `--connect`, or None for the default."""
-        self._flags = ("--connect", connect) if connect else ()
+    def __init__(
+        self, parser: Parser | None = None, target: Target | None = None, local: str | None = None
+    ) -> None:
+        """`local` is the name of the target, if `kvctl up` started it."""
+        self.target = target
+        self._parser, self._local = parser, local
         self._running: set[asyncio.subprocess.Process] = set()
+
+    def resolve(self, action: Action) -> Invocation:
+        """Parse a command. Raises `KvError` if it is invalid, or meant for another cluster."""
+        if self._parser is None:
+            raise Refused("this console runs no commands")
+        call = self._parser(action.argv)
+        if call.leaves(self._local):
+            raise Refused("commands run on the cluster on the screen", ":ctx NAME")
+        if call.cluster is not None and self._local is None:
+            raise Refused("the cluster on the screen was not started by kvctl up")
+        return call
+
+    def process_of(self, action: Action, *flags: str) -> tuple[list[str], dict[str, str]]:
+        """The arguments and the environment that run a command on the target."""
+        assert self.target is not None
+        call = self.resolve(action)
+        if call.cluster is not None:  # `up` and `down` would default to the cluster `local`
+            flags += ("--name", str(self._local))
+        if "db" not in call.options and self.target.db:
+            flags += ("--db", str(self.target.db))
+        looks = {"KVCTL_OUTPUT": "table", "NO_COLOR": "1", "COLUMNS": "75"}  # for a dialog
+        environment = os.environ | self.target.environment() | looks
+        return [sys.executable, "-m", "kvctl", *call.argv(*flags)], environment
 
     async def run(self, action: Action, *flags: str) -> Outcome:
         """Run a command and wait for its end."""
-        argv = _with_flags(action.argv, (*flags, *self._flags))
+        argv, environment = self.process_of(action, *flags)
         process = await asyncio.create_subprocess_exec(
-            sys.executable,
-            "-m",
-            "kvctl",
             *argv,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
             start_new_session=True,
-            env=os.environ | {"NO_COLOR": "1", "COLUMNS": "75"},  # a dialog of 80 columns
+            env=environment,
         )
         self._running.add(process)
         try:
             out, err = await asyncio.wait_for(process.communicate(action.stdin or b""), SECONDS_MAX)
         except TimeoutError:
-            self._interrupt(process)
             return Outcome(130, "", f"interrupted because it took longer than {SECONDS_MAX:.0f} s")
         finally:
+            self._interrupt(process)  # it outlives neither its time nor the console
             self._running.discard(process)
         error = err.decode("utf-8", "surrogateescape").strip()
         return Outcome(process.returncode or 0, out.decode("utf-8", "surrogateescape"), error)
 
     async def preview(self, action: Action) -> Preview:
         """Find out what a command would do and break."""
-        if action.verb in WITHOUT_DRY_RUN:
+        if "dry_run" not in self.resolve(action).parameters:
             return Preview()
         outcome = await self.run(action, "--dry-run", "-o", "json")
         if outcome.code:
@@ -268,10 +166,9 @@ class Runner:
 
     async def carry_out(self, action: Action) -> Outcome:
         """Run a command that the user has confirmed."""
-        flags = (
-            ("--yes",) if action.needs_confirmation and action.verb not in WITHOUT_DRY_RUN else ()
-        )
-        return await self.run(action, *flags, "-o", "table")
+        call = self.resolve(action)
+        flags = ("--yes",) if call.question and "yes" in call.parameters else ()
+        return await self.run(action, *flags)
 
     def interrupt(self) -> None:
         """Send Ctrl-C to all running commands."""
@@ -309,13 +206,6 @@ def _quorum_texts(blast: Mapping[str, Any]) -> tuple[str, ...]:
     return (*table, *sides)
 
 
-def _with_flags(argv: Sequence[str], flags: Sequence[str]) -> list[str]:
-    """Insert flags before a `--`, because words after it are not read as flags."""
-    words = list(argv)
-    at = words.index("--") if "--" in words else len(words)
-    return [*words[:at], *flags, *words[at:]]
-
-
 def error_of(outcome: Outcome) -> str:
     """Return the error message of a failed command."""
     error = _error_object(outcome)
@@ -336,18 +226,10 @@ def _error_object(outcome: Outcome) -> Mapping[str, Any]:
     return error if isinstance(error, dict) else {}
 
 
-def parse(text: str) -> Action | str:
-    """Parse a command line with or without `kvctl`. Returns a message if it cannot be run here."""
+def typed_action(text: str) -> Action:
+    """Split a typed line, with or without `kvctl`, into its words. Raises `Invalid`."""
     try:
         words = shlex.split(text)
     except ValueError as error:
-        return f"{text}: {error}"
-    if words[:1] == ["kvctl"]:
-        words = words[1:]
-    if not words:
-        return "no command"
-    if words[0] in NEED_A_TERMINAL:
-        return f"kvctl {words[0]} needs a terminal of its own"
-    if {"-f", "--follow", "--watch"} & set(words):
-        return "a command that follows never ends; the console refreshes by itself"
-    return Action(tuple(words))
+        raise Invalid(f"this line cannot be read: {str(error).lower()}") from None
+    return Action(tuple(words[1:] if words[:1] == ["kvctl"] else words))

@@ -25,9 +25,9 @@ from textual.message import Message
 from textual.screen import Screen
 
 from kvctl.client.endpoints import home
-from kvctl.client.errors import Invalid
+from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console import keymap
-from kvctl.console.actions import DESTRUCTIVE, Action, Runner, error_of, parse
+from kvctl.console.actions import Action, Runner, error_of, typed_action
 from kvctl.console.completion import Commands, Completer
 from kvctl.console.keyqueue import KeyQueue
 from kvctl.console.model.asker import Asker, Mute
@@ -45,6 +45,9 @@ from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
 from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.tones import Line, clean
+from kvctl.effects import Invocation
+from kvctl.target import Target, named_target, target_names
+from kvnode.config import DATABASES
 from kvnode.protocol.requests import Event
 from kvnode.protocol.types import NodeId
 
@@ -74,6 +77,11 @@ def settle() -> None:
     """
     gc.freeze()
     gc.enable()
+
+
+def problem_text(error: KvError) -> str:
+    """An error and its advice in one line."""
+    return f"{error.message} (next: {error.hint})" if error.hint else error.message
 
 
 class NewView(Message):
@@ -130,6 +138,11 @@ class Console(App[None]):
         self.completer = Completer(lambda: self.view, commands)
         self.state = State(readonly=readonly or feed.replay is not None)
         self.state.recording, self.state.since_ms = feed.recording, feed.now_ms()
+        self.state.db = self.runner.target.db if self.runner.target else 0
+        self.may_switch = False
+        """Whether `:ctx` may leave this cluster."""
+        self.next_target: Target | None = None
+        """The cluster to show next, after `:ctx` has closed this console."""
         self._said: Line = ()
         self._said_until = 0.0
         self._checked: tuple[Action | None, Consequences, float] = (None, Consequences(), 0.0)
@@ -356,8 +369,9 @@ class Console(App[None]):
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for keys that would do nothing here. They are neither shown nor listed."""
-        if action == "suspend_process" and self.is_web:
-            return False
+        viewer = self.is_web or (self.state.readonly and self.feed.replay is None)
+        if action == "suspend_process" and viewer:
+            return False  # it would hand a shell to the viewer
         if action == "traffic" and self.traffic is None:
             return False
         if action in keymap.CHANGING and self.state.readonly:
@@ -418,6 +432,12 @@ class Console(App[None]):
         """Run what the user typed after a colon: a screen, a key or node to open, or a kvctl
         command.
         """
+        try:
+            self._command(text)
+        except KvError as error:
+            self.say(problem_text(error), "bad")
+
+    def _command(self, text: str) -> None:
         word, _, rest = text.partition(" ")
         if word in ("q", "quit", "exit"):
             self.exit()
@@ -431,18 +451,51 @@ class Console(App[None]):
             self.call_after_refresh(self._filter, rest[1:])
         elif word == "key" and rest:
             self.push_screen(KeyPage(self, rest.encode("utf-8", "surrogateescape")))
-        elif word == "item" and rest.strip() and isinstance(named := parse(text), Action):
-            self.push_screen(ItemPage(self, *named.argv[1:]))
+        elif word == "item" and rest.strip():
+            self.push_screen(ItemPage(self, *typed_action(text).argv[1:]))
         elif word == "node" and rest and self.view.row(rest) is not None:
             self.push_screen(NodePage(self, rest))
-        elif word == "help":
+        elif word == "help" and not rest:
             self.action_help()
+        elif word == "ctx":
+            self._switch_cluster(rest.strip())
+        elif word == "db":
+            self._switch_database(rest.strip())
         else:
-            action = parse(text)
-            if isinstance(action, str):
-                self.say(action, "bad")
-            else:
-                self.act(action, show=True)
+            self.act(typed_action(text), show=True)
+
+    def _switch_cluster(self, name: str) -> None:
+        if not self.may_switch:
+            raise Refused("this console cannot leave its cluster")
+        if not name:
+            self.say(f"this is {self.place()}; :ctx NAME switches to: {', '.join(target_names())}")
+            return
+        self.next_target = named_target(name)
+        self.exit()
+
+    def _switch_database(self, number: str) -> None:
+        if number not in map(str, range(DATABASES)):
+            raise Invalid(f":db takes a number from 0 to {DATABASES - 1}, not {number!r}")
+        if self.runner.target is None:
+            raise Refused("a recording has no databases")
+        self.state.db = int(number)
+        self.runner.target = self.asker.target = self.runner.target.in_database(self.state.db)
+        self._checked = (None, Consequences(), 0.0)
+        if self.traffic is not None:
+            self.traffic.stop()
+        self.say(f"screens and commands now use database {number}", "good")
+
+    def place(self, db: int | str | None = None) -> str:
+        """The cluster in words, and the database unless it is 0 everywhere."""
+        target, ring = self.runner.target, self.view.ring
+        if target is not None and target.name:
+            text = target.origin
+        else:
+            text = f"cluster {ring.cluster}" if ring is not None else "the cluster"
+            text += f" at {target.seeds[0]}" if target is not None else ""
+        if db or self.state.db:
+            text += f", database {self.state.db if db is None else db}"
+        return text
 
     def _filter(self, text: str) -> None:
         if isinstance(self.screen, Page):
@@ -455,27 +508,28 @@ class Console(App[None]):
         """Run a command, after a confirmation if it needs one. Its result is one line; `show` opens
         the rows of a command that has some to read.
         """
-        if self.state.readonly and (not action.read_only or self.feed.replay is not None):
-            what = "recording" if self.feed.replay is not None else "read-only console"
-            self.say(f"nothing is done, because this is a {what}: {action.line}", "warn")
+        try:
+            call = self.runner.resolve(action)
+        except KvError as error:
+            self.say(f"failed: {action.short}: {problem_text(error)}", "bad")
             return
-        if action.needs_confirmation and not await self.confirmed(action):
+        if refusal := self._refusal(call):
+            self.say(f"nothing is done, because {refusal}: {action.short}", "warn")
+            return
+        if call.question and not await self.confirmed(action, call):
             return
         self.say(f"$ {action.short} ...", "accent")
         self.add_event(f"$ {action.short}")
-        if action.verb == LOAD.verb and not action.read_only and self.traffic is not None:
-            self.traffic.start(action)  # it has no end to wait for
+        if call.path == LOAD.argv and self.traffic is not None:
+            self.traffic.start(action, self.runner)  # it has no end to wait for
             self.state.held = False
             return
-        if action.read_only:
-            outcome = await self.runner.run(action, "-o", "table")
-        else:
-            outcome = await self.runner.carry_out(action)
+        outcome = await self.runner.carry_out(action)
         self.feed.poll_now()
-        if not action.read_only:
+        if not call.only_reads:
             self.state.held = False  # whoever changes something wants to see what comes of it
         rows = outcome.out.strip("\n").splitlines()
-        opens = show and action.reports and len(rows) > 1
+        opens = show and (call.only_reads or call.effect.reports) and len(rows) > 1
         if outcome.code and not opens:
             self.say(f"failed: {action.short}: {error_of(outcome)}", "bad")
             self.add_event(f"failed ({outcome.code}): {error_of(outcome)}")
@@ -484,14 +538,27 @@ class Console(App[None]):
             lines = [(clean(row),) for row in (*rows, *outcome.error.splitlines())]
             await self.push_screen(TextDialog(action.line, lines))
         else:
-            self.say(action.result(rows, self._keys["heal_all"]), "good")
+            self.say(action.result(call, rows, self._keys["heal_all"]), "good")
 
-    async def confirmed(self, action: Action) -> bool:
+    def _refusal(self, call: Invocation) -> str:
+        """Why this console does not run a command; empty if it does."""
+        if self.feed.replay is not None:
+            return "this is a recording"
+        if self.state.readonly and (not call.only_reads or call.uses_host):
+            return "this is a read-only console"
+        if self.is_web and call.uses_host and call.cluster is None:
+            return "a console in a browser cannot use the files and programs of its host"
+        if call.needs_terminal and not (call.path == LOAD.argv and self.traffic is not None):
+            return "this needs a terminal of its own, or never ends"
+        return ""
+
+    async def confirmed(self, action: Action, call: Invocation) -> bool:
         """Show the user what the command would break, and return whether they confirm it. The
         dialog is there at once, so that no key meant for the page gets into it later.
         """
         check = partial(self.check, action)
-        agreed = await self.push_screen_wait(Confirm(action.effect, action.short, check))
+        place = self.place(call.parameters["db"])
+        agreed = await self.push_screen_wait(Confirm(call.question, action.short, check, place))
         if not agreed:
             self.say(f"cancelled: {action.short}")
         return agreed
@@ -503,11 +570,17 @@ class Console(App[None]):
         known, found, until = self._checked
         if known == action and monotonic() < until:
             return found
+        try:
+            call = self.runner.resolve(action)
+        except KvError as error:
+            return Consequences(problem=error.message, wrong_value=True)
         preview = await self.runner.preview(action)
         details = [*(f"! {risk}" for risk in preview.risks), *preview.quorums]
-        risky = preview.breaks_quorum or action.verb in DESTRUCTIVE
+        if not details and preview.would:
+            details = [f"This would {preview.would}."]
+        risky = preview.breaks_quorum or call.loses_data
         found = Consequences(
-            details, action.target if risky else "", preview.problem, preview.wrong_value
+            details, call.confirmation_word if risky else "", preview.problem, preview.wrong_value
         )
         self._checked = (action, found, monotonic() + CHECKED_S)
         return found

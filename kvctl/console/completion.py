@@ -27,6 +27,8 @@ OWN_WORDS = (
     ("key", "open the page of a key"),
     ("item", "open the page of an item: TABLE KEY [SORT_KEY]"),
     ("node", "open the page of a node, or run a command for nodes"),
+    ("ctx", "list the contexts and local clusters, or switch to one"),
+    ("db", "switch to another database: 0 to 15"),
     ("gossip", "see how the news of a dead or restarted node has spread"),
     ("vnodes", "compare modulo, one point, virtual nodes and partitions"),
     ("help", "show the keys of this screen, and what the words mean"),

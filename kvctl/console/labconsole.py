@@ -27,6 +27,7 @@ from textual.widgets import Input
 
 from kvctl.client.endpoints import NoHome, home
 from kvctl.console import keymap
+from kvctl.console.actions import Runner
 from kvctl.console.app import Console
 from kvctl.console.completion import Commands
 from kvctl.console.ending import run_console
@@ -40,9 +41,10 @@ from kvctl.console.widgets.lesson import ConsoleLearner, LessonPane, opens_box
 from kvctl.console.widgets.tones import clean
 from kvctl.labs.cluster import LabCluster
 from kvctl.labs.lab import Lab
-from kvctl.labs.lesson import Interrupted, Lesson, LessonState, Score, same_command
+from kvctl.labs.lesson import Interrupted, Lesson, LessonState, Note, Score, same_command
 from kvctl.local.cluster import load
 from kvctl.local.warden import sweep
+from kvctl.target import named_target
 
 END_S = 2.0
 """How long the thread of the lesson may take to end."""
@@ -74,9 +76,10 @@ class LabConsole(Console):
         self, lab: Lab, name: str, cluster: LabCluster, after: str, commands: Commands | None
     ) -> None:
         """`KVCTL_HOME` must be that of the lab. `after` is said at its end."""
-        local, where = load("local"), ",".join(cluster.addresses)
+        local, target = load("local"), named_target("local")
         feed = LiveFeed(Sampler(Poller(cluster.addresses, local)))
-        super().__init__(feed, asker=Asker(where), cluster=local, commands=commands)
+        runner = Runner(cluster.parser, target, local.name)
+        super().__init__(feed, runner=runner, asker=Asker(target), cluster=local, commands=commands)
         self.learner = ConsoleLearner(
             name, len(lab.steps), lambda: self.post_message(LessonChanged())
         )
@@ -129,7 +132,7 @@ class LabConsole(Console):
             self._open(now.screen)
         for at in range(max(1, len(seen.notes)), len(now.notes)):
             if now.notes[at].kind == "output":
-                self._show_output(now.notes[at - 1].text, now.notes[at].text.split("\n"))
+                self._show_output(now.notes[at - 1], now.notes[at].text.split("\n"))
         self._follow()
 
     def _open(self, screen: str) -> None:
@@ -139,12 +142,12 @@ class LabConsole(Console):
             self.screen.reset()
         self.command(screen)
 
-    def _show_output(self, line: str, output: list[str]) -> None:
+    def _show_output(self, command: Note, output: list[str]) -> None:
         self.feed.poll_now()
         if isinstance(self.screen, QuestionPage):
             self.screen.action_again()
-        if opens_box(line, output):
-            self.push_screen(TextDialog(line, [(clean(row),) for row in output]))
+        if opens_box(command.call, output):
+            self.push_screen(TextDialog(command.text, [(clean(row),) for row in output]))
 
     def _follow(self) -> None:
         """Bring the pane on top up to date, and give it the keys if the lesson has them."""

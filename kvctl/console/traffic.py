@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import signal
 import subprocess
-import sys
 import threading
 from collections import deque
 from contextlib import suppress
 
 import msgspec
 
-from kvctl.console.actions import Action, Outcome, error_of
+from kvctl.console.actions import Action, Outcome, Runner, error_of
 from kvctl.console.widgets.tones import Line
 from kvctl.operate.load import LoadCounts
 
@@ -26,9 +25,7 @@ ERROR_LINES = 3
 class Traffic:
     """At most one running load."""
 
-    def __init__(self, connect: str | None = None) -> None:
-        """`connect` is the value of `--connect`, or None for the default."""
-        self._flags = ("--connect", connect) if connect else ()
+    def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
         """The load that runs and was not told to stop."""
         self.action = LOAD
@@ -42,12 +39,14 @@ class Traffic:
         """Whether a load runs."""
         return self._process is not None
 
-    def start(self, action: Action) -> None:
+    def start(self, action: Action, runner: Runner) -> None:
         """Start a load, in place of the one that runs."""
         self.stop()
         self.action, self.counts, self.problem = action, LoadCounts(), ""
+        argv, environment = runner.process_of(action, "-o", "jsonl")
         self._process = process = subprocess.Popen(  # noqa: S603 -- our own command
-            [sys.executable, "-m", "kvctl", *action.argv, *self._flags, "-o", "jsonl"],
+            argv,
+            env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

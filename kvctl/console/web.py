@@ -22,6 +22,14 @@ PAGES = Path(__file__).parent / "browser"
 class LocalServer(Server):
     """A textual-serve server for browsers on this machine."""
 
+    prepare: Callable[[], None] | None = None
+
+    async def handle_websocket(self, request: web.Request) -> web.WebSocketResponse:
+        """Start the console of a new tab."""
+        if self.prepare is not None:
+            self.prepare()
+        return await super().handle_websocket(request)
+
     def initialize_logging(self) -> None:
         """Log warnings only. A line for every request would hide them."""
         logging.basicConfig(level=logging.WARNING)
@@ -58,9 +66,19 @@ class LocalServer(Server):
         return check
 
 
-def serve_console(command: str, port: int, listening: Callable[[], None] = lambda: None) -> None:
-    """Serve until Ctrl-C. Raises `OSError` if the port cannot be used."""
+def serve_console(
+    command: str,
+    port: int,
+    listening: Callable[[], None] = lambda: None,
+    prepare: Callable[[], None] | None = None,
+) -> None:
+    """Serve until Ctrl-C. `prepare` runs first, and again before each tab. Raises `OSError` if the
+    port cannot be used.
+    """
     server = LocalServer(
         command, host=HOST, port=port, title="kvctl: console", templates_path=PAGES
     )
+    server.prepare = prepare
+    if prepare is not None:
+        prepare()
     server.run(listening)

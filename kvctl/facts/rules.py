@@ -296,6 +296,7 @@ def _repair_age(cluster: ClusterReport) -> Finding:
             "repair age",
             max(state, WARN, key=(OK, WARN, FAIL).index),
             f"{text}; paused on {', '.join(paused)}",
+            "kvctl repair resume",
         )
     return Finding("repair age", state, text)
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError, LaunchFailed
+from kvctl.effects import Parser
 from kvctl.labs.facts import Measurement
 from kvctl.labs.lab import Lab
 from kvctl.labs.script import command_problem
@@ -31,7 +32,10 @@ USAGE, TIMED_OUT = 2, 11
 class LabCluster:
     """What a lesson does to its cluster, and sees of it."""
 
-    def __init__(self, sandbox: Sandbox, client: Client, addresses: Sequence[str]) -> None:
+    def __init__(
+        self, sandbox: Sandbox, client: Client, addresses: Sequence[str], parser: Parser
+    ) -> None:
+        self.parser = parser
         self.sandbox = sandbox
         self.addresses = addresses
         self._client = client
@@ -39,10 +43,10 @@ class LabCluster:
 
     def run(self, words: Sequence[str]) -> Ran:
         """Run a kvctl command, if it is one that labs have."""
-        if problem := command_problem(words):
+        if problem := command_problem(words, self.parser):
             return Ran(USAGE, "", problem)
         try:
-            return self.sandbox.kvctl(*words)
+            return self.sandbox.kvctl(*self.parser(words).argv())
         except subprocess.TimeoutExpired:
             return Ran(TIMED_OUT, "", f"the command was ended after {COMMAND_S} s")
 
@@ -70,7 +74,7 @@ class LabCluster:
 
 
 @contextmanager
-def started(lab: Lab) -> Iterator[LabCluster]:
+def started(lab: Lab, parser: Parser) -> Iterator[LabCluster]:
     """Start the cluster of a lab, and remove it after the `with` block. Raises `KvError`."""
     with ExitStack() as stack:
         sandbox = Sandbox(Path(tempfile.mkdtemp(prefix="kvctl-lab-")))
@@ -86,4 +90,4 @@ def started(lab: Lab) -> Iterator[LabCluster]:
             raise LaunchFailed(f"the cluster of the lab did not start: {ran.err or ran.out}")
         addresses = [f"{HOST}:{port}" for port in ports[: lab.nodes]]
         client = stack.enter_context(closing(Client(",".join(addresses), REQUEST_S)))
-        yield LabCluster(sandbox, client, addresses)
+        yield LabCluster(sandbox, client, addresses, parser)

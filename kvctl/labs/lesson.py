@@ -14,11 +14,13 @@ import re
 import shlex
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Literal, Protocol, TypeAlias
 
 from msgspec import Struct
 
 from kvctl.client.errors import KvError
+from kvctl.effects import Invocation
 from kvctl.labs.cluster import LabCluster
 from kvctl.labs.facts import FACTS
 from kvctl.labs.lab import LETTERS, Lab, LabStep
@@ -55,6 +57,8 @@ class Note(Struct, frozen=True):
 
     kind: NoteKind
     text: str
+    call: Invocation | None = None
+    """A command as it was parsed, unless it is invalid."""
 
 
 class LessonState(Struct, frozen=True, kw_only=True):
@@ -269,7 +273,10 @@ class Lesson:
                 self._run_shown(words)
 
     def _run_shown(self, words: Sequence[str]) -> Ran:
-        self._note("command", typed(words))
+        call = None
+        with suppress(KvError):  # running it says what is wrong
+            call = self._cluster.parser(words)
+        self._notes.append(Note("command", typed(words), call))
         self._show("busy", "running")
         ran = self._cluster.run(words)
         lines = [*ran.out.splitlines(), *ran.err.splitlines()]

@@ -19,18 +19,13 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from kvctl.client.errors import KvError
+from kvctl.effects import Parser
 from kvnode.config.tomlfile import nearest
 
 LINE_CHARS_MAX, TEXT_CHARS_MAX, FILL_MAX, SLEEP_S_MAX = 500, 4_000, 100_000, 30
 UNKNOWN = "unknown"
 """The value of a fact that cannot be measured. No comparison with it holds."""
-COMMANDS = (
-    "bench", "check", "cluster", "cp", "delete", "events", "exists", "expire", "explain", "fault",
-    "get", "help", "hints", "incr", "node", "put", "repair", "ring", "scan", "scenario", "status",
-    "ttl", "wait", "why",
-)  # fmt: skip
-"""The commands of a lab. They act on its own cluster, and end by themselves."""
-_BARRED = re.compile(r"--(connect|file|follow|watch)(=.*)?|-[a-z]*f.*")
 _ORDER = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 OPERATORS = {
     "==": "is", "!=": "is not", "<": "is below", "<=": "is at most", ">": "is above",
@@ -145,20 +140,19 @@ class Mark(Struct, frozen=True):
 ScriptLine: TypeAlias = Invoke | Let | Until | Fill | Sleep | Mark
 
 
-def command_problem(words: Sequence[str]) -> str:
+def command_problem(words: Sequence[str], parser: Parser) -> str:
     """Why a lab does not run this command. Empty if it does."""
-    if not words or words[0] not in COMMANDS:
-        first = words[0] if words else ""
-        return f"`kvctl {first:.40}` is no command of a lab: {nearest(first, COMMANDS)}"
-    if any("\0" in word for word in words):
-        return "a command cannot have a zero byte"
-    if re.search(r"(^| )--name(?![ =]local( |$))", " ".join(words)):
-        return "the cluster of a lab is named `local`, and it has no other"
-    barred = next((word for word in words if _BARRED.fullmatch(word)), None)
-    if barred is not None:
-        return (
-            f"a lab stays on its own cluster and reads no file, and its commands end: no {barred}"
-        )
+    try:
+        call = parser(words)
+    except KvError as error:
+        return f"{error.message:.300}" + f" (try `{error.hint:.200}`)" * bool(error.hint)
+    name = " ".join(call.path)
+    if call.leaves("local"):
+        return "a lab stays on its own cluster, which is named `local`"
+    if call.needs_terminal:
+        return f"a lab cannot run this `kvctl {name}`: it is interactive, or does not end"
+    if call.uses_host:
+        return f"a lab cannot run this `kvctl {name}`: it opens files or starts programs"
     return ""
 
 
@@ -269,7 +263,7 @@ class ScriptReader:
         words = self._words(text)
         # A value that is measured later stands in as one that most options take.
         sample = [word.filled(lambda _: "1") for word in words]
-        problem = command_problem(sample) or (self._check(sample) if self._check else "")
+        problem = self._check(sample) if self._check else ""
         if problem:
             raise LabError(problem)
         return Invoke(tuple(words))

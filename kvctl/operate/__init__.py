@@ -3,6 +3,7 @@
 look.py         a look at the whole cluster, on every side of a split. Read this first
 replicas.py     the copies of one key, on every side of a split
 tables.py       the tables and items of DynamoDB clients
+modes.py        the scan for keys that have values of two modes
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it

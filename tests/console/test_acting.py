@@ -10,7 +10,8 @@ import msgspec
 import pytest
 from textual.widgets import Button, Input
 
-from kvctl.console.actions import EFFECTS, Action, Outcome, Preview, Runner, parse
+from kvctl.cli.line.parser import parse_line
+from kvctl.console.actions import Action, Outcome, Preview, Runner
 from kvctl.console.orders import fault_command, fault_kinds
 from kvctl.console.screens.node import NodePage
 from kvctl.console.widgets.dialogs import Confirm, Dialog, TextDialog
@@ -406,7 +407,7 @@ class Answering(Runner):
     """A runner whose every command ends in the same way."""
 
     def __init__(self, outcome: Outcome) -> None:
-        super().__init__()
+        super().__init__(parse_line)
         self._outcome = outcome
 
     async def run(self, action: Action, *flags: str) -> Outcome:
@@ -441,43 +442,14 @@ def test_every_kind_of_fault_becomes_a_command_that_kvctl_has(kind: str) -> None
     values = {a.name: a.value or (a.choices or ("",))[0] for a in kinds[kind].asked}
     assert not any(a.problem(values[a.name]) for a in kinds[kind].asked)
     action = fault_command(Draft(kind, values), ["n1", "n2", "n3"], "local")
-    assert action.verb in EFFECTS
-    assert "?" not in action.effect
+    assert parse_line(action.argv).question
     assert "" not in action.argv
-
-
-def test_a_typed_line_becomes_a_command_or_says_why_not() -> None:
-    """A line works with or without `kvctl`; commands that never end are refused."""
-    assert parse("kvctl fault kill n3") == Action(("fault", "kill", "n3"))
-    assert parse("put a 'b c'") == Action(("put", "a", "b c"))
-    for line in ("", "put 'a", "events -f", "status --watch", "dashboard"):
-        assert isinstance(parse(line), str), line
-
-
-@pytest.mark.parametrize("verb", EFFECTS)
-def test_every_question_names_what_will_stop(verb: tuple[str, ...]) -> None:
-    """Every confirmation names its target and has no placeholder left."""
-    action = Action((*verb, "n3", "n4", "--for", "5s"))
-    assert action.verb == verb
-    assert action.needs_confirmation
-    assert not action.read_only
-    assert "n3" in action.effect or verb in (("down",), ("cluster", "cancel"))
-    assert "{" not in action.effect
 
 
 def test_messages_leave_out_what_only_machines_read() -> None:
     """A context has a hundred characters. A long value keeps its beginning."""
     action = Action(("put", "--context", "c1." + "x" * 90, "--", "cart:1", "milk" * 20))
     assert action.short == "kvctl put --context … -- cart:1 milkmilkmilkmilk…"
-
-
-def test_flags_are_no_targets() -> None:
-    """The target is found wherever the flags stand."""
-    action = Action(("fault", "pause", "--for", "5s", "n2", "--name", "other"))
-    assert action.target == "n2"
-    assert Action(("delete", "--context", "c1.x", "--", "-k")).target == "-k"
-    assert Action(("status", "--json")).read_only
-    assert not Action(("repair", "run")).read_only
 
 
 @awaited

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 from rich.style import Style
 
+from kvctl.cli.line.parser import parse_line
 from kvctl.console.actions import Action
 from kvctl.console.app import Console
 from kvctl.console.model.view import Window
@@ -78,8 +79,9 @@ async def test_a_partition_without_a_quorum_stays_red_under_the_cursor() -> None
 
 def test_a_question_and_its_result_name_every_node_that_is_killed() -> None:
     action = Action(("fault", "kill", "n2", "n4", "--for", "9s"))
-    assert action.effect.startswith("Kill each of n2, n4 (SIGKILL).")
-    assert action.result([], "H") == "each of n2, n4 was killed; H heals"
+    call = parse_line(action.argv)
+    assert call.question.startswith("Kill each of n2, n4 (SIGKILL).")
+    assert action.result(call, [], "H") == "each of n2, n4 was killed; H heals"
 
 
 def test_one_exchange_is_counted_in_the_singular() -> None:
@@ -111,7 +113,7 @@ def test_a_wiped_node_has_lost_its_disk_from_the_first_rows_on(ago_ms: int, lost
 def test_a_lesson_has_one_line_for_a_change_and_keeps_answers_and_failures(
     command: str, output: str, shown: str
 ) -> None:
-    notes = [Note("command", command), Note("output", output)]
+    notes = [Note("command", command, parse_line(command.split()[1:])), Note("output", output)]
     assert [note.text for note in summed_up(notes)] == [command, shown]
 
 

@@ -6,12 +6,13 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.console.model.sample import GONE, NodeProcess, Sample, nonsense
+from kvctl.console.model.sample import GONE, NodeProcess, Sample, cluster_report, nonsense
 from kvctl.console.model.troubles import CRITICAL, DEGRADED, availability_of, troubles_of
 from kvctl.console.model.view import ClusterView, advance
 from kvctl.console.screens.nodes import COLUMNS, row_of
 from kvctl.console.text.facts import fact_lines
 from kvctl.facts.health import DOWN, UP
+from kvctl.facts.rules import Finding, findings
 from kvctl.render.faults import ACTIVE, Listed
 from kvnode.protocol.messages import DoorView, Event, NodeReport
 from kvnode.protocol.ring import Member
@@ -248,8 +249,8 @@ def test_a_paused_repair_and_missed_writes_are_troubles() -> None:
     """Each of them has a trouble with a command that helps."""
     paused = report(N1, repair=repair(paused=True), needs_repair=2)
     found = {t.key: t for t in troubles_of(seen(look(paused, report(N2), report(N3))), WALL)}
-    assert found["paused"].command == ("repair", "resume")
-    assert "n1 2" in found["missed"].why
+    assert found["repair age"].command == ("repair", "resume")
+    assert "n1 2" in found["needs repair"].why
 
 
 def test_clients_at_the_front_doors_are_told_where_there_are_any() -> None:
@@ -286,3 +287,17 @@ def test_when_no_node_answers_nothing_is_said_to_be_known() -> None:
     assert [(row.state, row.fresh, row.report is not None, row.phi) for row in view.rows] == [
         (DOWN, False, True, None)
     ] * 3
+
+
+def test_every_finding_of_check_is_listed_also_of_a_rule_that_the_console_does_not_know(
+    monkeypatch,
+):
+    view = seen(look(report(N1, version="9.9", holes=2), report(N2), report(N3)))
+    told = [f for f in findings(cluster_report(RING, view.sample)) if f.state != "OK"]
+    assert [f.rule for f in told] == ["votes", "versions"]
+    assert [(t.key, t.why) for t in troubles_of(view, WALL)] == [(f.rule, f.detail) for f in told]
+
+    new = Finding("moths", "FAIL", "n2 has three", "kvctl repair run")
+    monkeypatch.setattr("kvctl.facts.rules._sizes", lambda cluster: new)
+    first = troubles_of(view, WALL)[0]
+    assert (first.level, first.why, first.command) == (CRITICAL, new.detail, ("repair", "run"))

@@ -14,6 +14,7 @@ import psutil
 import pytest
 
 from kvctl import labs
+from kvctl.cli.line.parser import parse_line
 from kvctl.labs.cluster import LabCluster, started
 from kvctl.labs.lesson import Lesson, LessonState, Score
 from tests.conftest import eventually
@@ -95,7 +96,7 @@ def test_each_lab_goes_as_it_teaches(name: str) -> None:
         return ("b" if letter == "a" else "a") if wrong else letter
 
     learner = Scripted(decide)
-    with started(lab) as cluster:
+    with started(lab, parse_line) as cluster:
         score = Lesson(lab, cluster, learner).run()
     text, count = learner.transcript, len(OUTCOMES[name])
     assert re.findall(r"(?m)^(?:Right:|Not quite: it was) .\)", text) == verdicts, text

@@ -18,7 +18,8 @@ from pathlib import Path
 import pytest
 
 from kvctl import Client
-from kvctl.console.actions import Action
+from kvctl.cli.line.parser import parse_line
+from kvctl.client.errors import KvError
 from kvctl.local.spec import DOOR_PORTS
 from tests.conftest import Kvctl, Ran, eventually
 from tests.harness.kvctl.terminal import Terminal
@@ -132,7 +133,7 @@ class Reader:
 
         if not as_told(ran):
             words = shlex.split(line)
-            looks = words[0] == "kvctl" and Action(tuple(words[1:])).read_only
+            looks = words[0] == "kvctl" and only_reads(words[1:])
             assert (looks or unreached) and eventually(lambda: as_told(self._run(line))), (
                 f"{line}: not exit {code} and {shows!r}, but exit {ran.code}\n{ran.text}{ran.errors}"
             )
@@ -162,3 +163,12 @@ class Reader:
             tty.type(key)
             code = tty.ended()
         return Ran(0 if (key, code) == (CTRL_C, 130) else code, text.encode(), b"")
+
+
+def only_reads(words: list[str]) -> bool:
+    """Whether a command, up to a pipe or a redirection, may be run again."""
+    end = next((at for at, word in enumerate(words) if word in ("|", ">")), None)
+    try:
+        return parse_line(words[:end]).only_reads
+    except KvError:
+        return False

@@ -11,9 +11,9 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from kvctl import Client
 from kvctl.console.app import Console
 from kvctl.console.model.asker import Asker
+from kvctl.target import resolve_target
 from tests.conftest import Kvctl
 from tests.harness.fronts.certificates import certificate
 from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, screen_text, settled, view_of
@@ -37,13 +37,15 @@ class AskerWithoutThread(Asker):
     """The console's test clock would not wait for a thread."""
 
     async def ask(self, question):
-        with Client(self._connect, 60) as kv:
+        with self.target.client(60) as kv:
             return question(kv)
 
 
 @awaited
 async def console_shows(connect, command, *texts):
-    app = Console(Still(view_of(CALM)), runner=Noted(), asker=AskerWithoutThread(connect))
+    app = Console(
+        Still(view_of(CALM)), runner=Noted(), asker=AskerWithoutThread(resolve_target(connect))
+    )
     async with app.run_test(size=(120, 36)) as pilot:
         app.command(command)
         await settled(pilot)

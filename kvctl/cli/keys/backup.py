@@ -20,6 +20,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_rate
+from kvctl.effects import Destroys, Reads
 from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
 from kvnode import __version__
 
@@ -47,7 +48,7 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="backup")
 
 
-@command(app)
+@command(app, Destroys(question="Write a backup to {0}, replacing a file of that name.", host=True))
 def create(
     ctl: Ctl,
     path: BackupPath,
@@ -114,7 +115,7 @@ def _base_of(chain: BackupChain, target: Path) -> BackupBase:
     return BackupBase(relative.encode(errors="replace").decode(), chain.last.identity)
 
 
-@command(app)
+@command(app, Reads(host=True))
 def verify(ctl: Ctl, path: BackupPath) -> None:
     """Check every byte of a backup and of those that it follows, and say what it holds.
 
@@ -135,7 +136,7 @@ def verify(ctl: Ctl, path: BackupPath) -> None:
     )
 
 
-@command(app)
+@command(app, Destroys(question="Restore the backup {0} into this cluster.", host=True))
 def restore(
     ctl: Ctl, path: BackupPath, rate: Rate = "none", yes: Yes = False, dry_run: DryRun = False
 ) -> None:

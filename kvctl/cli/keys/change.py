@@ -22,6 +22,7 @@ from kvctl.cli.keys.values import only_value, show_receipt
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.effects import Changes, Reads
 from kvctl.output import suggest
 from kvnode.protocol.redis.kinds import by_score, pack_collection
 
@@ -46,8 +47,10 @@ START, MIDDLE, END = b"<<<<<<< siblings", b"=======", b">>>>>>>"
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    for function in (incr, ttl, expire, edit):
-        command(app)(function)
+    command(app, Changes())(incr)
+    command(app, Reads())(ttl)
+    command(app, Changes())(expire)
+    command(app, Changes(host=True, terminal=True))(edit)
 
 
 def incr(

@@ -13,12 +13,13 @@ from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.admin.conversion import KEEPS, Converted
 from kvctl.client.errors import Conflict, KvError
+from kvctl.effects import Changes
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64
 
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app)(convert)
+    command(app, Changes())(convert)
 
 
 def convert(

@@ -30,7 +30,6 @@ import msgspec
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, Sibling
 from kvctl.output import Json, Object, show, to_json, utc
-from kvnode import config
 from kvnode.config.textfile import private
 from kvnode.protocol.types import decode_record
 
@@ -50,16 +49,6 @@ class Exported(NamedTuple):
     item: Item
     beside: tuple[Sibling, ...] = ()
     """Values that were written in another mode, if the key is a register."""
-
-
-def databases(client: Client) -> Iterator[Client]:
-    """A client for each database that the cluster has."""
-    for db in range(config.DATABASES):
-        try:
-            one = client.database(db)
-        except Invalid:  # nodes of a release with one database
-            return
-        yield one
 
 
 def exported(client: Client, prefix: bytes) -> Iterator[Exported]:

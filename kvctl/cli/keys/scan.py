@@ -18,6 +18,7 @@ from kvctl.cli.keys.options import KeyMode, Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
 from kvctl.client.errors import Indeterminate, NoEndpoint, Overloaded, Unavailable
+from kvctl.effects import Reads
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -31,8 +32,8 @@ PASSING = (Indeterminate, NoEndpoint, Overloaded, Unavailable)
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app)(scan)
-    command(app)(watch)
+    command(app, Reads())(scan)
+    command(app, Reads(terminal=lambda given: given["for_"] is None))(watch)
 
 
 def scan(

@@ -12,6 +12,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
+from kvctl.effects import Reads
 
 if TYPE_CHECKING:
     from kvctl.output import Object
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(tables)
+    command(app, Reads())(tables)
 
 
 def tables(ctl: Ctl) -> None:

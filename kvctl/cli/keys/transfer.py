@@ -24,6 +24,7 @@ from kvctl.cli.keys.options import Prefix
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Invalid, KvError
+from kvctl.effects import Changes, Reads
 from kvctl.output import Object, Stream, Table, View, schema, show, suggest, tally, to_json
 
 if TYPE_CHECKING:
@@ -38,8 +39,8 @@ CHUNK, CHUNK_BYTES = 512, 4 * 1024 * 1024
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, "import")(import_)
-    command(app)(export)
+    command(app, Changes(host=True), "import")(import_)
+    command(app, Reads(host=lambda given: given["file"] is not None))(export)
 
 
 def export(
@@ -59,7 +60,8 @@ def export(
 
     Without --db it prints all databases, one after the other.
     """
-    from kvctl.cli.keys.exportfile import databases, exported, write_export
+    from kvctl.cli.keys.exportfile import exported, write_export
+    from kvctl.operate.modes import databases
     from kvctl.operate.tables import list_tables
     from kvctl.render.keys import export_line, scan_row, scan_table
 

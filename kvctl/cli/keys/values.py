@@ -29,9 +29,11 @@ from kvctl.cli.keys.options import (
 )
 from kvctl.cli.keys.tables import copies_of_item, show_item
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, key_bytes
+from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage, count, key_mode, some_seconds
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, NotFound
+from kvctl.effects import Changes, Destroys, Parameters, Reads
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING
 from kvnode.protocol.limits import PAIR_SETTING
@@ -50,8 +52,15 @@ CHUNK = 512
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    for function in (get, put, delete, exists, cp, explain):
-        command(app)(function)
+    command(app, Reads())(get)
+    command(app, Changes(host=lambda given: given["file"] is not None))(put)
+    effect = Destroys(
+        question=delete_question, loses_data=lambda given: given["prefix"] is not None
+    )
+    command(app, effect)(delete)
+    command(app, Reads())(exists)
+    command(app, Changes())(cp)
+    command(app, Reads())(explain)
 
 
 def get(
@@ -194,6 +203,11 @@ def delete(
     refuse_contradiction(context=context, if_match=if_match)
     if bool(keys) == (prefix is not None):
         raise Usage("delete takes keys, or --prefix P", "kvctl delete KEY")
+    if keys and dry_run:
+        from kvctl.output import tally
+
+        refuse_nodes(keys, yes=yes)
+        return would(ctl, "delete", f"delete {tally(len(keys), 'key')}", ())
     if prefix is not None or not keys or len(keys) > 1:
         if context or if_match or via or explain:
             raise Usage("--context, --if-match, --via and --explain are about one key")
@@ -205,6 +219,13 @@ def delete(
         key_bytes(keys[0]), w=w, mode=mode, context=context, if_match=if_match, via=via, story=True
     )
     return show_receipt(ctl, "delete", written, explain, judged=if_match is not None)
+
+
+def delete_question(given: Parameters) -> str:
+    """What the console asks before a delete."""
+    if given["prefix"] is not None:
+        return f"Delete EVERY key that begins with '{given['prefix']}'."
+    return f"Delete the value of {', '.join(given['keys'] or ())}."
 
 
 def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: bool) -> None:

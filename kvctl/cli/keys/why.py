@@ -12,13 +12,14 @@ import typer
 from kvctl.cli.keys.options import InTable, KeyArg, SortKey
 from kvctl.cli.keys.tables import copies_of_item
 from kvctl.cli.line.command import Ctl, command, key_bytes
+from kvctl.effects import Reads
 
 WIDTH_MAX = 100
 
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(why)
+    command(app, Reads())(why)
 
 
 def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) -> None:

@@ -19,6 +19,7 @@ A function becomes a command in `command.py`, and sees a `Ctl`, the running comm
     slots.py         which argument or option the cursor is in
     candidates.py    what may stand there: nodes, keys, contexts, ...
     completion.py    `kvctl completion`, and the answer to a shell
+    parser.py        a line parsed and not run, for the console and the labs
     offers.py        the same answer for the console
     config.py        `kvctl config`
     about.py         `kvctl help` and `kvctl version`

@@ -9,12 +9,13 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.tree import invoke
+from kvctl.effects import Reads
 
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    command(app, "help")(help_)
-    command(app)(version)
+    command(app, Reads(), "help")(help_)
+    command(app, Reads())(version)
 
 
 def help_(

@@ -20,7 +20,6 @@ from kvctl.cli.commands import HOMES
 from kvctl.cli.line.help import summary
 from kvctl.cli.line.slots import Slot
 from kvctl.cli.line.words import PROFILES
-from kvctl.client import endpoints
 from kvctl.client.errors import KvError
 from kvctl.output import FORMATS
 from kvnode.protocol.types import MODES
@@ -70,7 +69,7 @@ def nodes(slot: Slot) -> list[Candidate]:
     from kvctl.local import cluster as local
 
     with suppress(KvError):
-        where = endpoints.resolve(slot.connect)
+        where = slot.target
         for name in local.names():
             spec = local.load(name).spec
             if where.origin == f"cluster {name}" or {n.address for n in spec.nodes} & set(
@@ -118,11 +117,10 @@ def _typeable(key: bytes) -> bool:
 @contextmanager
 def asking(slot: Slot) -> Iterator[Any]:
     """A client for a question that may not take long."""
-    from kvctl.client.blocking import Client
 
     if threading.current_thread() is not threading.main_thread():
         # Only the main thread gets signals. The console asks in another one, and does not wait.
-        with Client(slot.connect, ASK_S) as client:
+        with slot.target.client(ASK_S) as client:
             yield client
         return
 
@@ -132,7 +130,7 @@ def asking(slot: Slot) -> Iterator[Any]:
     before = signal.signal(signal.SIGALRM, late)
     signal.setitimer(signal.ITIMER_REAL, ASK_S)
     try:
-        with Client(slot.connect, ASK_S) as client:
+        with slot.target.client(ASK_S) as client:
             yield client
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
@@ -179,7 +177,7 @@ def faults(slot: Slot) -> list[Candidate]:
     from kvctl.local import cluster as local
 
     with suppress(KvError):
-        origin = endpoints.resolve(slot.connect).origin
+        origin = slot.target.origin
         log = local.load(origin.removeprefix("cluster ")).faults()
         found = [(fault.id, f"{fault.kind} {fault.target}") for fault in log.faults]
         return found + [(fault.target, "all that was done to it") for fault in log.faults]

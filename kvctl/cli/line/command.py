@@ -3,7 +3,7 @@
 Promises: `-o`, `--json`, `--connect`, `--timeout` and `--db` work before and after every command, and
 always mean the same.
 
-    @command(app)                                  the decorator adds the shared options, and takes
+    @command(app, Reads())                         the decorator adds the shared options, and takes
     def get(ctl: Ctl, key: ..., ...) -> None:      them away again: the function sees a `Ctl`
         ctl.show(get_view(ctl.client().get(key)))
 """
@@ -20,6 +20,7 @@ import typer
 from kvctl.cli.line.descriptors import BROKEN_PIPE
 from kvctl.cli.line.help import Command, Group
 from kvctl.cli.line.running import Ctl, Shared, key_bytes
+from kvctl.effects import Changes, Destroys, Reads
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -59,9 +60,11 @@ SHARED = {
 
 
 def command(
-    app: typer.Typer, name: str | None = None, **options: Any
+    app: typer.Typer, effect: Reads | Changes | Destroys, name: str | None = None, **options: Any
 ) -> Callable[[Callable[Concatenate[Ctl, P], R]], Callable[Concatenate[Ctl, P], R]]:
-    """Register a command, and add the shared options to it."""
+    """Register a command with what it does, and add the shared options to it."""
+    if not isinstance(effect, Reads | Changes | Destroys):
+        raise TypeError(f"a command declares Reads, Changes or Destroys, not {effect!r}")
 
     def register(function: Callable[Concatenate[Ctl, P], R]) -> Callable[Concatenate[Ctl, P], R]:
         signature = inspect.signature(function, eval_str=True)
@@ -100,6 +103,7 @@ def command(
 
         run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
         run.__annotations__ = {p.name: p.annotation for p in parameters}
+        run.effect = effect  # type: ignore[attr-defined]
         run.__doc__ = function.__doc__
         word = name or function.__name__.replace("_", "-")
         app.command(word, cls=Command, **options)(run)

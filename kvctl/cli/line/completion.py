@@ -20,6 +20,7 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.slots import slot_of
 from kvctl.cli.line.tree import tree_of
 from kvctl.cli.line.words import Usage
+from kvctl.effects import Reads
 
 FILES = ":files"
 """The answer that lets the shell offer the files of the directory."""
@@ -66,7 +67,7 @@ SCRIPTS = {"bash": BASH, "zsh": ZSH, "fish": FISH}
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app)(completion)
+    command(app, Reads())(completion)
 
 
 def completion(

@@ -18,6 +18,7 @@ from kvctl.cli.line.words import Usage, form, seconds
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, NoSuchObject
 from kvctl.credentials import key_source, load_key
+from kvctl.effects import Changes, Reads
 from kvctl.output import suggest
 from kvnode.protocol.names import name_problem
 
@@ -43,7 +44,7 @@ DEFAULT = "default"
 """The context that `config set` makes if none is in use."""
 
 
-@command(app)
+@command(app, Reads())
 def view(
     ctl: Ctl,
     origin: Annotated[
@@ -60,7 +61,7 @@ def view(
         value, source = setting.value, setting.origin
         if name == "connect" and value is None:
             try:
-                found = endpoints.resolve(None)
+                found = ctl.target
                 value, source = ",".join(found.addresses), found.origin
             except KvError:
                 source = "default"
@@ -80,14 +81,14 @@ def view(
 def _key_in_use(ctl: Ctl) -> Object:
     """The key file that a command would take, which depends on the cluster."""
     try:
-        value, source = key_source(endpoints.resolve(ctl.connect).addresses)
+        value, source = key_source(ctl.target.addresses, ctl.target.key)
     except KvError:
         setting = ctl.setting("key")
         value, source = setting.value, setting.origin
     return {"name": "key", "value": value, "origin": source}
 
 
-@command(app, "set")
+@command(app, Changes(host=True), "set")
 def set_(
     ctl: Ctl,
     name: Annotated[str, typer.Argument(metavar="|".join(settings.KEYS), show_default=False)],
@@ -119,10 +120,11 @@ def set_(
     else:
         table.pop(name, None)
     settings.save(current or (where if context is None else None), every)
+    ctl.shared.retargets = name in ("connect", "key") and context in (None, current)
     _show_one(ctl, "config.set", where, table)
 
 
-@command(app)
+@command(app, Changes(host=True))
 def use(
     ctl: Ctl,
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", show_default=False)] = None,
@@ -144,10 +146,11 @@ def use(
                 suggest("kvctl config set connect HOST:PORT --context {}", name),
             ) from None
     settings.save(name, every)
+    ctl.shared.retargets = True
     _show_one(ctl, "config.use", name, every.get(name or "", {}))
 
 
-@command(app)
+@command(app, Reads())
 def path(ctl: Ctl) -> None:
     """Print the directory in which kvctl keeps its files."""
     from kvctl.output import Table, View, show

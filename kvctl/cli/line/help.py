@@ -91,11 +91,16 @@ class Group(TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Find the command that was typed. Raises `Usage` with the one that was probably meant."""
-        if args[0] in self.commands or args[0].startswith("-"):
-            return super().resolve_command(ctx, args)
-        meant = near(args[0], self.commands, HARMFUL.get(ctx.info_name))
-        hint = f"{ctx.command_path} {meant}" if meant else f"{ctx.command_path} -h"
-        raise Usage(f"{ctx.command_path} has no command {args[0]!r}", hint)
+        if not args[0].startswith("-"):
+            self.find(args[0], ctx.command_path)
+        return super().resolve_command(ctx, args)
+
+    def find(self, word: str, path: str) -> Any:
+        """The command of this name in the group at `path`. Raises `Usage`."""
+        if word not in self.commands:
+            meant = near(word, self.commands, HARMFUL.get(path.rpartition(" ")[2]))
+            raise Usage(f"{path} has no command {word!r}", f"{path} {meant or '-h'}")
+        return self.commands[word]
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Write the page."""

@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from kvctl import output
 from kvctl.cli.line.settings import Setting, read_setting
 from kvctl.cli.line.words import Usage, form, seconds
-from kvctl.client.endpoints import NoHome, home, raise_if_stopped, resolve
+from kvctl.client.endpoints import NoHome, home
 from kvctl.client.errors import Refused
+from kvctl.target import Target, resolve_target
 from kvnode.config import DATABASES
 
 if TYPE_CHECKING:
@@ -32,16 +33,15 @@ class Kept:
 
     def __init__(self) -> None:
         self._client: Client | None = None
-        self._made_for = ("", 0.0)
+        self._made_for: tuple[Target, str, float] | None = None
 
-    def client(self, endpoints: str, timeout_s: float) -> Client:
-        """The client for these addresses and this deadline. It is made anew if they are others."""
-        if self._client is None or self._made_for != (endpoints, timeout_s):
-            from kvctl.client.blocking import Client
-
+    def client(self, target: Target, timeout_s: float) -> Client:
+        """The client for this target and this deadline. It is made anew if they are others."""
+        wanted = (target, target.reachable(), timeout_s)
+        if self._client is None or self._made_for != wanted:
             self.close()
-            self._client = Client(endpoints, timeout_s)
-            self._made_for = (endpoints, timeout_s)
+            self._client = target.client(timeout_s)
+            self._made_for = wanted
         return self._client
 
     def close(self) -> None:
@@ -60,6 +60,10 @@ class Shared:
     def __init__(self) -> None:
         self.output: str | None = None
         self.connect: str | None = None
+        self.target: Target | None = None
+        """The cluster and credential, once they have been resolved."""
+        self.retargets = False
+        """Whether the command has selected another cluster or credential for later commands."""
         self.timeout: str | None = None
         self.db: int | None = None
         self.coordinator = ""
@@ -82,7 +86,8 @@ class Shared:
             raise Usage(f"--json and -o {output} contradict each other")
         given = "json" if as_json else output
         self.output = form(given) if given else self.output
-        self.connect = connect if connect is not None else self.connect
+        if connect is not None:
+            self.connect, self.target = connect, None
         self.timeout = timeout if timeout is not None else self.timeout
         self.header = header if header is not None else self.header
         if db is not None:
@@ -134,6 +139,13 @@ class Ctl:
         """The value of `--connect`, if it was given."""
         return self.shared.connect
 
+    @property
+    def target(self) -> Target:
+        """The cluster, credential and database. The first use fixes them. Raises `KvError`."""
+        if self.shared.target is None:
+            self.shared.target = resolve_target(self.connect)
+        return self.shared.target.in_database(self.shared.db or 0)
+
     def setting(self, name: str) -> Setting:
         """A setting, and the source that it comes from."""
         return read_setting(name, getattr(self.shared, name, None))
@@ -162,12 +174,10 @@ class Ctl:
         The first call connects it, to `connect` if that is given. Raises `NoEndpoint`.
         """
         if self._client is None:
-            endpoints, db = connect or self.endpoints(), self.shared.db or 0
+            target, db = resolve_target(connect) if connect else self.target, self.shared.db or 0
             if self.shared.kept is not None:
-                return self.shared.kept.client(endpoints, self.timeout_s).database(db)
-            from kvctl.client.blocking import Client
-
-            self._client = Client(endpoints, self.timeout_s, db=db)
+                return self.shared.kept.client(target.in_database(0), self.timeout_s).database(db)
+            self._client = target.in_database(db).client(self.timeout_s)
         return self._client
 
     def endpoints(self) -> str:
@@ -175,9 +185,7 @@ class Ctl:
 
         Raises `NoEndpoint` if none is known, or at once if it is a local one that is stopped.
         """
-        found = resolve(self.connect)
-        raise_if_stopped(found)
-        return ",".join(found.addresses)
+        return self.target.reachable()
 
     def look(self, *, roots: bool = False) -> ClusterReport:
         """The report of the whole cluster, whichever side of a split each node is on."""

@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from kvctl.target import Target, resolve_target
+
 
 class Slot(NamedTuple):
     """The place of the word that is being typed."""
@@ -27,6 +29,13 @@ class Slot(NamedTuple):
     """What stands before it without a blank, such as `--mode=`."""
     connect: str | None = None
     """The value of `--connect`, if it was given."""
+    pinned: Target | None = None
+    """The target of the console or shell in which the line is typed."""
+
+    @property
+    def target(self) -> Target:
+        """The cluster to ask for candidates. Raises `KvError`."""
+        return self.pinned if self.pinned and not self.connect else resolve_target(self.connect)
 
 
 def slot_of(tree: Any, words: Sequence[str], typed: str) -> Slot | None:

@@ -93,13 +93,18 @@ def invoke(argv: list[str], shared: Shared, tree: Any = None) -> int:
 
 def senseless(error: Any, argv: Sequence[str] = ()) -> int:
     """Raise `Usage` for a command line that makes no sense. Without any command, print the help."""
-    message, code = error.format_message(), int(error.exit_code)
+    if type(error).__name__ == "NoArgsIsHelpError" and not wants_json(sys.argv[1:]):
+        print(error.format_message(), file=sys.stderr)
+        return int(error.exit_code)
+    raise usage_error(error, argv) from None
+
+
+def usage_error(error: Any, argv: Sequence[str]) -> Usage:
+    """An error of typer as one of kvctl, with what to type instead."""
+    message = error.format_message()
     context = getattr(error, "ctx", None)
     path = context.command_path if context is not None else "kvctl"
     if type(error).__name__ == "NoArgsIsHelpError":
-        if not wants_json(sys.argv[1:]):
-            print(message, file=sys.stderr)
-            return code
         message = "a command is missing"
     hint = f"{path} -h"
     if "unexpected extra argument" in message:
@@ -107,7 +112,7 @@ def senseless(error: Any, argv: Sequence[str] = ()) -> int:
     option = getattr(error, "option_name", None)
     if option:
         hint = _option_hint(path.removeprefix("kvctl "), option, argv, context) or hint
-    raise Usage(message, hint) from None
+    return Usage(message, hint)
 
 
 def _option_hint(command: str, option: str, argv: Sequence[str], context: Any) -> str:

@@ -16,6 +16,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage
 from kvctl.cli.nodes.localcluster import local_cluster
 from kvctl.client.errors import NoEndpoint, Refused
+from kvctl.effects import Changes, Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.local.cluster import Cluster
@@ -39,7 +40,7 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="auth")
 
 
-@command(app)
+@command(app, Changes(host=True))
 def new(
     ctl: Ctl,
     name: IdentityName,
@@ -76,7 +77,7 @@ def new(
     put_in_force(ctl, keys, cluster)
 
 
-@command(app)
+@command(app, Reads(host=True))
 def ls(ctl: Ctl, directory: Directory = None) -> None:
     """Show the identities of the list, with their roles and credentials."""
     from kvctl.output import Table, View, show
@@ -103,7 +104,7 @@ def ls(ctl: Ctl, directory: Directory = None) -> None:
     ctl.show(View("auth.ls", data, table, entries))
 
 
-@command(app)
+@command(app, Destroys(question="Revoke the credentials of {0}.", host=True))
 def rm(
     ctl: Ctl,
     name: IdentityName,
@@ -128,7 +129,7 @@ def rm(
     put_in_force(ctl, keys, cluster)
 
 
-@command(app)
+@command(app, Changes(host=True))
 def aws(ctl: Ctl, name: IdentityName, directory: Directory = None) -> None:
     """Write the AWS credentials of an identity with a password, for DynamoDB clients."""
     from kvctl.output import Table, View, show, suggest
@@ -139,7 +140,7 @@ def aws(ctl: Ctl, name: IdentityName, directory: Directory = None) -> None:
     ctl.note("next: " + suggest("export AWS_SHARED_CREDENTIALS_FILE={}", file))
 
 
-@command(app, name="password")
+@command(app, Changes(host=True), name="password")
 def change_password(
     ctl: Ctl,
     name: IdentityName,
@@ -170,7 +171,7 @@ AFTER_REKEY = {
 }
 
 
-@command(app)
+@command(app, Changes(host=True))
 def rekey(
     ctl: Ctl,
     step: Annotated[

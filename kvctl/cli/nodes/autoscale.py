@@ -15,6 +15,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage, byte_count, seconds
+from kvctl.effects import Changes
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -30,7 +31,10 @@ AGAIN_S = 10.0
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(autoscale)
+    effect = Changes(
+        host=True, reports=True, terminal=lambda given: given["apply"] and not given["once"]
+    )
+    command(app, effect)(autoscale)
 
 
 def autoscale(
@@ -71,7 +75,6 @@ def autoscale(
 
     Without --apply it prints what it would do now, and ends. One change is made at a time.
     """
-    from kvctl.client.blocking import Client
     from kvctl.facts.autoscale import Limits
     from kvctl.operate.scaler import Scaler
 
@@ -91,7 +94,7 @@ def autoscale(
         raise Usage(problem)
     pause_s = max(0.1, seconds(every))
     scaler = Scaler(
-        lambda: Client(ctl.connect), limits, _launcher(ctl, launcher) if apply else None
+        lambda: ctl.target.client(), limits, _launcher(ctl, launcher) if apply else None
     )
     told: Decision | None = None
     told_at = 0.0

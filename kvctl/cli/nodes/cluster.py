@@ -16,6 +16,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate
 from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.effects import Changes, Destroys, Reads
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ def register(parent: typer.Typer) -> None:
 # ---- stage ---------------------------------------------------------------------------------
 
 
-@command(app)
+@command(app, Changes(result="the join of {0} is staged; screen 0 shows the plan"))
 def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
     """Stage that a node joins. It becomes a member with the commit."""
     from kvctl.facts.guards import newcomer_problem
@@ -48,7 +49,14 @@ def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
     _stage(ctl, ChangeKind.JOIN, node, dry_run=dry_run)
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Stage that {0} hands its data to other nodes and leaves. Nothing moves before a "
+        "commit.",
+        result="the leave of {0} is staged; screen 0 shows the plan",
+    ),
+)
 def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None:
     """Stage that a member leaves. It hands over all it has before it goes."""
     from kvctl.facts.guards import leaving_risk, member_problem
@@ -60,7 +68,7 @@ def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None
     _stage(ctl, ChangeKind.LEAVE, node, risk=risk, yes=yes, dry_run=dry_run)
 
 
-@command(app)
+@command(app, Changes())
 def replace(
     ctl: Ctl,
     old: Annotated[
@@ -87,7 +95,14 @@ def replace(
     _stage(ctl, ChangeKind.REPLACE, old, new, dry_run=dry_run)
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Stage the removal of {0} WITHOUT COPYING ITS DATA. Nothing moves before a "
+        "commit.",
+        loses_data=True,
+    ),
+)
 def force_remove(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None:
     """Stage the removal of a member that will never come back. This is the last resort, because
     writes may be lost.
@@ -132,7 +147,7 @@ def _raise(problem: KvError | None) -> None:
         raise problem
 
 
-@command(app)
+@command(app, Changes())
 def clear(ctl: Ctl) -> None:
     """Drop every staged change."""
     from kvctl.render.shape import staged_view
@@ -144,7 +159,7 @@ def clear(ctl: Ctl) -> None:
 # ---- plan and commit -------------------------------------------------------------------------
 
 
-@command(app)
+@command(app, Reads())
 def plan(ctl: Ctl) -> None:
     """Show what a commit would do. That is moves, bytes, time, balance and the margin."""
     from kvctl.cli.nodes import printedplan
@@ -162,7 +177,13 @@ def plan(ctl: Ctl) -> None:
         ctl.note("next: kvctl cluster join ID, leave ID, or replace OLD NEW")
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Commit the staged plan. Its replicas begin to move.",
+        result="the plan is committed; screen 0 shows the moves",
+    ),
+)
 def commit(
     ctl: Ctl,
     wanted: Annotated[
@@ -233,7 +254,10 @@ def _losses(cluster: ClusterReport, found: Plan) -> list[str]:
     return [removal_risk(cluster, gone)] if gone else []
 
 
-@command(app)
+@command(
+    app,
+    Destroys(question="Cancel the pending moves. Partitions that have moved stay where they are."),
+)
 def cancel(ctl: Ctl) -> None:
     """Cancel the pending moves. What has moved already stays where it is."""
     begun = time.monotonic()
@@ -252,7 +276,7 @@ def _decided(ctl: Ctl, schema: str, epoch: int, begun: float, **more: str | int)
     ctl.show(View(schema, data, Table(names, (row,))))
 
 
-@command(app)
+@command(app, Changes(result="the limit for moves is {0}"))
 def throttle(
     ctl: Ctl,
     rate: Annotated[

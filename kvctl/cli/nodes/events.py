@@ -19,6 +19,7 @@ from kvctl.cli.line.running import Ctl
 from kvctl.cli.line.watching import Every
 from kvctl.cli.line.words import Usage, seconds, some_seconds
 from kvctl.client.errors import KvError
+from kvctl.effects import Reads
 
 if TYPE_CHECKING:
     from kvctl.facts.happenings import Filter
@@ -30,7 +31,7 @@ FOLLOW = "1s"
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(events)
+    command(app, Reads())(events)
 
 
 def events(

@@ -33,6 +33,7 @@ from kvctl.cli.nodes.localcluster import (
     with_rack,
 )
 from kvctl.client.errors import NoEndpoint
+from kvctl.effects import Changes, Destroys, Reads
 
 app = group(
     "Break nodes on purpose, and heal them. Faults are of processes, links, disks or clocks."
@@ -42,7 +43,7 @@ app = group(
 def register(parent: typer.Typer) -> None:
     """Add this group."""
     nodefault.add(app)
-    command(app)(heal)
+    command(app, Changes())(heal)
     parent.add_typer(app, name="fault")
 
 
@@ -86,7 +87,13 @@ def _inflict(
         ctl.show(faults_view(f"fault.{kind}", faults, time.time_ns() // 1_000_000))
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Kill {0} (SIGKILL). It stops at once and stays down until you heal it.",
+        result="{0} was killed; {heal} heals",
+    ),
+)
 def kill(
     ctl: Ctl,
     nodes: NodesOrRack = None,
@@ -102,7 +109,14 @@ def kill(
     _inflict(ctl, "kill", targets, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Stop {0} (SIGTERM). It keeps all acknowledged writes and stays down until you "
+        "heal it.",
+        result="{0} was stopped; {heal} heals",
+    ),
+)
 def stop(
     ctl: Ctl,
     nodes: NodeArgs,
@@ -115,7 +129,13 @@ def stop(
     _inflict(ctl, "stop", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Pause {0} (SIGSTOP). Its process remains, but answers nothing.",
+        result="{0} is paused; {heal} heals",
+    ),
+)
 def pause(
     ctl: Ctl,
     nodes: NodeArgs,
@@ -129,7 +149,14 @@ def pause(
     _inflict(ctl, "pause", nodes, for_s, yes=yes, dry_run=dry_run, name=name)
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Kill {0} and DELETE ITS DATA DIRECTORY.",
+        result="{0} was killed, and its data is gone; {heal} starts it empty",
+        loses_data=True,
+    ),
+)
 def wipe(
     ctl: Ctl,
     nodes: NodeArgs,
@@ -142,7 +169,7 @@ def wipe(
     _inflict(ctl, "wipe", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
 
 
-@command(app)
+@command(app, Destroys(question="Stop {0} and start it again.", result="{0} runs again"))
 def restart(
     ctl: Ctl, target: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
@@ -159,7 +186,7 @@ def restart(
         ctl.show(started_view("fault.restart", cluster.node(target), process.pid))
 
 
-@command(app)
+@command(app, Reads())
 def ls(ctl: Ctl, name: ClusterName = None) -> None:
     """List all faults: those of processes and those inside nodes."""
     from kvctl.operate.nodefaults import gather

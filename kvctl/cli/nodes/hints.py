@@ -15,6 +15,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import per_second
+from kvctl.effects import Changes, Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.client.admin.cluster import Make
@@ -30,7 +31,7 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="hints")
 
 
-@command(app)
+@command(app, Reads())
 def ls(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Show which members keep hints, for whom, and how fast they are delivered."""
     from kvctl.render.repair import hints_view
@@ -38,7 +39,7 @@ def ls(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     shown(ctl, lambda: hints_view(ctl.look()), watch, every)
 
 
-@command(app)
+@command(app, Changes())
 def deliver(
     ctl: Ctl,
     owner: Annotated[
@@ -55,7 +56,14 @@ def deliver(
     _judge(result, "the delivery")
 
 
-@command(app)
+@command(
+    app,
+    Destroys(
+        question="Delete the hints for {0}. ACKNOWLEDGED WRITES MAY BE LOST.",
+        result="the hints for {0} were dropped",
+        loses_data=True,
+    ),
+)
 def drop(
     ctl: Ctl,
     owner: Annotated[str, typer.Argument(metavar="ID", show_default=False)],
@@ -83,7 +91,7 @@ def drop(
     _judge(result, "the drop")
 
 
-@command(app)
+@command(app, Changes())
 def throttle(
     ctl: Ctl,
     rate: Annotated[

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kvctl.cli.line.command import Ctl
-from kvctl.client import endpoints
 from kvctl.client.errors import KvError, Refused
+from kvctl.target import Target
 
 if TYPE_CHECKING:
     from kvctl.facts.blast import Blast
@@ -58,9 +58,13 @@ def local_cluster(ctl: Ctl, name: str | None = None) -> Cluster | None:
     """
     from kvctl.local import cluster as local
 
-    if name is not None:
-        return local.load(name)
-    found = endpoints.resolve(ctl.connect)
+    return local_cluster_of(ctl.target) if name is None else local.load(name)
+
+
+def local_cluster_of(found: Target) -> Cluster | None:
+    """The local cluster that a target belongs to; None for a remote one. Raises `NoSuchObject`."""
+    from kvctl.local import cluster as local
+
     kind, _, cluster = found.origin.partition(" ")
     if kind == "cluster":
         return local.load(cluster)
@@ -132,14 +136,13 @@ def quorum_risks(radius: Blast | None, targets: Sequence[str]) -> list[str]:
 
 def loss_of(cluster: Cluster, targets: Sequence[str]) -> Blast | None:
     """The blast radius of losing these nodes. None if no node answers."""
-    from kvctl.client.blocking import Client
     from kvctl.facts.blast import loss
     from kvctl.facts.health import unsure_of
     from kvctl.operate.look import look
     from kvctl.operate.nodefaults import gather
 
     try:
-        with Client(",".join(cluster.addresses)) as client:
+        with cluster.client() as client:
             told = gather(
                 client, askable(cluster, [member.id for member in client.admin.ring().members])
             )

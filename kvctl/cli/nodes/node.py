@@ -35,6 +35,7 @@ from kvctl.cli.nodes.localcluster import (
     with_rack,
 )
 from kvctl.client.errors import KvError, Unavailable
+from kvctl.effects import Changes, Destroys, Reads
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def register(parent: typer.Typer) -> None:
 FOLLOW_S = 0.2
 
 
-@command(app)
+@command(app, Reads())
 def ls(
     ctl: Ctl,
     matrix: Annotated[
@@ -108,7 +109,7 @@ def _local_node(
     }
 
 
-@command(app)
+@command(app, Reads())
 def info(ctl: Ctl, node: NodeArg) -> None:
     """Show everything that a node reports of itself."""
     from kvctl.render.node import info_json, info_view
@@ -117,7 +118,7 @@ def info(ctl: Ctl, node: NodeArg) -> None:
     ctl.show(info_view(info_json(told, member, report, process_faults(ctl))))
 
 
-@command(app)
+@command(app, Reads())
 def stats(ctl: Ctl, node: NodeArg) -> None:
     """Show the counters of a node since it started."""
     from kvctl.render.node import stats_view
@@ -128,7 +129,7 @@ def stats(ctl: Ctl, node: NodeArg) -> None:
     ctl.show(stats_view(report))
 
 
-@command(app)
+@command(app, Reads())
 def config(ctl: Ctl, node: NodeArg) -> None:
     """Show the flags and settings that a node runs with, and where each comes from."""
     from kvctl.render.node import config_view
@@ -153,7 +154,7 @@ def _one(ctl: Ctl, node: str) -> tuple[ClusterReport, Member, NodeReport | None]
     raise NoSuchObject(f"the cluster has no node {node}", "kvctl node ls")
 
 
-@command(app, name="can-stop")
+@command(app, Reads(), name="can-stop")
 def can_stop(ctl: Ctl, nodes: NodesOrRack = None, rack: WholeRack = None) -> None:
     """Tell whether nodes can be stopped now without the loss of a quorum.
 
@@ -178,7 +179,7 @@ def can_stop(ctl: Ctl, nodes: NodesOrRack = None, rack: WholeRack = None) -> Non
     ctl.show(View("node.can-stop", data, Table(("NODE", "CAN STOP"), rows), lines))
 
 
-@command(app)
+@command(app, Changes())
 def start(
     ctl: Ctl,
     nodes: NodeArgs,
@@ -196,7 +197,7 @@ def start(
         ctl.show(started_view("node.start", cluster.node(node), process.pid))
 
 
-@command(app)
+@command(app, Destroys(question="Stop {0} (SIGTERM). It keeps all acknowledged writes."))
 def stop(
     ctl: Ctl, nodes: NodeArgs, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
@@ -226,7 +227,7 @@ def _stop(ctl: Ctl, cluster: Cluster, node: str) -> None:
     ctl.show(View("node.stop", data, Table(("NODE", "STATE"), ((show(node), "stopped"),))))
 
 
-@command(app)
+@command(app, Reads())
 def logs(
     ctl: Ctl,
     node: NodeArg,

@@ -12,12 +12,14 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.nodes.localcluster import ClusterName, own_cluster
+from kvctl.effects import Changes
 from kvctl.output import suggest
 
 
 def register(app: typer.Typer) -> None:
     """Add this command to the group `node`."""
-    command(app)(add)
+    effect = Changes(result="a new node runs, and waits outside until it joins")
+    command(app, effect)(add)
 
 
 Weight = Annotated[

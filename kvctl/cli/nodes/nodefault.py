@@ -18,6 +18,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, seconds, share, signed_seconds
 from kvctl.cli.nodes.localcluster import ClusterName, NodeArg
+from kvctl.effects import Destroys
 from kvctl.output import suggest
 from kvnode import config
 
@@ -52,29 +53,51 @@ SIGNED: dict[str, Any] = {"context_settings": {"ignore_unknown_options": True}}
 
 
 SHARES = {
-    "drop": "Lose a share of what a node sends.",
-    "duplicate": "Send a share of what a node sends twice. Forwarded puts are excepted.",
-    "reorder": "Hold back a share of what a node sends. Later batches pass it.",
-    "corrupt": "Damage a share of what a node sends. Peers must drop and count it.",
+    "drop": ("Lose a share of what a node sends.", "Drop {1} of the messages that {0} sends."),
+    "duplicate": (
+        "Send a share of what a node sends twice. Forwarded puts are excepted.",
+        "Send {1} of the messages of {0} twice.",
+    ),
+    "reorder": (
+        "Hold back a share of what a node sends. Later batches pass it.",
+        "Deliver {1} of the messages of {0} after later ones.",
+    ),
+    "corrupt": (
+        "Damage a share of what a node sends. Peers must drop and count it.",
+        "Damage {1} of the messages that {0} sends.",
+    ),
 }
 DISKS = {
-    "full-disk": "Let the disk of a node be full. The next write stops the node.",
-    "fail-fsync": "Let the next fsync of a node fail, which stops the node.",
+    "full-disk": (
+        "Let the disk of a node be full. The next write stops the node.",
+        "Fail the next write of {0} as on a full disk. The node then stops.",
+    ),
+    "fail-fsync": (
+        "Let the next fsync of a node fail, which stops the node.",
+        "Fail the next fsync of {0}. The node then stops.",
+    ),
 }
 
 
 def add(app: typer.Typer) -> None:
     """Add these commands to the group of faults."""
-    command(app)(partition)
-    command(app)(delay)
-    for kind, about in SHARES.items():
-        command(app, kind)(_of_share(kind, about))
-    command(app)(slow_disk)
-    for kind, about in DISKS.items():
-        command(app, kind)(_of_disk(kind, about))
-    command(app, **SIGNED)(skew)
-    command(app)(lag)
-    command(app)(throttle)
+    effect = Destroys(
+        question="Cut the network between {0} and {1}.",
+        result="{0} is cut off from {1}; {heal} heals",
+    )
+    command(app, effect)(partition)
+    effect = Destroys(question="Delay every message that {0} sends by {1}.")
+    command(app, effect)(delay)
+    for kind, (about, question) in SHARES.items():
+        command(app, Destroys(question=question), kind)(_of_share(kind, about))
+    command(app, Destroys(question="Make each commit of {0} take {1} longer."))(slow_disk)
+    for kind, (about, question) in DISKS.items():
+        command(app, Destroys(question=question), kind)(_of_disk(kind, about))
+    command(app, Destroys(question="Set the clock of {0} off by {1}."), **SIGNED)(skew)
+    effect = Destroys(question="Make the copies of {0} stale by {1} for DynamoDB clients.")
+    command(app, effect)(lag)
+    effect = Destroys(question="Let {0} admit only {1} items of DynamoDB clients a second.")
+    command(app, effect)(throttle)
 
 
 def client_of(ctl: Ctl, name: str | None) -> Client:

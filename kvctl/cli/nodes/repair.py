@@ -20,6 +20,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import seconds
 from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused
+from kvctl.effects import Changes, Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.facts.repair import Run
@@ -37,7 +38,7 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="repair")
 
 
-@command(app)
+@command(app, Reads())
 def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     """Show what each node has compared, and what it compares now."""
     from kvctl.render.repair import repair_view
@@ -45,7 +46,7 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
     shown(ctl, lambda: repair_view(ctl.look()), watch, every)
 
 
-@command(app)
+@command(app, Changes())
 def run(
     ctl: Ctl,
     partition: Annotated[int | None, typer.Option(metavar="P", help="This partition only.")] = None,
@@ -151,13 +152,13 @@ def watching(watch: bool) -> Iterator[Show]:
         )
 
 
-@command(app)
+@command(app, Changes())
 def pause(ctl: Ctl) -> None:
     """Begin no more exchanges, on all members."""
     _set(ctl, paused=True)
 
 
-@command(app)
+@command(app, Changes())
 def resume(ctl: Ctl) -> None:
     """Begin exchanges again, on all members."""
     _set(ctl, paused=False)
@@ -177,7 +178,7 @@ def _set(ctl: Ctl, *, paused: bool) -> None:
         raise problem
 
 
-@command(app)
+@command(app, Destroys(question="Give up what lost disks and dead members held.", loses_data=True))
 def waive(ctl: Ctl, yes: Yes = False, dry_run: DryRun = False) -> None:
     """Give up what lost disks and nodes that are down held.
 

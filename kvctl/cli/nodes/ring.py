@@ -8,6 +8,7 @@ from __future__ import annotations
 import typer
 
 from kvctl.cli.line.command import Ctl, command, group
+from kvctl.effects import Reads
 
 app = group("The ring: members, and the owners of every partition.")
 
@@ -17,7 +18,7 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="ring")
 
 
-@command(app)
+@command(app, Reads())
 def show(ctl: Ctl) -> None:
     """Show the members, what each of them owns, and what is on its way."""
     from kvctl.render.shape import ring_view
@@ -25,7 +26,7 @@ def show(ctl: Ctl) -> None:
     ctl.show(ring_view(ctl.look()))
 
 
-@command(app)
+@command(app, Reads())
 def owners(ctl: Ctl) -> None:
     """Show the owners of every partition, and its next owners."""
     from kvctl.render.shape import owners_view

@@ -16,6 +16,7 @@ from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import Usage, seconds
 from kvctl.cli.nodes.localcluster import ended_nodes, local_cluster, process_faults
 from kvctl.client.errors import KvError
+from kvctl.effects import Reads
 
 if TYPE_CHECKING:
     from kvctl.facts.rules import Finding
@@ -30,8 +31,9 @@ SILENT_S = 2.0
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    for each in (status, check, wait):
-        command(app)(each)
+    command(app, Reads())(status)
+    command(app, Reads())(check)
+    command(app, Reads())(wait)
 
 
 def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
@@ -59,24 +61,11 @@ def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 
 
 def _findings(ctl: Ctl) -> list[Finding]:
-    from kvctl.cli.keys.exportfile import databases
-    from kvctl.facts.rules import findings, modes
-    from kvctl.output import show
+    from kvctl.facts.rules import findings
+    from kvctl.operate.modes import check_modes
 
     found = findings(ctl.look(), ended_nodes(ctl), local=local_cluster(ctl) is not None)
-    unseen = []
-    try:
-        for client in databases(ctl.client()):
-            strays, end = client.admin.strays()
-            if end:
-                unseen.append(
-                    f"keys after {show(end)}" + f" in database {client.db}" * (client.db > 0)
-                )
-            if strays:
-                break
-    except KvError as error:
-        return [*found, modes((), f"any key, because {error.message}")]
-    return [*found, modes(strays, ", ".join(unseen), client.db)]
+    return [*found, check_modes(ctl.client())]
 
 
 def wait(
@@ -119,13 +108,12 @@ def wait(
 
 def _unmet(ctl: Ctl, condition: str) -> str:
     """Why a condition does not hold now, as a sentence. Empty if it holds."""
-    from kvctl.client.blocking import Client
     from kvctl.facts.conditions import CONDITIONS as PROBLEMS
     from kvctl.operate.look import look
 
     try:
         # Connect each time, because nodes may have ended and the ring may have changed.
-        with Client(ctl.connect) as client:
+        with ctl.target.client() as client:
             return PROBLEMS[condition](look(client, roots=condition == "converged"))
     except KvError as error:
         return error.message

@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from contextlib import suppress
 from importlib.util import find_spec
+from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -20,6 +21,7 @@ from kvctl.cli.line.words import Usage, byte_count
 from kvctl.client import endpoints
 from kvctl.client.errors import KvError, LaunchFailed
 from kvctl.credentials import ADMIN_IDENTITY
+from kvctl.effects import Changes, Destroys
 from kvctl.output import suggest
 from kvnode.config import PAIR_BYTES_CEILING, Settings
 
@@ -38,8 +40,13 @@ Name = Annotated[str, typer.Option("--name", metavar="NAME", help="The cluster's
 
 def register(app: typer.Typer) -> None:
     """Add these commands."""
-    for each in (up, down):
-        command(app)(each)
+    command(app, Changes(host=True))(up)
+    effect = Destroys(
+        question="Stop all nodes of this cluster that `kvctl up` started.",
+        host=True,
+        loses_data=itemgetter("wipe"),
+    )
+    command(app, effect)(down)
 
 
 def up(
@@ -188,6 +195,7 @@ def up(
         cluster.spec = with_usual_dynamodb(ctl, cluster.spec)
         cluster.start_all(wait=wait)
     took_ms = round((time.monotonic() - begun) * 1000)
+    ctl.shared.retargets = True
     ctl.show(up_view(cluster, took_ms))
     advise(ctl, cluster)
 
@@ -453,8 +461,7 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
     with suppress(KvError):
         _warn_of_another(ctl, cluster)
     ctl.note(
-        "next: kvctl status | kvctl put KEY VALUE | kvctl get KEY | kvctl fault kill n3 | kvctl "
-        "down"
+        "next: kvctl status | kvctl put KEY VALUE | kvctl get KEY | kvctl dashboard | kvctl down"
     )
 
 
@@ -505,6 +512,7 @@ def down(
     stopped = cluster.end_all()
     if wipe:
         cluster.remove()
+        ctl.shared.retargets = True
     elif not stopped:
         ctl.note(f"cluster {name} did not run")
     data: Object = {"cluster": name, "stopped": stopped, "wiped": wipe}

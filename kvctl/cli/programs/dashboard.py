@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import os
 import sys
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -17,15 +16,17 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
+from kvctl.effects import Changes
 
 if TYPE_CHECKING:
+    from kvctl.console.app import Console
     from kvctl.console.model.feeds import Feed
-    from kvctl.local.cluster import Cluster
+    from kvctl.target import Target
 
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(dashboard)
+    command(app, Changes(host=True, terminal=True))(dashboard)
 
 
 def dashboard(
@@ -49,32 +50,56 @@ def dashboard(
     tell_opening()
     # until the first screen is there: imports leave nothing to collect
     gc.disable()
-    from kvctl.cli.line.offers import offers
+    from kvctl.cli.line.parser import parse_line
     from kvctl.console.actions import Runner
     from kvctl.console.app import Console
     from kvctl.console.ending import run_console
-    from kvctl.console.model.asker import Asker, Mute
+
+    if replay is not None:
+        app = Console(_replayed(replay), runner=Runner(parse_line))
+        tell_opening(over=True)
+        raise typer.Exit(run_console(app))
+    target: Target | None = ctl.target
+    code = 0
+    # `:ctx` closes the console and opens a new one, so nothing of the old cluster is left in it.
+    while target is not None and not code:
+        app = live_console(target, readonly=readonly, record=record)
+        app.may_switch = record is None and not is_served()
+        tell_opening(over=True)
+        code = run_console(app)
+        target = app.next_target
+    raise typer.Exit(code)
+
+
+def live_console(target: Target, *, readonly: bool, record: Path | None = None) -> Console:
+    """A console whose screens, commands and completion all use this target."""
+    from kvctl.cli.line.offers import offers
+    from kvctl.cli.line.parser import parse_line
+    from kvctl.cli.nodes.localcluster import local_cluster_of
+    from kvctl.console.actions import Runner
+    from kvctl.console.app import Console
+    from kvctl.console.model.asker import Asker
+    from kvctl.console.model.feeds import LiveFeed
+    from kvctl.console.model.recording import Recorder
+    from kvctl.console.model.sampler import Poller, Sampler
     from kvctl.console.traffic import Traffic
 
-    cluster = None if replay is not None else _cluster(ctl)
-    feed = _replayed(replay) if replay is not None else _live(ctl, record, cluster)
-    asker = Mute() if replay is not None else Asker(ctl.connect)
-    app = Console(
-        feed,
+    cluster = local_cluster_of(target)
+    recorder = Recorder(record) if record is not None else None
+    runner = Runner(parse_line, target, cluster.name if cluster else None)
+    return Console(
+        LiveFeed(Sampler(Poller(target.addresses, cluster, target)), recorder, str(record or "")),
         readonly=readonly,
-        runner=Runner(ctl.connect),
-        asker=asker,
+        runner=runner,
+        asker=Asker(target),
         cluster=cluster,
-        commands=partial(offers, ctl.connect),
-        traffic=Traffic(ctl.connect),
+        commands=lambda before, word: offers(runner.target, before, word),
+        traffic=Traffic(),
     )
-    tell_opening(over=True)
-    raise typer.Exit(run_console(app))
 
 
 def offer_cluster(ctl: Ctl) -> None:
     """Ask whether to start a cluster, if none is known or the last one is stopped, and start it."""
-    from kvctl.client import endpoints
     from kvctl.client.errors import NoEndpoint
     from kvctl.local import cluster as local
     from kvctl.output import escape, suggest
@@ -82,7 +107,7 @@ def offer_cluster(ctl: Ctl) -> None:
     if not sys.stdin.isatty():
         return
     try:
-        kind, _, name = endpoints.resolve(ctl.connect).origin.partition(" ")
+        kind, _, name = ctl.target.origin.partition(" ")
         if kind != "cluster" or local.load(name).running():
             return
         question = f"Cluster {name} is stopped. Start it"
@@ -106,32 +131,18 @@ def tell_opening(*, over: bool = False) -> None:
         sys.stderr.flush()
 
 
+def is_served() -> bool:
+    """Whether `kvctl serve` started this process, so that a browser is its terminal."""
+    return "TEXTUAL_DRIVER" in os.environ
+
+
 def need_terminal() -> None:
     """Raise `Usage` if there is no terminal."""
-    served = "TEXTUAL_DRIVER" in os.environ  # set by `kvctl serve`, where a browser is the terminal
-    if not served and not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
+    if not is_served() and not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
         raise Usage(
             "the console needs a terminal",
             "kvctl status --watch, or kvctl report FILE of a recording",
         )
-
-
-def _cluster(ctl: Ctl) -> Cluster | None:
-    """The local cluster to show, with its processes and logs. Raises `NoEndpoint`."""
-    from kvctl.cli.nodes.localcluster import local_cluster
-
-    return local_cluster(ctl)
-
-
-def _live(ctl: Ctl, record: Path | None, cluster: Cluster | None) -> Feed:
-    from kvctl.client import endpoints
-    from kvctl.console.model.feeds import LiveFeed
-    from kvctl.console.model.recording import Recorder
-    from kvctl.console.model.sampler import Poller, Sampler
-
-    addresses = endpoints.resolve(ctl.connect).addresses
-    recorder = Recorder(record) if record is not None else None
-    return LiveFeed(Sampler(Poller(addresses, cluster)), recorder, str(record or ""))
 
 
 def _replayed(path: Path) -> Feed:

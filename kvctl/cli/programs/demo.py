@@ -8,17 +8,22 @@ from __future__ import annotations
 
 import os
 import sys
+from operator import itemgetter
 from typing import Annotated
 
 import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
+from kvctl.effects import Reads
 
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app)(demo)
+    effect = Reads(
+        host=itemgetter("name"), terminal=lambda given: given["dashboard"] or given["step"]
+    )
+    command(app, effect)(demo)
 
 
 def demo(
@@ -64,29 +69,17 @@ def demo(
 
 def _watch(name: str) -> int:
     """Run a story while the console shows its cluster. Returns the exit code of the story."""
-    from kvctl.console.actions import Runner
-    from kvctl.console.app import Console
+    from kvctl.cli.programs.dashboard import live_console
     from kvctl.console.ending import run_console
-    from kvctl.console.model.asker import Asker
-    from kvctl.console.model.feeds import LiveFeed
-    from kvctl.console.model.sampler import Poller, Sampler
     from kvctl.console.story import Story
-    from kvctl.local.cluster import load
+    from kvctl.target import Target
 
     story = Story(name)
     try:
         addresses = story.addresses()
         os.environ["KVCTL_HOME"] = str(story.home)
-        where = ",".join(addresses)
-        feed = LiveFeed(Sampler(Poller(addresses, load("local"))))
-        app = Console(
-            feed,
-            readonly=True,
-            runner=Runner(where),
-            asker=Asker(where),
-            cluster=load("local"),
-            story=story,
-        )
+        app = live_console(Target(tuple(addresses), "cluster local"), readonly=True)
+        app.story = story
         return run_console(app) or story.finish()
     finally:
         story.close()

@@ -9,16 +9,20 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
-from functools import cache, partial
+from functools import partial
+from operator import itemgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from kvctl.cli.line.command import Ctl, command
+from kvctl.cli.line.parser import parse_line
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import KvError
+from kvctl.effects import Reads
 from kvctl.output import suggest
+from kvctl.target import Target
 
 if TYPE_CHECKING:
     from kvctl.labs import Lab
@@ -27,7 +31,11 @@ if TYPE_CHECKING:
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(learn)
+    effect = Reads(
+        host=itemgetter("lab"),
+        terminal=lambda given: given["lab"] and not (given["check"] or given["auto"]),
+    )
+    command(app, effect)(learn)
 
 
 def learn(
@@ -98,30 +106,11 @@ def show_labs(ctl: Ctl, names: Sequence[str]) -> None:
     ctl.show(View("learn", {"labs": lines}, table, lines))
 
 
-@cache
-def _tree() -> Any:
-    from kvctl.cli.line.tree import tree_of
-
-    return tree_of()
-
-
 def line_problem(words: Sequence[str]) -> str:
-    """What the command line has against these words; empty if it accepts them. Nothing is run."""
-    from typer.exceptions import TyperException
+    """Why a lab cannot run these words; empty if it can. Nothing is run."""
+    from kvctl.labs.script import command_problem
 
-    from kvnode.config.tomlfile import nearest
-
-    found, path, rest = _tree(), "kvctl", list(words)
-    while commands := getattr(found, "commands", None):
-        word = rest.pop(0) if rest else ""
-        if word not in commands:
-            return f"`{path}` has no command `{word}`: {nearest(word, commands)}"
-        found, path = commands[word], f"{path} {word}"
-    try:
-        found.make_context(path, [word for word in rest if word not in ("-h", "--help")])
-    except TyperException as error:
-        return f"`{path}`: {error.format_message()}"
-    return ""
+    return command_problem(words, parse_line)
 
 
 def in_text(lab: Lab, after: str, *, auto: bool) -> Score:
@@ -132,7 +121,7 @@ def in_text(lab: Lab, after: str, *, auto: bool) -> Score:
 
     learner = (Autopilot if auto else PlainLearner)(len(lab.steps))
     learner.say(f"{lab.about}\n\n{HOW}\n\nStarting {lab.nodes} nodes for this lab ...")
-    with started(lab) as cluster:
+    with started(lab, parse_line) as cluster:
         score = Lesson(lab, cluster, learner, after).run()
     if not score.finished:
         learner.say(f"You left the lab before its end. {score.text}")
@@ -145,10 +134,10 @@ def in_console(ctl: Ctl, lab: Lab, name: str, after: str) -> Score:
     from kvctl.labs.cluster import started
 
     ctl.note(f"starting {lab.nodes} nodes for this lab ...")
-    with started(lab) as cluster:
+    with started(lab, parse_line) as cluster:
         from kvctl.console.labconsole import take_lab
 
-        commands = partial(offers, ",".join(cluster.addresses))
+        commands = partial(offers, Target(tuple(cluster.addresses)))
         code, score = take_lab(lab, name, cluster, after, commands)
     if code:
         raise typer.Exit(code)

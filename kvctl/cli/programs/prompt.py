@@ -35,7 +35,7 @@ from prompt_toolkit.styles import Style
 from kvctl.cli.line.aliases import SAME
 from kvctl.cli.line.candidates import candidates
 from kvctl.cli.line.completion import split
-from kvctl.cli.line.running import Ctl
+from kvctl.cli.line.running import Ctl, Shared
 from kvctl.cli.line.signals import ending
 from kvctl.cli.line.slots import slot_of
 from kvctl.client import endpoints
@@ -65,7 +65,7 @@ class ShellPrompt:
         self._state = ClusterState(ctl)
         self._session: PromptSession[str] = PromptSession(
             message=self._state.shown,
-            completer=ThreadedCompleter(Words(tree, ctl.connect)),
+            completer=ThreadedCompleter(Words(tree, ctl.shared)),
             complete_while_typing=False,
             lexer=Colours(tree),
             history=history(),
@@ -128,15 +128,13 @@ class ClusterState:
 
     def look(self) -> None:
         """Read the state of the cluster."""
-        from kvctl.client.blocking import Client
         from kvctl.facts.quorums import of_cluster
         from kvctl.operate.look import look
 
         try:
-            where = endpoints.resolve(self._ctl.connect)
-            self._name = where.origin.rpartition(" ")[2] if " " in where.origin else "cluster"
-            endpoints.raise_if_stopped(where)
-            with Client(",".join(where.addresses), timeout=LOOK_S / 4) as client:
+            where = self._ctl.target
+            self._name = where.name or "cluster"
+            with where.client(LOOK_S / 4) as client:
                 told = look(client)
         except KvError as error:
             self._text, self._good = ("stopped" if "stopped" in error.message else "silent"), False
@@ -155,8 +153,8 @@ class ClusterState:
 class Words(Completer):
     """Offers what can follow, by the functions that answer bash, zsh and fish."""
 
-    def __init__(self, tree: Any, connect: str | None) -> None:
-        self._tree, self._connect = tree, connect
+    def __init__(self, tree: Any, shared: Shared) -> None:
+        self._tree, self._shared = tree, shared
 
     def get_completions(
         self, document: Document, complete_event: CompleteEvent
@@ -171,7 +169,7 @@ class Words(Completer):
         slot = slot_of(self._tree, words, typed)
         if slot is None or not line.endswith(typed):
             return
-        found = candidates(slot._replace(connect=slot.connect or self._connect))
+        found = candidates(slot._replace(pinned=self._shared.target))
         if found is None:
             yield from PathCompleter().get_completions(Document(typed), complete_event)
             return

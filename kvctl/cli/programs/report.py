@@ -14,6 +14,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.client.errors import Refused
+from kvctl.effects import Reads
 from kvnode.config.textfile import private
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(report)
+    command(app, Reads(host=True))(report)
 
 
 def report(

@@ -13,6 +13,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import would
 from kvctl.cli.line.words import Usage
+from kvctl.effects import Destroys, Reads
 
 if TYPE_CHECKING:
     from kvctl.output import View
@@ -24,8 +25,11 @@ PLACES = ("sim", "cluster")
 def register(app: typer.Typer) -> None:
     """Add the group."""
     scenario = group("Run stories of work and faults, and judge them.")
-    command(scenario, "ls")(ls)
-    command(scenario, "run")(run)
+    command(scenario, Reads(), "ls")(ls)
+    effect = Destroys(
+        question="Run the scenario {0} on this cluster, with its load and its faults.", reports=True
+    )
+    command(scenario, effect, "run")(run)
     app.add_typer(scenario, name="scenario")
 
 

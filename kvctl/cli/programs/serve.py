@@ -10,20 +10,23 @@ import errno
 import os
 import shlex
 import sys
+from contextlib import suppress
 from typing import Annotated
 
 import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
-from kvctl.client.errors import KvError
+from kvctl.client.errors import KvError, NoEndpoint
+from kvctl.effects import Changes
+from kvctl.target import INHERITED
 
 PORT = 8765
 
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(serve)
+    command(app, Changes(host=True, terminal=True))(serve)
 
 
 def serve(
@@ -48,18 +51,26 @@ def serve(
         ) from error
 
     words = [sys.executable, "-m", "kvctl", "dashboard", *([] if allow_writes else ["--readonly"])]
-    words += ["--connect", ctl.connect] if ctl.connect else []
+    words += ["--db", str(ctl.shared.db or 0)]
     if lab is not None:
         words = lab_command(ctl, lab, allow_writes=allow_writes)
     rights = "may change things" if allow_writes else "read-only"
     address = f"http://127.0.0.1:{port}/ ({rights}); Ctrl-C ends"
+
+    def pin() -> None:
+        """Fix the target of every tab. If no cluster is known yet, the first tab with one does."""
+        with suppress(NoEndpoint):
+            os.environ.update(ctl.target.environment())
+
     try:
-        serve_console(shlex.join(words), port, lambda: ctl.note(address))
+        serve_console(shlex.join(words), port, lambda: ctl.note(address), None if lab else pin)
     except OSError as error:
         if error.errno not in (errno.EADDRINUSE, errno.EACCES):
             raise
         why = os.strerror(error.errno).lower()
         raise KvError(f"port {port} cannot be used: {why}", "kvctl serve --port PORT") from error
+    finally:
+        os.environ.pop(INHERITED, None)
 
 
 def lab_command(ctl: Ctl, lab: str, *, allow_writes: bool) -> list[str]:

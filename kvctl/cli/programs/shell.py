@@ -2,7 +2,8 @@
 
 Promises: one connection stays open, so that a get takes about a millisecond. After each command the
 time that it took is shown, and the node that answered. Ctrl-C ends the command and not the shell. If
-a node dies, the next one answers. Never: ends because a command fails.
+a node dies, the next one answers. Never: ends because a command fails; moves to another cluster,
+except by an `up`, `down --wipe` or `config` command that is typed into it.
 
     kvctl shell                     a prompt with completion, history and colours
     kvctl shell < commands.txt      one command a line; the exit code is that of the last failure
@@ -15,6 +16,7 @@ import shlex
 import sys
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import typer
@@ -24,7 +26,9 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.running import Kept, Shared
 from kvctl.cli.line.signals import ending
 from kvctl.cli.line.tree import tree_of
-from kvctl.client.errors import NoEndpoint, Unavailable
+from kvctl.client.errors import KvError, NoEndpoint, Unavailable
+from kvctl.effects import Changes
+from kvctl.target import resolve_target
 
 if TYPE_CHECKING:
     from kvctl.cli.programs.prompt import ShellPrompt
@@ -35,7 +39,7 @@ ENDS = ("exit", "quit")
 
 def register(app: typer.Typer) -> None:
     """Add this command."""
-    command(app)(shell)
+    command(app, Changes(host=True, terminal=True))(shell)
 
 
 def shell(ctl: Ctl) -> None:
@@ -95,6 +99,15 @@ class Lines:
         self.tree: Any = tree_of()
         self._given = given
         self._given.kept = Kept()
+        self._pin()
+
+    def _pin(self) -> None:
+        """Resolve the target for all following lines. Without a cluster the next line tries again."""
+        self._given.target = None
+        with suppress(KvError):
+            self._given.target = resolve_target(self._given.connect).in_database(
+                self._given.db or 0
+            )
 
     def split(self, line: str) -> list[str]:
         """The words of a line. There are none if it is empty, a comment, or cannot be read."""
@@ -114,7 +127,9 @@ class Lines:
         shared = copy.copy(self._given)
         begun = time.monotonic()
         code = run(words, self.tree, shared)
-        if words[0] == "up" or code in (NoEndpoint.exit, Unavailable.exit):
+        if shared.retargets or self._given.target is None:
+            self._pin()
+        if shared.retargets or code in (NoEndpoint.exit, Unavailable.exit):
             self.close()  # a client stays with its cluster, and this may be a new one
         return Done(code, time.monotonic() - begun, shared.coordinator)
 

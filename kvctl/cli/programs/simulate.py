@@ -17,6 +17,7 @@ import typer
 
 from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import PROFILES, Usage
+from kvctl.effects import Reads
 from kvnode.protocol.types import MODES
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ DENSE_SECONDS, DENSE_RATE = 4, 32
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
-    command(app)(simulate)
+    command(app, Reads(host=True))(simulate)
 
 
 def simulate(

@@ -15,6 +15,7 @@ from typing import TypeVar
 
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
+from kvctl.target import Target
 
 ASK_S = 3.0
 Answer = TypeVar("Answer")
@@ -23,11 +24,13 @@ Answer = TypeVar("Answer")
 class Asker:
     """Sends questions to the cluster that the console shows."""
 
-    def __init__(self, connect: str | None) -> None:
-        self._connect = connect
+    def __init__(self, target: Target | None) -> None:
+        self.target = target
 
     async def ask(self, question: Callable[[Client], Answer]) -> Answer:
         """Return the answer. Raises `KvError`."""
+        target = self.target
+        assert target is not None
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[Answer] = loop.create_future()
 
@@ -43,7 +46,7 @@ class Asker:
             answer: Answer | None = None
             error: Exception | None = None
             try:
-                with Client(self._connect, ASK_S) as client:
+                with target.client(ASK_S) as client:
                     answer = question(client)
             except KvError as problem:
                 error = problem

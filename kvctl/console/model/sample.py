@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from kvctl.facts.rules import Finding
 from kvctl.render.faults import Listed
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
-from kvnode.protocol.requests import ClusterReport, Event
+from kvnode.protocol.requests import ClusterReport, Event, Outsider
 from kvnode.protocol.ring import Q_MAX, Q_MIN, Ring
 from kvnode.protocol.types import NodeId
 
@@ -53,6 +54,10 @@ class Sample(Struct, frozen=True, kw_only=True):
     """Why nothing could be seen; empty when something was."""
     traces: tuple[ExchangeTrace, ...] = ()
     """The newest exchanges that repaired keys since the last poll, or else the last exchange."""
+    outside: tuple[Outsider, ...] = ()
+    """Nodes that wait outside the ring."""
+    scanned: tuple[Finding, ...] = ()
+    """Warnings of `kvctl check` that take a scan, as of the last one."""
 
 
 def nonsense(answer: ClusterReport) -> str:
@@ -78,4 +83,4 @@ def nonsense(answer: ClusterReport) -> str:
 
 def cluster_report(ring: Ring, sample: Sample) -> ClusterReport:
     """Convert a sample to the report that the functions of `kvctl.facts` expect."""
-    return ClusterReport(0, ring, sample.reports, sample.asked)
+    return ClusterReport(0, ring, sample.reports, sample.asked, sample.outside)

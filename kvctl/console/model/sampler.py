@@ -9,6 +9,7 @@ once a period; gives up.
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -21,6 +22,9 @@ from kvctl.client.blocking import Client
 from kvctl.client.call import Call
 from kvctl.client.errors import KvError
 from kvctl.console.model.sample import GONE, HELD, RUNS, NodeProcess, Sample, nonsense
+from kvctl.facts.rules import OK, Finding
+from kvctl.operate.modes import check_modes
+from kvctl.target import Target
 from kvnode.protocol import requests as m
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Ring
@@ -45,6 +49,8 @@ EVENTS_S = 0.3
 TRACES_A_SAMPLE = 4
 ADDRESSES_MAX = 256
 STOP_S = 2.0
+SCAN_PAUSE_S, SCAN_SHARE = 60.0, 0.005
+"""The least pause between two scans for the rule `modes`, and their greatest share of the time."""
 
 Post = Callable[[Sample, Ring | None], None]
 
@@ -57,8 +63,15 @@ def wall_ms() -> int:
 class Poller:
     """Polls the cluster once for each call. It keeps its connections and what it has learnt."""
 
-    def __init__(self, addresses: Sequence[str], cluster: Cluster | None = None) -> None:
-        """`cluster` is set for a cluster on this machine, whose processes can be seen too."""
+    def __init__(
+        self, addresses: Sequence[str], cluster: Cluster | None = None, target: Target | None = None
+    ) -> None:
+        """`cluster` is set for a cluster on this machine, whose processes can be seen too. A
+        `target` has the credential, and is scanned now and then for the rule `modes`.
+        """
+        self._target = target
+        self._scanned: tuple[Finding, ...] = ()
+        self._scan_due = 0.0
         self._addresses = list(addresses)
         self._cluster = cluster
         self._client: Client | None = None
@@ -84,6 +97,9 @@ class Poller:
         except KvError as error:
             self.close()
             sample = self._blind(error.message)
+        if self._target and not sample.problem and begun >= self._scan_due:
+            self._scan_due = math.inf
+            threading.Thread(target=self._scan, args=(self._target,), daemon=True).start()
         took = round((time.monotonic() - begun) * 1000)
         done = msgspec.structs.replace(
             sample,
@@ -133,7 +149,17 @@ class Poller:
             direct=tuple(node for node in self._silent if node in reports),
             events=events,
             traces=traces,
+            outside=answer.outside,
+            scanned=self._scanned,
         )
+
+    def _scan(self, target: Target) -> None:
+        begun = time.monotonic()
+        with suppress(KvError), target.client() as client:
+            finding = check_modes(client)
+            self._scanned = () if finding.state == OK else (finding,)
+        ended = time.monotonic()
+        self._scan_due = ended + max(SCAN_PAUSE_S, (ended - begun) / SCAN_SHARE)
 
     def _status(
         self, client: Client, silent: Sequence[NodeId]
@@ -174,7 +200,8 @@ class Poller:
 
     def _connected(self) -> Client:
         if self._client is None:
-            self._client = Client(",".join(self._addresses[:ADDRESSES_MAX]), REQUEST_S)
+            key = self._target.key_file() if self._target else None
+            self._client = Client(",".join(self._addresses[:ADDRESSES_MAX]), REQUEST_S, key=key)
         return self._client
 
     def _direct(self, client: Client, silent: Sequence[NodeId]) -> dict[NodeId, NodeReport]:

@@ -1,23 +1,26 @@
 """What is wrong with the cluster, why, and when it ends: the first thing an operator asks. Pure
 functions.
 
-Promises: every remaining time comes from the end of a fault or from a measured rate; where neither
-is known, the text says what the trouble waits for. Never: guesses a time.
+Promises: every warning and failure of `kvctl check` is listed, also of a rule that is not named here.
+Every remaining time comes from the end of a fault or from a measured rate; where neither is known, the
+text says what the trouble waits for. Never: has a health rule of its own, or guesses a time.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from math import ceil
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from kvctl.console.model.sample import GONE, HELD
+from kvctl.console.model.sample import GONE, HELD, cluster_report
 from kvctl.console.model.view import ClusterView, NodeRow
 from kvctl.facts.differences import known
 from kvctl.facts.health import DOWN, SUSPECT, Held, span
 from kvctl.facts.quorums import Quorums, side_text
-from kvctl.facts.thresholds import clock_spread_ms, clocks_differ, disk_is_short, oversized_text
+from kvctl.facts.rules import FAIL, OK, Finding, findings
 from kvctl.render.faults import Listed
 from kvnode.protocol import faults as inside
 from kvnode.protocol.reports import NodeReport
@@ -28,6 +31,29 @@ LEVELS = (CRITICAL, DEGRADED, NOTE)
 HINT_OWNERS_MAX = 2
 """How many owners have a line of their own for the hints that wait for them."""
 STATE_WORDS = {DOWN: "down", SUSPECT: "suspected"}
+WORDING = {
+    "ring agreed": ("the ring is changing", "when all nodes agree on it"),
+    "members": ("members are unreachable", "when they answer"),
+    "coverage": ("replicas are unreachable", "when their nodes are back"),
+    "r and w available": ("partitions have no quorum", "when enough owners are back"),
+    "writable": ("nodes accept no writes", "when the cause is gone"),
+    "clock skew": ("the clocks differ", "when you set the clocks"),
+    "repair age": ("repair is paused or overdue", "when repair has run"),
+    "needs repair": ("replicas differ", "with the next repair"),
+    "recovering": ("nodes are recovering", "when repair has caught up"),
+    "votes": ("nodes cannot vote", "when they have caught up"),
+    "disk": ("disk space is low", "when you free disk space"),
+    "balance": ("partitions are unbalanced", "when you commit a plan"),
+    "messages": ("invalid messages arrive", "when their sender stops"),
+    "addresses": ("an address leads elsewhere", "when you correct it"),
+    "versions": ("versions differ", "when the upgrade is done"),
+    "settings": ("settings differ", "when you make them equal"),
+    "keys": ("credentials need attention", "when you renew the files"),
+    "sizes": ("writes are too large", "when you raise max_pair_bytes"),
+    "racks": ("losing a rack costs quorums", "when you spread the nodes"),
+    "modes": ("keys have two modes", "when you convert them"),
+}
+"""A rule of `check` -> its headline, and when it ends. Other rules are listed under their names."""
 
 
 class Trouble(Struct, frozen=True):
@@ -41,6 +67,8 @@ class Trouble(Struct, frozen=True):
     """When it ends, or what it waits for."""
     command: tuple[str, ...] = ()
     """A kvctl command that helps; empty when there is none."""
+    advice: str = ""
+    """What `kvctl check` recommends."""
 
 
 class Availability(Struct, frozen=True):
@@ -93,13 +121,53 @@ def _read_write(quorums: Quorums, ring: Ring) -> Availability:
 
 def troubles_of(view: ClusterView, now_ms: int) -> list[Trouble]:
     """Return everything that is wrong, the worst first."""
-    found = [*_whole_cluster(view, now_ms)]
-    for row in view.rows:
-        found += _node(view, row, now_ms)
+    found = [*_unseen(view)]
+    if found or view.ring is None:
+        found += _members(view, now_ms)
+    else:
+        report = cluster_report(view.ring, view.sample)
+        for finding in (*findings(report, local=bool(view.sample.processes)), *view.sample.scanned):
+            if finding.state != OK:
+                found += _rows_of(finding, view, now_ms)
     found += _faults(view, now_ms)
-    found += _hints(view)
-    found += _repair(view)
     return sorted(found, key=lambda trouble: LEVELS.index(trouble.level))
+
+
+def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
+    """A finding with the time at which it ends. Where that differs by node, each has a row."""
+    level = CRITICAL if finding.state == FAIL else DEGRADED
+    rows: list[Trouble] = []
+    what, heals = WORDING.get(finding.rule, (f"check: {finding.rule}", "enter shows what helps"))
+    if finding.rule == "members":
+        rows += _members(view, now_ms)
+    elif finding.rule == "network":
+        rows += _sides(view, now_ms)
+    elif finding.rule == "hints":
+        rows += _hints(view)
+    elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):
+        heals = first.ends
+    if not rows:
+        rows = [
+            Trouble(
+                key=finding.rule,
+                level=level,
+                what=what,
+                why=finding.detail,
+                heals=heals,
+                command=_command_in(finding.next),
+            )
+        ]
+    return [replace(row, level=level, advice=finding.next) for row in rows]
+
+
+def _command_in(advice: str) -> tuple[str, ...]:
+    """The words of advice that is one plain command, and not a sentence."""
+    words = advice.split()
+    return (
+        tuple(words[1:])
+        if words[:1] == ["kvctl"] and shlex.join(words) == advice and ", " not in advice
+        else ()
+    )
 
 
 def end_text(fault: Listed, now_ms: int) -> str:
@@ -109,7 +177,7 @@ def end_text(fault: Listed, now_ms: int) -> str:
     return f"in {span(max(0, fault.expires - now_ms) + 999)}"
 
 
-def _whole_cluster(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
+def _unseen(view: ClusterView) -> Iterator[Trouble]:
     if view.problem:
         yield Trouble(
             key="blind",
@@ -119,7 +187,7 @@ def _whole_cluster(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
             heals="when a node answers",
             command=("up",) if view.sample.processes else (),
         )
-    elif view.ring is None:
+    elif view.ring is None or not _current_reports(view):
         yield Trouble(
             key="looking",
             level=NOTE,
@@ -127,26 +195,6 @@ def _whole_cluster(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
             why="no node has answered yet",
             heals="when a node answers",
         )
-    else:
-        yield from _quorum(view, view.ring)
-        yield from _sides(view, now_ms)
-        yield from _epochs(view)
-        yield from _clocks(view)
-        yield from _sizes(view)
-
-
-def _quorum(view: ClusterView, ring: Ring) -> Iterator[Trouble]:
-    short = ring.q - view.quorums.served
-    if not short:
-        return
-    away = ", ".join(row.id for row in view.rows if row.state == DOWN or not row.fresh)
-    yield Trouble(
-        key="quorum",
-        level=CRITICAL,
-        what=f"{short} of {ring.q} partitions have no quorum",
-        why=f"{away} cannot be reached" if away else "their owners do not reach each other",
-        heals="when enough owners are back",
-    )
 
 
 def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
@@ -173,43 +221,6 @@ def _sides(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
     )
 
 
-def _epochs(view: ClusterView) -> Iterator[Trouble]:
-    reports = _current_reports(view)
-    if len({report.epoch for report in reports}) < 2:
-        return
-    yield Trouble(
-        key="epoch",
-        level=DEGRADED,
-        what="the nodes have different rings",
-        why=f"epochs: {', '.join(f'{report.id} {report.epoch}' for report in reports)}",
-        heals="by gossip, within seconds",
-    )
-
-
-def _clocks(view: ClusterView) -> Iterator[Trouble]:
-    reports = _current_reports(view)
-    if not clocks_differ(reports):
-        return
-    yield Trouble(
-        key="clocks",
-        level=DEGRADED,
-        what=f"clocks are {span(clock_spread_ms(reports))} apart",
-        why="the wall clocks of the nodes differ",
-        heals="when you set the clocks",
-    )
-
-
-def _sizes(view: ClusterView) -> Iterator[Trouble]:
-    if text := oversized_text(_current_reports(view)):
-        yield Trouble(
-            key="sizes",
-            level=DEGRADED,
-            what="writes are too large",
-            why=text,
-            heals="when you raise max_pair_bytes",
-        )
-
-
 def _current_reports(view: ClusterView) -> list[NodeReport]:
     return [row.current for row in view.rows if row.current is not None]
 
@@ -217,58 +228,10 @@ def _current_reports(view: ClusterView) -> list[NodeReport]:
 # ---- one node ----------------------------------------------------------------------------------
 
 
-def _node(view: ClusterView, row: NodeRow, now_ms: int) -> Iterator[Trouble]:
-    away = row.state in (DOWN, SUSPECT) and len(view.quorums.sides) < 2
-    if away or not row.fresh:
-        yield _away(row, now_ms)
-    report = row.current
-    if report is None:
-        return
-    if not report.writable:
-        yield Trouble(
-            key=f"stuck {row.id}",
-            level=DEGRADED,
-            what=f"{row.id} accepts no writes",
-            why=report.problem or "it gives no reason",
-            heals="when you free disk space, or delete keys"
-            if report.disk_full
-            else "when the restore has finished",
-        )
-    if report.recovering or report.voteless:
-        yield from _lost_disk(row, report)
-    if disk_is_short(report) and not report.disk_full:
-        yield Trouble(
-            key=f"disk {row.id}",
-            level=DEGRADED,
-            what=f"the disk of {row.id} is almost full",
-            why=f"{report.disk_free_bytes / 1e6:.0f} MB are free",
-            heals="when you free disk space",
-        )
-
-
-def _lost_disk(row: NodeRow, report: NodeReport) -> Iterator[Trouble]:
-    """A node that is not sure to hold everything it has acknowledged."""
-    why = report.unsure or "its disk was lost"
-    if report.recovering:
-        yield Trouble(
-            key=f"recovering {row.id}",
-            level=DEGRADED,
-            what=f"{row.id} is recovering {report.recovering} partitions",
-            why=f"{why}; quorum reads do not count it there",
-            heals="when the other owners have confirmed or repaired its data",
-            command=("repair", "run"),
-        )
-    if report.voteless:
-        yield Trouble(
-            key=f"votes {row.id}",
-            level=DEGRADED,
-            what=f"{row.id} cannot vote in {report.voteless} partitions",
-            why=f"{why}; requests in mode strong and scans wait there",
-            heals=(
-                "when the other owners have sent their registers; if most disks were lost, by "
-                "`kvctl repair waive`"
-            ),
-        )
+def _members(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
+    for row in view.rows:
+        if _is_away(row):
+            yield _away(row, now_ms)
 
 
 def _away(row: NodeRow, now_ms: int) -> Trouble:
@@ -313,7 +276,7 @@ def _silence(row: NodeRow, now_ms: int) -> str:
     return f"{silent}; seen by {row.seen_by} of {row.observers} nodes"
 
 
-# ---- faults, hints and repair ------------------------------------------------------------------
+# ---- faults and hints --------------------------------------------------------------------------
 
 
 def _faults(view: ClusterView, now_ms: int) -> Iterator[Trouble]:
@@ -353,7 +316,7 @@ def _hints(view: ClusterView) -> Iterator[Trouble]:
         oldest = f"the oldest is {span(max(held.age_ms for held in stored))} old"
         yield Trouble(
             key="hints" if together else f"hints {group[0]}",
-            level=NOTE,
+            level=DEGRADED,
             what=f"{count:,} hint{'' if count == 1 else 's'} for {names}",
             why=oldest if together else f"stored on {holders}; {oldest}",
             heals=_delivery("" if together else group[0], stored, count),
@@ -369,29 +332,3 @@ def _delivery(owner: str, stored: list[Held], count: int) -> str:
     if any(held.hints.reachable for held in stored):
         return "delivery starts soon"
     return f"when {owner} can be reached" if owner else "when in reach"
-
-
-def _repair(view: ClusterView) -> Iterator[Trouble]:
-    reports = _current_reports(view)
-    missed = [report for report in reports if report.needs_repair]
-    if missed:
-        first = next(known(missed), None)
-        counts = ", ".join(f"{report.id} {report.needs_repair}" for report in missed)
-        yield Trouble(
-            key="missed",
-            level=NOTE,
-            what="replicas differ",
-            why=first.text if first is not None else f"partitions that missed a write: {counts}",
-            heals=first.ends if first is not None else "with the next repair",
-            command=("repair", "run"),
-        )
-    paused = [report.id for report in reports if report.repair and report.repair.paused]
-    if paused:
-        yield Trouble(
-            key="paused",
-            level=NOTE,
-            what="repair is paused",
-            why=f"on {', '.join(paused)}",
-            heals="when you resume it",
-            command=("repair", "resume"),
-        )

@@ -214,10 +214,14 @@ class Overview(Page):
         """Run the command that helps with the selected trouble."""
         command = self._selected_command()
         if command:
-            self.board.act(Action(command))
+            self.board.act(Action(command), show=True)
         else:
             wrong = troubles_of(self.board.view, self.board.now_ms())
-            text = "no command helps with this; it needs time" if wrong else "nothing is wrong"
+            text = (
+                "no command helps with this; enter shows the details"
+                if wrong
+                else "nothing is wrong"
+            )
             self.board.say(text, "dim")
 
 
@@ -300,4 +304,6 @@ def trouble_lines(trouble: Trouble, width: int) -> list[Line]:
     """Return all details of a trouble, with the command that helps."""
     command = Action(trouble.command).line if trouble.command else "nothing: no command helps here"
     facts = {"what": trouble.what, "why": trouble.why, "ends": trouble.heals, "x runs": command}
+    if trouble.advice and not trouble.command:
+        facts["next"] = trouble.advice
     return fact_table(facts, width)

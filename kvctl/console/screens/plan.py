@@ -221,7 +221,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
     async def action_commit(self) -> None:
         """Commit the plan on the screen."""
         action = self.subject()
-        if action.verb == ("cluster", "commit"):
+        if action.argv[:2] == ("cluster", "commit"):
             await self._run(action)
         else:
             self.board.say("there is nothing to commit", "dim")

@@ -36,6 +36,7 @@ class State(Struct):
     since_ms: int = 0
     position: Position | None = None
     notice: str = ""
+    db: int = 0
 
 
 class Part(NamedTuple):
@@ -101,7 +102,7 @@ def _members(view: ClusterView, ring: Ring) -> list[Part]:
 
 def _console(state: State, view: ClusterView, now_ms: int) -> list[Part]:
     """The state of the console, the time, and the age of the data."""
-    parts: list[Part] = []
+    parts = [Part(0, (f"db {state.db}  ", "accent"))] if state.db else []
     if state.readonly and state.position is None:  # READ-ONLY would be said of the cluster
         parts.append(Part(1, ("VIEW ONLY  ", "warn")))
     if state.recording:

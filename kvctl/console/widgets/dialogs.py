@@ -131,9 +131,11 @@ class Confirm(Dialog[bool]):
     BELOW = Dialog.BELOW + 4
 
     def __init__(
-        self, effect: str, command: str, check: Callable[[], Awaitable[Consequences]]
+        self, effect: str, command: str, check: Callable[[], Awaitable[Consequences]], place: str
     ) -> None:
+        """`place` names the cluster and the database."""
         super().__init__()
+        self._place = place
         self._effect, self._command, self._check = effect, command, check
         self.word = ""
         """What the user must type; empty if a key is enough."""
@@ -154,7 +156,7 @@ class Confirm(Dialog[bool]):
 
     def on_mount(self) -> None:
         """Put the focus on Cancel."""
-        self.query_one("#dialog").border_title = "Are you sure?"
+        self.query_one("#dialog").border_title = Content(clean(f"Are you sure? On {self._place}"))
         self.query_one("#typed").display = False
         self.query_one("#cancel").focus()
         self._ask()

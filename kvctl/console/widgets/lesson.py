@@ -23,6 +23,7 @@ from kvctl.console.actions import Action
 from kvctl.console.keymap import Key, bindings
 from kvctl.console.widgets.pane import Pane
 from kvctl.console.widgets.tones import Line, clean
+from kvctl.effects import Invocation
 from kvctl.labs.lab import LETTERS
 from kvctl.labs.lesson import PASS, QUIT, SKIP, Interrupted, LessonState, Note, words_of
 
@@ -240,10 +241,9 @@ def _wrapped(text: str, width: int, indent: str = "") -> list[str]:
     return [row.replace("\0", " ") for row in rows]
 
 
-def opens_box(command: str, output: Sequence[str]) -> bool:
+def opens_box(call: Invocation | None, output: Sequence[str]) -> bool:
     """Whether the output of a command is too long for the pane, and so opens in a dialog."""
-    action = Action(tuple(words_of(command) or ()))
-    return len(output) > (OUTPUT_LINES if action.read_only else LONG_OUTPUT)
+    return len(output) > (OUTPUT_LINES if call and call.only_reads else LONG_OUTPUT)
 
 
 def summed_up(notes: Sequence[Note]) -> Iterator[Note]:
@@ -256,14 +256,16 @@ def summed_up(notes: Sequence[Note]) -> Iterator[Note]:
             yield note
             continue
         action, failed = Action(tuple(words_of(before.text) or ())), rows[-1].startswith("(exit ")
-        if opens_box(before.text, rows):
+        call = before.call
+        if opens_box(call, rows):
             note = replace(note, text=f"{len(rows)} lines, in a box" + f" {rows[-1]}" * failed)
         elif (
             len(rows) > 1
             and "  " in rows[0].removeprefix("ok  ")
-            and not (failed or action.reports)
+            and call is not None
+            and not (failed or call.only_reads or call.effect.reports)
         ):
-            result = action.result(rows, "").partition(";")[0]
+            result = action.result(call, rows, "").partition(";")[0]
             note = replace(note, text=result.removesuffix(f": {action.short}"))
         yield note
 

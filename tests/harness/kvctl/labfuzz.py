@@ -8,8 +8,9 @@ from pathlib import Path
 from random import Random, SystemRandom
 
 from kvctl import labs
+from kvctl.cli.programs.learn import line_problem
 from kvctl.client.errors import Invalid
-from kvctl.labs.script import Invoke, Until, command_problem
+from kvctl.labs.script import Invoke, Until
 from tests.harness.kvctl.filefuzz import ENCODINGS, damaged
 
 SEEDS = 5_000
@@ -43,7 +44,7 @@ def fuzz_lab(seed: int, folder: Path) -> bool:
     else:
         path.write_bytes(damaged(rng, text.encode(rng.choice(ENCODINGS))))
     try:
-        lab = labs.load(str(path))
+        lab = labs.load(str(path), line_problem)
     except Invalid as error:
         assert error.message.isprintable(), f"seed {seed}: {error.message!r}"
         assert len(error.message) < 1_000, f"seed {seed}"
@@ -52,7 +53,7 @@ def fuzz_lab(seed: int, folder: Path) -> bool:
         for line in (*step.setup, *step.do, *(choice.when for choice in step.choices)):
             if isinstance(line, Invoke):
                 words = [word.filled(lambda _: "1") for word in line.words]
-                assert not command_problem(words), f"seed {seed}: {words}"
+                assert not line_problem(words), f"seed {seed}: {words}"
             elif isinstance(line, Until):
                 assert line.unmet(lambda _: "unknown", lambda ref: ref.name), f"seed {seed}"
     return True

@@ -13,6 +13,7 @@ from textual.app import App
 from textual.events import Key
 from textual.pilot import Pilot
 
+from kvctl.cli.line.parser import parse_line
 from kvctl.console.actions import Action, Outcome, Preview, Runner
 from kvctl.console.app import Console
 from kvctl.console.model.recording import Recording
@@ -100,7 +101,7 @@ class Noted(Runner):
     """Runs nothing: notes the commands, and answers as it was told to."""
 
     def __init__(self, preview: Preview | None = None, ran: Outcome | None = None) -> None:
-        super().__init__()
+        super().__init__(parse_line, local="local")
         self.lines: list[str] = []
         self.seen = preview or Preview()
         self.ran = ran or Outcome(0, "", "")

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
+from kvctl.cli.line.parser import parse_line
 from kvctl.labs import lesson
 from kvctl.labs.lab import parse
 from kvctl.labs.lesson import Lesson, LessonState, Score, same_command
@@ -35,6 +36,7 @@ class Pretend:
     def __init__(self, get_exit: int = 0, owner: str = "n2") -> None:
         self.facts = {"owner": owner, "state": "up"}
         self.get_exit = get_exit
+        self.parser = parse_line
         self.ran: list[list[str]] = []
 
     def run(self, words: Sequence[str]) -> Ran:

@@ -14,18 +14,18 @@ from tests.harness.kvctl.reports import N1, N2, N3, WALL, cluster, report, ring3
 
 
 @pytest.mark.parametrize(
-    ("changed", "rule", "trouble", "warns"),
+    ("changed", "rule", "warns"),
     [
-        ({"wall_ms": WALL + CLOCK_WARN_MS}, "clock skew", "clocks", False),
-        ({"wall_ms": WALL + CLOCK_WARN_MS + 1}, "clock skew", "clocks", True),
-        ({"disk_free_bytes": DISK_WARN_BYTES}, "disk", "disk n3", False),
-        ({"disk_free_bytes": DISK_WARN_BYTES - 1}, "disk", "disk n3", True),
-        ({"oversized": ()}, "sizes", "sizes", False),
-        ({"oversized": (OversizedView(b"page:", 3, WALL),)}, "sizes", "sizes", True),
+        ({"wall_ms": WALL + CLOCK_WARN_MS}, "clock skew", False),
+        ({"wall_ms": WALL + CLOCK_WARN_MS + 1}, "clock skew", True),
+        ({"disk_free_bytes": DISK_WARN_BYTES}, "disk", False),
+        ({"disk_free_bytes": DISK_WARN_BYTES - 1}, "disk", True),
+        ({"oversized": ()}, "sizes", False),
+        ({"oversized": (OversizedView(b"page:", 3, WALL),)}, "sizes", True),
     ],
 )
 def test_the_console_and_check_warn_of_the_same_cluster(
-    changed: dict[str, int], rule: str, trouble: str, warns: bool
+    changed: dict[str, int], rule: str, warns: bool
 ) -> None:
     """An operator who sees a warning in one of them finds it in the other one."""
     reports = (report(N1), report(N2), report(N3, **changed))
@@ -35,4 +35,4 @@ def test_the_console_and_check_warn_of_the_same_cluster(
     troubles = {found.key for found in troubles_of(view, WALL)}
 
     assert (by_rule[rule] == "WARN") == warns
-    assert (trouble in troubles) == warns
+    assert (rule in troubles) == warns

@@ -1,0 +1,38 @@
+"""The one rule of `kvctl check` that takes a scan of every database, and not the nodes' reports."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Invalid, KvError
+from kvctl.facts.rules import Finding, modes
+from kvctl.output import show
+from kvnode import config
+
+
+def databases(client: Client) -> Iterator[Client]:
+    """A client for each database that the cluster has."""
+    for db in range(config.DATABASES):
+        try:
+            one = client.database(db)
+        except Invalid:  # nodes of a release with one database
+            return
+        yield one
+
+
+def check_modes(cluster: Client) -> Finding:
+    """Look for strong keys that also have a value of mode `eventual`."""
+    unseen = []
+    try:
+        for client in databases(cluster):
+            strays, end = client.admin.strays()
+            if end:
+                unseen.append(
+                    f"keys after {show(end)}" + f" in database {client.db}" * (client.db > 0)
+                )
+            if strays:
+                break
+    except KvError as error:
+        return modes((), f"any key, because {error.message}")
+    return modes(strays, ", ".join(unseen), client.db)
