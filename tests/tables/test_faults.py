@@ -12,7 +12,7 @@ from kvnode.core.tables.ranges import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
-from tests.tables.shapes import index
+from tests.tables.shapes import definition, index
 from tests.tables.simulated import SimTable, plain, typed, values
 
 ADD = {"TableName": "things", "Key": typed(pk="a"), "UpdateExpression": "ADD n :n"} | values(n=1)
@@ -39,7 +39,6 @@ def test_a_retry_at_another_node_gets_the_first_reply_however_many_writes_came_b
     table.world.run(3_000)
     assert (len(table.stored(keys.RECEIPTS, "n2")) > 1) == bool(between)
     assert attempt(table, first, 2, "n2") == first.reply == {"Attributes": typed(n=1)}
-    assert attempt(table, first, 1, "n3", table.world.wall_ms - 3_000) == first.reply
     never_arrived = SdkCall("UpdateItem", COUNT, 10**9, 0)
     assert attempt(table, never_arrived, 2, "n3") == {"Attributes": typed(n=between + 2)}
 
@@ -57,6 +56,51 @@ def test_a_first_attempt_that_its_retry_and_many_writes_have_overtaken_counts_on
     assert attempt(table, call, 1, "n1", signed_ms) == reply == {"Attributes": typed(n=1)}
     assert world.wall_ms - signed_ms < config.SIGNED_LATELY_MS
     assert table.get(pk="a")["n"] == 701
+    assert attempt(table, call, 1, "n3", signed_ms) == {"Attributes": typed(n=702)}
+
+
+SAME_CALLS = [
+    ("UpdateItem", ADD),
+    ("TransactWriteItems", {"TransactItems": [{"Update": ADD}]}),
+]
+
+
+@pytest.mark.parametrize("shape", SAME_CALLS)
+@pytest.mark.parametrize("frozen_ms", [None, 10**12])
+@pytest.mark.parametrize(
+    ("numbers", "counts"), [((1, 1, 2, 1, 3), [1, 2, 2, 3, 3]), ((2, 1, 3, 1, 1), [1, 1, 1, 2, 3])]
+)
+def test_calls_that_share_an_id_each_count_once(shape, frozen_ms, numbers, counts):
+    """As when a test mocks `uuid4`, and perhaps the clock. `numbers` are those of the attempts."""
+    table, call, seen = SimTable(), SdkCall(*shape, 7, 0), []
+    signed_ms = frozen_ms or table.world.wall_ms
+    for place, number in enumerate(numbers):
+        assert attempt(table, call, number, f"n{place % 3 + 1}", signed_ms) == {}
+        seen.append(table.get(pk="a")["n"])
+    assert seen == counts
+
+
+@pytest.mark.parametrize("shape", SAME_CALLS)
+def test_a_first_attempt_that_is_signed_after_a_retry_is_another_call(shape):
+    table, call = SimTable(), SdkCall(*shape, 7, 0)
+    signed_ms = table.world.wall_ms
+    attempt(table, call, 2, "n2")
+    table.world.run(1_000)
+    attempt(table, call, 1, "n1")
+    assert table.get(pk="a")["n"] == 2
+    attempt(table, call, 1, "n3", signed_ms)
+    assert table.get(pk="a")["n"] == 2
+
+
+def test_a_table_is_made_and_deleted_again_under_one_id():
+    table = SimTable()
+    create = SdkCall("CreateTable", definition("other", "pk:S"), 7, 0)
+    delete = SdkCall("DeleteTable", {"TableName": "other"}, 7, 0)
+    for call in (create, delete, create, delete, create):
+        for number in (1, 2):
+            assert "TableDescription" in attempt(table, call, number, f"n{number}")
+        assert ("other" in table.ok("ListTables")["TableNames"]) == (call is create)
+    assert "ResourceInUse" in attempt(table, create, 1, "n3")["__type"]
 
 
 def test_a_retried_put_does_not_bring_a_deleted_item_back():

@@ -17,7 +17,9 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.functions import Content, several
 from kvnode.core.functions.content import OK
+from kvnode.core.functions.items.receipts import FIRST, ORIGIN_BYTES, Attempt, Receipt, retry_origin
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.state.local import Local
 from kvnode.core.tables.coroutines import Coroutine, Future, Scheduler, error_of
 from kvnode.protocol.dynamodb.errors import INTERNAL, NOT_FOUND, ApiError, invalid
 from kvnode.protocol.dynamodb.keys import table_key
@@ -25,6 +27,9 @@ from kvnode.protocol.dynamodb.messages import WRITE_ID_BYTES, TableRequest
 from kvnode.protocol.dynamodb.stored import StoredTable, pack, unpack_table
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.types import Millis, WallMillis, version_token
+
+ORIGINS_PROTOCOL = 4
+"""The member protocol from which on all members can read the origin of a receipt."""
 
 
 class Invocation(Struct, gc=False):
@@ -34,6 +39,20 @@ class Invocation(Struct, gc=False):
     deadline: Millis
     wall: WallMillis
     """When it arrived."""
+    _attempt: Attempt | None = None
+
+    def attempt(self, local: Local) -> Attempt:
+        """What tells this request from others with its id."""
+        request = self.request
+        if self._attempt is None:
+            if not request.invocation or local.protocol < ORIGINS_PROTOCOL:
+                origin = b""
+            elif request.first:
+                origin = FIRST + local.rng.randbytes(ORIGIN_BYTES - 1)
+            else:
+                origin = retry_origin(request.signed_s)
+            self._attempt = Attempt(origin, request.signed_s)
+        return self._attempt
 
     def write_id(self, nonce: bytes) -> bytes:
         """What all attempts at this call have in common; out of `nonce` if they have nothing."""
@@ -123,14 +142,27 @@ class Catalog:
         """Replace the register of a name by what `edit` makes of it, once. Raises `ApiError`."""
         scheduler, key, doubt = self._scheduler, table_key(name), ""
         change_id = call.write_id(self._local.rng.randbytes(WRITE_ID_BYTES))
+        attempt = call.attempt(self._local)
         try:
             while True:
                 version = yield from scheduler.get(key, call.deadline)
                 old = unpack_table(version.value) if version.value else None
-                if old and change_id in old.changes:
+                changes = old.changes if old else ()
+                receipt = attempt.find(
+                    [
+                        Receipt(each[WRITE_ID_BYTES:])
+                        for each in changes
+                        if each.startswith(change_id)
+                    ]
+                )
+                if old is None or receipt is None:
+                    new, origin = edit(old), attempt.origin
+                elif attempt.must_claim(receipt):
+                    new, origin = old, attempt.claim
+                else:
                     break
-                changes = (*(old.changes if old else ()), change_id)[-config.TABLE_CHANGES_KEPT :]
-                new = replace(edit(old), changes=changes)
+                changes = (*changes, change_id + origin)[-config.TABLE_CHANGES_KEPT :]
+                new = replace(new, changes=changes)
                 if old and old.schema.id != new.schema.id:
                     yield scheduler.sleep(config.TABLE_LEASE_MS)
                 ends = call.wall + config.RECEIPT_MS if new.deleted and not new.garbage else 0

@@ -18,7 +18,7 @@ from kvnode import config
 from kvnode.core.functions.items import change as c
 from kvnode.core.functions.items.change import ItemWrite, WriteResult, WriteStatus
 from kvnode.core.functions.items.expressions import Placeholders, Term
-from kvnode.core.functions.items.receipts import reply_in
+from kvnode.core.functions.items.receipts import FIRST, Receipt, receipts_in
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.tables import parameters as p
 from kvnode.core.tables.capacity import ItemThrottle, consumed, write_units
@@ -168,7 +168,7 @@ class ItemWriter:
         request_id = call.write_id(self._local.rng.randbytes(16))
         digest = blake2s(msgspec.json.encode(request.transact_items, order="sorted")).digest()
         named = (request.client_request_token or "").encode() or request_id
-        token = keys.TOKENS + blake2s(named).hexdigest()[:32].encode(), b"=" + digest, request_id
+        token = keys.token_key(named), b"=" + digest, request_id
         try:
             yield from check_total(self._scheduler, [w.key for _, w in plans], call.deadline)
             results = yield from self.carry_out(call, plans, token)
@@ -259,6 +259,7 @@ class ItemWriter:
             write.nonce, write.wall = self._local.rng.randbytes(12), call.wall
             write.since = call.wall - config.RECEIPT_MS * call.request.retry
         first.id = b"" if token else call.write_id(first.nonce)
+        first.attempt = call.attempt(self._local)
         locks = bool(token or (first.schema.indexes and first.kind != c.UPDATE))
         try:
             while True:
@@ -275,10 +276,8 @@ class ItemWriter:
                     locks = True
                 elif need is WriteStatus.NEEDS_SCHEMA:
                     yield from self._renew_schemas(plans)
-                elif (
-                    reply := (yield from self._search(call, first, results[0].pages))
-                ) is not None:
-                    return [c.replayed(first, StoredItem(), reply)]
+                elif receipt := (yield from self._search(call, first, results[0].pages)):
+                    return [c.replayed(first, StoredItem(), receipt)]
         except ApiError as error:
             raise call.in_doubt(doubt) if doubt else error from None
         for write, result in zip(writes, results, strict=True):
@@ -305,8 +304,11 @@ class ItemWriter:
             if write.schema.id != table.schema.id:
                 raise no_table()
 
-    def _search(self, call: Invocation, write: ItemWrite, pages: int) -> Coroutine[bytes | None]:
-        """The reply in a write's receipt, if a page up to this one has it. Raises `ApiError`."""
+    def _search(self, call: Invocation, write: ItemWrite, pages: int) -> Coroutine[Receipt | None]:
+        """A write's receipt, if a page up to this one has it. One that it would have to claim is left to
+        the item, in `write.earlier`. Raises `ApiError`.
+        """
+        known, newer = write.earlier, list[Receipt]()
         unread, write.pages_read = range(pages, write.pages_read, -1), pages
         for start in range(0, len(unread), config.JOB_ROWS):
             some = [
@@ -316,8 +318,12 @@ class ItemWriter:
             for page in unless_failed((yield from gather(reads))):
                 if page.value is None or page.expires_at - config.RECEIPT_MS < write.since:
                     return None
-                if (reply := reply_in(page.value, write.id)) is not None:
-                    return reply
+                found = receipts_in(page.value, write.id)
+                receipt = write.attempt.find(found)
+                if receipt and not write.attempt.must_claim(receipt):
+                    return receipt
+                newer[:0] = [each for each in found if not each.origin.startswith(FIRST)]
+                write.earlier = (*known, *newer)
         return None
 
     def _read_page(self, key: bytes, call: Invocation) -> Future:

@@ -207,11 +207,18 @@ class HttpConnection(Guarded):
         if self._door.secret:
             authorize(request, operation, self.login, self._door.secret, wall)
         invocation = headers.get(b"amz-sdk-invocation-id", b"")
-        first = not invocation or (
-            b"attempt=1;" in headers.get(b"amz-sdk-request", b"") + b";"
-            and wall - signed_at(headers.get(b"x-amz-date", b"")) < config.SIGNED_LATELY_MS
+        first = b"attempt=1;" in headers.get(b"amz-sdk-request", b"") + b";"
+        signed_ms = max(0, signed_at(headers.get(b"x-amz-date", b""))) if invocation else 0
+        on_time = first and wall - signed_ms < config.SIGNED_LATELY_MS
+        return TableRequest(
+            rid=self._answered,
+            operation=operation,
+            body=request.body,
+            invocation=invocation,
+            retry=bool(invocation) and not on_time,
+            first=first,
+            signed_s=signed_ms // 1_000,
         )
-        return TableRequest(self._answered, operation, request.body, invocation, not first)
 
     def respond(self, status: int, body: bytes) -> None:
         """Answer the oldest request."""

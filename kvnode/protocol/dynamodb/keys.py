@@ -28,6 +28,11 @@ MISMATCH = "The provided key element does not match the schema"
 _INVERTED = bytes(range(255, -1, -1))
 
 
+def token_key(token: bytes) -> bytes:
+    """The key under which a transaction's token is remembered."""
+    return TOKENS + blake2s(token).hexdigest()[:32].encode()
+
+
 def table_key(name: str) -> bytes:
     """The key of a table's register."""
     return NAMES + name.encode()

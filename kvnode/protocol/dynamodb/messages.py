@@ -28,6 +28,10 @@ class TableRequest(Struct, frozen=True, gc=False):
     """What the SDK sends in all attempts at this call; empty if nothing."""
     retry: bool = False
     """Whether another attempt may have come first."""
+    first: bool = False
+    """Whether the SDK has marked it as a first attempt."""
+    signed_s: int = 0
+    """When it was signed, by the client's clock; 0 if it does not say."""
 
 
 class TableReply(Struct, frozen=True, gc=False):

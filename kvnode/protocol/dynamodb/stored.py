@@ -69,7 +69,7 @@ class StoredTable(Struct, frozen=True, array_like=True):
     garbage: tuple[bytes, ...] = ()
     """Prefixes of the keys of dropped tables and indexes that are still to be deleted."""
     changes: tuple[bytes, ...] = ()
-    """The ids of the latest requests that have changed it."""
+    """The ids of the latest requests that have changed it, each followed by its origin."""
 
 
 class StoredItem(Struct, array_like=True, gc=False):

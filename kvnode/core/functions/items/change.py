@@ -25,9 +25,19 @@ from kvnode.core.functions.combining import Changes, Command
 from kvnode.core.functions.content import GONE, SYNTAX, Content, Function, Outcome, Reply, table
 from kvnode.core.functions.items.documents import TOO_LARGE, apply_update, holds, project
 from kvnode.core.functions.items.expressions import Term
-from kvnode.core.functions.items.receipts import LONG, REJECTED, add_receipt, is_latest, reply_in
+from kvnode.core.functions.items.receipts import (
+    LONG,
+    LOST,
+    REJECTED,
+    Attempt,
+    Receipt,
+    add_receipt,
+    is_latest,
+    receipts_in,
+    with_receipt,
+)
 from kvnode.protocol.dynamodb.errors import ApiError, bad_value, invalid
-from kvnode.protocol.dynamodb.keys import ITEMS, entry_key, key_part, receipts_key
+from kvnode.protocol.dynamodb.keys import ITEMS, entry_key, key_part, receipts_key, token_key
 from kvnode.protocol.dynamodb.stored import (
     SecondaryIndex,
     StoredItem,
@@ -44,6 +54,8 @@ WRITE, LOCKED_WRITE, TRANSACT = b"ddb:write", b"ddb:locked", b"ddb:transact"
 PUT, UPDATE, DELETE, CHECK, BACKFILL = "Put", "Update", "Delete", "ConditionCheck", "Backfill"
 TRANSACTION_TOO_LARGE = "The items of a transaction cannot be larger than 4 MB"
 ENTRY = Content(b"x")
+WITH_RECEIPTS = b"*"
+"""How the value of a token begins that has receipts."""
 MALFORMED = (
     *(msgspec.MsgspecError, zlib.error, struct.error, RecursionError),
     *(LookupError, TypeError, ValueError, ArithmeticError, AttributeError, StopIteration),
@@ -72,8 +84,11 @@ class ItemWrite(Struct, array_like=True, gc=False):
     since: int = 0
     """No other attempt is older than this. It is `wall` in a first attempt."""
     pages_read: int = 0
-    """Its receipt is in no page up to this one."""
+    """Its own receipt is in no page up to this one."""
     nonce: bytes = b""
+    attempt: Attempt = Attempt()
+    earlier: tuple[Receipt, ...] = ()
+    """The receipts of retries and claims with its id in the pages that were read."""
 
 
 class WriteStatus(IntEnum):
@@ -105,6 +120,7 @@ class WriteResult(Struct, array_like=True, gc=False):
 
 
 _unpack_write = msgspec.msgpack.Decoder(ItemWrite).decode
+_unpack_token = msgspec.msgpack.Decoder(tuple[bytes, bytes]).decode
 unpack_results = msgspec.msgpack.Decoder(list[WriteResult]).decode
 
 
@@ -112,10 +128,8 @@ def change(write: ItemWrite, content: Content) -> tuple[WriteResult, Changes]:
     """The answer to a write, and the keys that it changes."""
     old = unpack_item(content.value)
     if write.id and old.receipts:
-        if (
-            reply := reply_in(old.long_replies + old.older_receipts + old.receipts, write.id)
-        ) is not None:
-            return replayed(write, old, reply), {}
+        if receipt := _receipt_of(write, old):
+            return _answer_from(write, old, receipt)
         if old.left_at >= write.since and write.pages_read < old.pages - 1:
             return WriteResult(WriteStatus.NEEDS_PAGES, pages=old.pages), {}
     if old.revision > write.schema.revision:
@@ -129,15 +143,44 @@ def change(write: ItemWrite, content: Content) -> tuple[WriteResult, Changes]:
     if write.kind == CHECK or not (done or (write.id and write.since < write.wall)):
         return result, {}
     # A write without an id gets a receipt, too: `is_latest` must know of it.
-    reply = result.text if done else REJECTED
+    receipt = Receipt(write.attempt.origin, result.text if done else REJECTED)
+    changes |= _stored(write, new, receipt)
+    result.stamps = old.stamp, new.stamp
+    return result, changes
+
+
+def _receipt_of(write: ItemWrite, item: StoredItem) -> Receipt | None:
+    """The receipt that answers a write, with its long reply if that is still there."""
+    attempt = write.attempt
+    found = receipts_in(item.older_receipts + item.receipts, write.id)
+    long = receipts_in(item.long_replies, write.id)
+    receipt = attempt.find([*write.earlier, *found])
+    if receipt is not None:
+        return next((each for each in long if each.origin == receipt.origin), receipt)
+    receipt = attempt.find(long)
+    return None if receipt is None or attempt.must_claim(receipt) else receipt
+
+
+def _answer_from(
+    write: ItemWrite, item: StoredItem, receipt: Receipt
+) -> tuple[WriteResult, Changes]:
+    result = replayed(write, item, receipt)
+    if not write.attempt.must_claim(receipt):
+        return result, {}
+    reply = LOST if result.status is WriteStatus.REPLY_LOST else receipt.reply
+    return result, _stored(write, item, Receipt(write.attempt.claim, reply))
+
+
+def _stored(write: ItemWrite, new: StoredItem, receipt: Receipt) -> Changes:
+    """Give an item a receipt and its next stamp. Returns the keys that this changes."""
+    changes = Changes()
     # A retry may have overtaken its first attempt, which reads no pages from before its own arrival.
     dated = write.wall + config.SIGNED_LATELY_MS * (write.since < write.wall)
-    if page := add_receipt(new, write.id, write.wall, reply, dated):
+    if page := add_receipt(new, write.id, write.wall, receipt, dated):
         changes[receipts_key(write.key, new.pages)] = Content(page, _forgotten_at(write))
-    new.stamp = int.from_bytes(blake2s(b"%d %b" % (old.stamp, write.nonce)).digest()[:8]) >> 1
-    result.stamps = old.stamp, new.stamp
+    new.stamp = int.from_bytes(blake2s(b"%d %b" % (new.stamp, write.nonce)).digest()[:8]) >> 1
     changes[write.key] = Content(pack(new), 0 if new.packed else _forgotten_at(write))
-    return result, changes
+    return changes
 
 
 def _forgotten_at(write: ItemWrite) -> int:
@@ -187,13 +230,16 @@ def _rejected(write: ItemWrite, item: StoredItem) -> WriteResult:
     return WriteResult(WriteStatus.CONDITION_FAILED, item.json if write.returns_on_failure else b"")
 
 
-def replayed(write: ItemWrite, item: StoredItem, reply: bytes) -> WriteResult:
-    """The answer to a write whose receipt has this reply."""
+def replayed(write: ItemWrite, item: StoredItem, receipt: Receipt) -> WriteResult:
+    """The answer to a write that has this receipt."""
+    reply = receipt.reply
+    if reply == LOST:
+        return WriteResult(WriteStatus.REPLY_LOST)
     if reply == REJECTED:
         why = b"An earlier attempt at this update did not fit the item"
         return _rejected(write, item) if write.condition else WriteResult(WriteStatus.INVALID, why)
     if reply == LONG:
-        if not (write.returns.endswith("NEW") and is_latest(item, write.id)):
+        if not (write.returns.endswith("NEW") and is_latest(item, write.id, receipt)):
             return WriteResult(WriteStatus.REPLY_LOST)
         reply = _returned(write, item)
     return WriteResult(WriteStatus.DONE, reply, item.size)
@@ -248,16 +294,35 @@ def _transact(
 ) -> tuple[Reply, Changes]:
     """The last key is the token's. The arguments are the request's digest and id, then the writes.
 
-    The token holds the digest once the transaction is made. Before that it may list the ids of requests
-    of which a later attempt was cancelled, so that their first attempts are, too.
+    The token holds the digest once the transaction is made. It has a receipt of each cancelled retry, so
+    that the first attempt is cancelled, too. A token that the client has not named stands for the id, which
+    several calls may share: its receipts tell which of them are made.
     """
     if not keys[0].startswith(ITEMS):
         return SYNTAX, {}
     (digest, request_id), writes = args[:2], list(map(_unpack_write, args[2:]))
-    token, first = held[keys[-1]].value or REJECTED, writes[0]
-    if not token.startswith(REJECTED):
+    token, receipts = held[keys[-1]].value or REJECTED, b""
+    if token.startswith(WITH_RECEIPTS):
+        token, receipts = _unpack_token(token[1:])
+    first, attempt = writes[0], writes[0].attempt
+    receipt = attempt.find(receipts_in(receipts, request_id))
+    claims = receipt is not None and attempt.must_claim(receipt)
+    cancelled = request_id in token or (receipt is not None and receipt.reply == REJECTED)
+
+    def noted(state: bytes, reply: bytes) -> Changes:
+        if attempt.origin:
+            own = Receipt(attempt.claim if claims else attempt.origin, reply)
+            page = with_receipt(receipts, request_id, first.wall, own)
+            state = WITH_RECEIPTS + pack((state, page))
+        elif state.startswith(REJECTED):  # as members of protocol 3 read it
+            state = REJECTED + (state[1:] + request_id)[-config.RECEIPT_PAGE_BYTES :]
+        return {keys[-1]: Content(state, first.wall + config.TOKEN_MS)}
+
+    by_receipts = bool(receipts) and keys[-1] == token_key(request_id)
+    if (receipt and not cancelled) if by_receipts else not token.startswith(REJECTED):
         status = WriteStatus.DONE if token == digest else WriteStatus.TOKEN_REUSED
-        return pack([WriteResult(status, size=write.size) for write in writes]), {}
+        reply = pack([WriteResult(status, size=write.size) for write in writes])
+        return reply, noted(token, b"") if claims and by_receipts else {}
     results, changes = [], Changes()
     for write in writes:
         result, changed = change(write, held[write.key])
@@ -265,14 +330,12 @@ def _transact(
         changes |= changed
     if sum(result.size for result in results) > config.TRANSACT_BYTES_MAX:
         results[-1] = WriteResult(WriteStatus.INVALID, TRANSACTION_TOO_LARGE.encode())
-    ends = first.wall + config.TOKEN_MS
     if all(result.status is WriteStatus.DONE for result in results):
-        if request_id not in token:
-            return pack(results), changes | {keys[-1]: Content(digest, ends)}
+        if not cancelled:
+            return pack(results), changes | noted(digest, b"")
         results[0] = WriteResult(WriteStatus.INVALID, b"An earlier attempt was cancelled")
     final = all(result.status < WriteStatus.NEEDS_LOCK for result in results)
-    listed = REJECTED + (token[1:] + request_id)[-config.RECEIPT_PAGE_BYTES :]
-    changes = {keys[-1]: Content(listed, ends)} if final and first.since < first.wall else {}
+    changes = noted(token, REJECTED) if final and (claims or first.since < first.wall) else {}
     return pack([replace(result, stamps=()) for result in results]), changes
 
 
