@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+import kvnode
 from kvnode.config import Settings
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.node import Node
@@ -37,6 +38,13 @@ from kvnode.shell.sharing import Received
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.transport import Transport
 from kvnode.shell.vitals import ProcessVitals
+
+FOR_LOCAL: dict[str, Any] = {}
+FOR_NODE: dict[str, Any] = {}
+if (Path(kvnode.__file__).parent / "fronts/protocols.py").exists():  # `--source` may be 0.3.0
+    from kvnode.fronts.protocols import FUNCTIONS, SERVICES
+
+    FOR_LOCAL["functions"], FOR_NODE["services"] = FUNCTIONS, SERVICES
 
 EPOCH_NS = 1_800_000_000 * 10**9
 CLIENT_CONNECTION = b"\0client"
@@ -117,11 +125,11 @@ class LockstepNode:
         self.transport = transport = ListTransport(member.id, boot, network)
         transport.join_ring(ring)
         rng = random.Random(member.id)
-        self.local = Local(member.id, boot, ring, engine, rng, settings, "fsync", disk)
+        self.local = Local(member.id, boot, ring, engine, rng, settings, "fsync", disk, **FOR_LOCAL)
         vitals = ProcessVitals(
             engine, transport.counters, lambda: transport.doors, transport.strangers.views, tuple
         )
-        node = Node(self.local, vitals, as_member=member, founded=True)
+        node = Node(self.local, vitals, as_member=member, founded=True, **FOR_NODE)
         self.doors = open_doors(node, transport, {"redis": Place("127.0.0.1:0", "")}, False)
         self._doors = [descriptor for descriptor, _ in self.doors.descriptors()]
         faults = Injector(self.local, engine, transport, rng)

@@ -26,6 +26,19 @@ from tests.harness.source import (
 )
 
 PURE_AUTH = ("kvnode.auth.roles", "kvnode.auth.identities", "kvnode.auth.guard")
+FOR_PROTOCOLS = tuple(
+    f"kvnode.core.{name}"
+    for name in [
+        "functions",
+        "tasks",
+        "ranges",
+        "values",
+        "state.local",
+        "state.dispatch",
+        "state.outbox",
+    ]
+)
+"""All that a protocol may know of the core."""
 
 
 def allowed_in(path: str) -> tuple[str, ...]:
@@ -41,9 +54,13 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvnode.config", "kvnode.protocol", "kvnode.core")
         case ["kvnode", "auth", *_]:
             return ("kvnode.config", "kvnode.protocol", "kvnode.auth")
-        case ["kvnode", "fronts", *_]:
-            pure = ("kvnode.core.functions", "kvnode.core.values", *PURE_AUTH)
-            return ("kvnode.config", "kvnode.protocol", *pure, "kvnode.fronts")
+        case ["kvnode", "fronts", package, *inside]:
+            own = (
+                ("kvnode.fronts.common", f"kvnode.fronts.{package}")
+                if inside
+                else ("kvnode.fronts",)
+            )
+            return ("kvnode.config", "kvnode.protocol", *FOR_PROTOCOLS, *PURE_AUTH, *own)
         case ["kvnode", "shell" | "sim" as side, *_]:
             below = ("kvnode.config", "kvnode.protocol", "kvnode.core", "kvnode.fronts")
             return (*below, "kvnode.auth", "kvnode.net", f"kvnode.{side}")
@@ -118,7 +135,7 @@ WINGS = (
     "requests",
     "registers",
     "transactions",
-    "tables",
+    "ranges",
     "healing",
     "liveness",
     "topology",
@@ -129,7 +146,8 @@ BELOW = {
     "functions": (),
     "values": (),
     "placement": ("values",),
-    "state": ("values", "placement"),
+    "state": ("values", "placement", "functions"),
+    "tasks": ("functions", "state"),
 }
 """Folder of the core -> those it may import, beside itself. The wings may import all of them, and
 not each other."""

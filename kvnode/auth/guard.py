@@ -12,13 +12,13 @@ socket or a clock.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import msgspec
 
 from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
-from kvnode.auth.roles import NEEDS, UNLOGGED, Action, Role, action_name, needed
+from kvnode.auth.roles import NEEDS, UNLOGGED, Action, Role, action_name
 from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
@@ -31,7 +31,7 @@ ROUTINE = {
     )
     for role in Role
 }
-"""Role -> the actions that it may do and that are not logged: those of nearly every request."""
+"""Role -> the messages that it may send and that are not logged: those of nearly every request."""
 REVOKED = "this key is not in the node's list of identities"
 ASK_OPERATOR = "kvctl auth ls, where the cluster's keys are kept"
 OTHERS = "others, which are not told one by one"
@@ -40,7 +40,11 @@ OTHERS = "others, which are not told one by one"
 class Guard:
     """The decisions of one node."""
 
-    def __init__(self, identities: Identities, counters: Counter[str]) -> None:
+    def __init__(
+        self, identities: Identities, counters: Counter[str], commands: Mapping[Action, Role]
+    ) -> None:
+        """`commands` has the least role for each command of a front door."""
+        self._needs = {**NEEDS, **commands}
         self.identities = identities
         """The list in force. A reload replaces it."""
         self.counters = counters
@@ -50,11 +54,19 @@ class Guard:
         """Text -> how often. Invariant: at most `REFUSALS_LOG_LINES` texts, and `OTHERS`."""
         self._log_at: Millis = 0
 
+    def needed(self, action: Action) -> Role:
+        """The least role that may do this."""
+        return self._needs.get(action, Role.NODE)
+
+    def denial(self, who: Principal, action: Action) -> str:
+        """Why this identity may not do this."""
+        return f"{who.name} has the role {who.role}, and {action_name(action)} needs {self.needed(action)}"
+
     def permits(self, who: Principal, action: Action, details: str = "") -> bool:
         """Whether this identity may do this. `details` go into the log of operators' actions."""
-        least = needed(action)
+        least = self.needed(action)
         if who.role < least:
-            self.refuse("role", denial(who, action))
+            self.refuse("role", self.denial(who, action))
             return False
         if least == Role.ADMIN and action not in UNLOGGED:
             self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
@@ -82,11 +94,13 @@ class Guard:
             kind = type(message)
             if who is None:
                 self.refuse("key", f"the key {user} is revoked")
-            elif self.permits(who, kind, _details(message) if needed(kind) == Role.ADMIN else ""):
+            elif self.permits(
+                who, kind, _details(message) if self.needed(kind) == Role.ADMIN else ""
+            ):
                 passed.append(message)
                 continue
             if isinstance(message, ClientRequest):
-                why = REVOKED if who is None else denial(who, kind)
+                why = REVOKED if who is None else self.denial(who, kind)
                 replies.append(Failed(message.rid, 0, Error.REFUSED, why, ASK_OPERATOR))
         return passed, replies
 
@@ -108,11 +122,6 @@ class Guard:
             ]
             self._refusals.clear()
         return events
-
-
-def denial(who: Principal, action: Action) -> str:
-    """Why this identity may not do this."""
-    return f"{who.name} has the role {who.role}, and {action_name(action)} needs {needed(action)}"
 
 
 def _details(order: Message) -> str:
@@ -184,6 +193,12 @@ class Login:
             self.refuse("anonymous", "sent a command without an identity")
             return False
         return self._guard.permits(self.identity, (self._door, command), f"from {self._host}")
+
+    def denial(self, command: str) -> str:
+        """Why this connection may not send a command."""
+        if self.identity is None:
+            return "no identity"
+        return self._guard.denial(self.identity, (self._door, command))
 
     def refuse(self, cause: str, what: str) -> None:
         """Count and log a refusal of this client, who did `what`."""

@@ -1,18 +1,18 @@
-"""Roles, and the least role that each message and each command of a front door needs.
+"""Roles, and the least role that each message needs. Each protocol declares those of its commands.
 
-Promises: whatever the table does not name needs the role `node`, which no user of a front door can
-have. So a new message or command is refused until it is entered here, and a test says that it is
+Promises: whatever no table names needs the role `node`, which no user of a front door can
+have. So a new message or command is refused until it is entered, and a test says that it is
 missing. Never: decides about a connection: `guard.py` does.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import TypeAlias
 
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup import restores, snapshots
-from kvnode.protocol.redis.commands import SPECS
 
 
 class Role(IntEnum):
@@ -62,56 +62,13 @@ _MESSAGES: dict[Role, tuple[type, ...]] = {
     ),
 }
 
-_COMMANDS: dict[tuple[str, Role], str] = {
-    (REDIS, Role.READ): """
-        randomkey keys scan dbsize wait object object|help multi exec discard watch unwatch
-        script script|load script|exists script|help
-        ping echo quit reset hello auth select time info readonly readwrite asking
-        client client|id client|getname client|setname client|setinfo client|info client|no-evict
-        client|no-touch client|reply client|tracking client|getredir client|help
-        config config|get config|help function function|list function|help
-        command command|count command|docs command|info command|list command|getkeys command|help
-        cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
-        cluster|myid cluster|countkeysinslot cluster|help
-        memory memory|help kv.mode kv.order kv.story
-    """,
-    (REDIS, Role.ADMIN): """
-        flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
-        script|flush script|kill
-    """,
-    (MEMCACHED, Role.READ): "get gets me mn stats version verbosity quit",
-    # `mg` writes: it takes the lease of a stale value.
-    (MEMCACHED, Role.WRITE): """
-        set add replace append prepend cas delete incr decr touch gat gats mg ms md ma
-    """,
-    (MEMCACHED, Role.ADMIN): "flush_all stats|reset stats|detail slabs cache_memlimit",
-    (DYNAMODB, Role.READ): """
-        GetItem BatchGetItem TransactGetItems Query Scan
-        DescribeTable ListTables DescribeTimeToLive ListTagsOfResource
-    """,
-    (DYNAMODB, Role.WRITE): "PutItem UpdateItem DeleteItem BatchWriteItem TransactWriteItems",
-    (DYNAMODB, Role.ADMIN): """
-        CreateTable UpdateTable DeleteTable UpdateTimeToLive TagResource UntagResource
-    """,
-}
-"""A subcommand stands behind its command and a bar. Redis commands on keys are not listed: their
-flags tell whether they write."""
-
-NEEDS: dict[Action, Role] = {
-    **{kind: role for role, kinds in _MESSAGES.items() for kind in kinds},
-    **{
-        (REDIS, name): Role.READ if "readonly" in spec.flags else Role.WRITE
-        for name, spec in SPECS.items()
-        if spec.first or spec.numkeys
-    },
-    **{(door, name): role for (door, role), names in _COMMANDS.items() for name in names.split()},
-}
-"""Action -> the least role that may do it."""
+NEEDS: dict[Action, Role] = {kind: role for role, kinds in _MESSAGES.items() for kind in kinds}
+"""Message -> the least role that may send it."""
 
 
-def needed(action: Action) -> Role:
-    """The least role that may do this."""
-    return NEEDS.get(action, Role.NODE)
+def by_name(names: Mapping[Role, str]) -> dict[str, Role]:
+    """The role of each command, from the commands of each role with spaces between them."""
+    return {name: role for role, listed in names.items() for name in listed.split()}
 
 
 def action_name(action: Action) -> str:

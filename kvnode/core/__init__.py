@@ -20,17 +20,18 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     requests       gets, puts, deletes and scans: quorums of owners, eventual and quorum mode
     registers      mode `strong`: each key is one register, changed by consensus
     transactions   commands on several registers at one moment
-    tables         DynamoDB's operations, on top of registers and transactions
+    ranges         pages of registers in the order of their keys, for protocols
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners
     transfer       rows in bulk: for moves, refills and lost votes
     operations     what operators ask of a node: status, explain, faults, backups
 
-They use four more, which hold no mechanism:
+They use five more:
 
+    tasks          the scheduler of transactions and protocols, and the interface for protocols
     state          what all mechanisms of one node share: the outbox, the ring in use, the peers
     placement      who owns what, as arithmetic on rings
-    functions      what each command of a Redis client makes of a value
+    functions      the table of functions that a node is handed, and its own few
     values         versions, hash trees, ballots: immutable values and the laws they obey
 """

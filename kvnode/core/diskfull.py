@@ -77,6 +77,6 @@ def _grows(local: Local, ask: Put) -> bool:
         blob = b""
     current, wall = decode_record(blob) if blob else (), local.cluster_wall
     ballot = Ballot(max(wall << 16, ask.after + 1), 0)
-    known = current, ballot, wall, local.settings.max_pair_bytes
+    known = current, ballot, wall, local.settings.max_pair_bytes, local.functions
     version, _ = intent_effect(ask, *known) if ask.function == HOLD else effect_of([ask], *known)
     return version is not None and payload((version,)) > payload(current)

@@ -23,7 +23,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from kvnode.core.functions import Outcome, Problem, blind_outcome
+from kvnode.core.functions import Outcome, Problem
 from kvnode.core.functions.stored import meta_of
 from kvnode.core.registers.round import refuse
 from kvnode.core.requests.rules import anew
@@ -100,7 +100,7 @@ class Keyspace:
         """A request in mode `strong` has met a key of mode `eventual`, and has proposed nothing."""
         local = self._local
         if ask.follow and isinstance(ask, Put) and ask.function:
-            match blind_outcome(ask.function, ask.args, local.cluster_wall):
+            match local.functions.blind_outcome(ask.function, ask.args, local.cluster_wall):
                 case Outcome(Problem(text)):
                     return refuse(local, client, ask, Error.INVALID, text.removeprefix("ERR "))
                 case Outcome(_, content) if content is not None:

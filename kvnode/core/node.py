@@ -42,6 +42,7 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handler, from_client, from_node, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
+from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transfer.wiring import Transfers
@@ -69,6 +70,7 @@ class Node:
         vitals: Vitals,
         *,
         as_member: Member,
+        services: Sequence[MakeService],
         founded: bool = False,
         breakable: Breakable | None = None,
         on_bug: OnBug = raise_bug,
@@ -77,7 +79,7 @@ class Node:
         would be in a ring that lets it in. `founded`: the disk was made together with the cluster,
         so it cannot have lost anything. `breakable` obeys orders to break this node; None where
         that is not allowed. `on_bug` is told of each message that is dropped, because a mechanism
-        could not act on it for a bug of its own.
+        could not act on it for a bug of its own. `services`: the parts of protocols that run in the node.
         """
         self._local = local
         self._on_bug = on_bug
@@ -97,13 +99,15 @@ class Node:
         self._wire_requests()
         self._wire_liveness(founded=founded, moved=displaced(self.ring, self.id, as_member.address))
         self._wire_registers(ballots)
+        self._tasks = tasks = self._reception.tasks
+        self.services = [make(local, tasks, lambda: self.fault_desk.faults) for make in services]
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
         self._wire_operations(vitals, breakable)
         quick = self._reader, self._writer, self._forwarder, self._scanner, self._proposer
         slow = (
             *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
-            *(self.transfers, self.rounds, self._registering.repair, self.shaping, self.tables),
+            *(self.transfers, self.rounds, self._registering.repair, self.shaping),
         )
         self._ticking = (self._glances, *quick, *slow)
         self._at_tick = local.peers, self._admission, self._glances, *quick
@@ -112,6 +116,7 @@ class Node:
             *(self._reception.transactions, self.snapshots),
             *(self.membership, self._tenures, self._recovery, self._registering, *slow),
             *(self._roots, self._scrubber, self._reaper, self._registering.reaper),
+            tasks,
         )
         self._from_client = self._client_table()
         self._from_node = self._served = self._judge.over(self._node_table())
@@ -182,10 +187,7 @@ class Node:
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
         )
         self._proposer = self._registering.proposer
-        self._reception: Reception = Reception(
-            self._local, self._requesting, self._registering, lambda: self.fault_desk.faults
-        )
-        self.tables = self._reception.tables
+        self._reception: Reception = Reception(self._local, self._requesting, self._registering)
         self._admission, self._glances = self._reception.admission, self._reception.glances
         self.scripts = self._reception.transactions.scripts
 
@@ -239,7 +241,7 @@ class Node:
         )
 
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
-        self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self.tables.on_faults)
+        self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self._on_faults)
         self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies, self._healer.heal_found)
         self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().keys)
         self._observer = Observer(
@@ -275,7 +277,7 @@ class Node:
             from_client(m.ListFaults, self.fault_desk.on_order),
             *self.shaping.rows_for_clients(),
             *self._backup_rows,
-            self.tables.row_for_door(),
+            *(row for service in self.services for row in service.rows_for_clients()),
         )
 
     def _node_table(self) -> dict[type, Handler]:
@@ -314,7 +316,7 @@ class Node:
             *self._healing.rows(),
             *self.transfers.rows(),
             *self._registering.rows(),
-            *self.tables.rows(),
+            *(row for service in self.services for row in service.rows_for_nodes()),
             *self.shaping.rows_for_nodes(),
         )
 
@@ -449,6 +451,8 @@ class Node:
             local.event("avoided", f"{peer} cannot be reached")
         for mechanism in self._ticking:
             mechanism.on_peer_lost(peer)
+        for service in self.services:
+            service.on_peer_lost(peer)
 
     def end(self) -> Turn:
         """The turn ends: serve the timers that are due, hand out what is owed."""
@@ -459,8 +463,9 @@ class Node:
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)
-        if turn.aside and self.tables.copies.lag_ms:
-            self.tables.copies.on_turn(turn)
+        if turn.aside:
+            for service in self.services:
+                service.on_turn(turn)
         self._stirred = bool(turn.sends or turn.acks)
         return turn
 
@@ -472,11 +477,14 @@ class Node:
             self._next_slow = now + config.SLOW_TICK_MS
             for slow in self._at_slow_tick:
                 slow.on_tick(now)
+            for service in self.services:
+                service.on_tick(now)
 
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer of this node."""
-        return any(mechanism.busy for mechanism in self._ticking)
+        serving = any(service.busy for service in self.services)
+        return serving or any(mechanism.busy for mechanism in self._ticking)
 
     @property
     def halt(self) -> str:
@@ -503,7 +511,11 @@ class Node:
     @property
     def _first_timer(self) -> Millis:
         """When the first mechanism needs a turn. Heartbeats have timers of their own."""
-        return min(self._local.peers.wake_at, *[each.wake_at for each in self._ticking])
+        return min(
+            self._local.peers.wake_at,
+            self._tasks.wake_at,
+            *[each.wake_at for each in self._ticking],
+        )
 
     @property
     def timed(self) -> bool:
@@ -525,8 +537,14 @@ class Node:
             *(self.shaping, self._observer, self.snapshots),
         ):
             mechanism.check_invariants()
+        for service in self.services:
+            service.check_invariants()
 
     # ---- where mechanisms know what another one needs --------------------------------------
+
+    def _on_faults(self) -> None:
+        for service in self.services:
+            service.on_faults()
 
     def _on_confirmed(self) -> None:
         """One more member knows of this boot, and of nothing that this disk lacks."""

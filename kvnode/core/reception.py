@@ -13,7 +13,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -27,9 +27,9 @@ from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
-from kvnode.core.tables.service import TableService
+from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
-from kvnode.protocol.messages import Error, Failed, Fault, Get, Got, Put, Stale, Transact, Written
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Transact, Written
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
@@ -42,7 +42,6 @@ class Reception:
         local: Local,
         requesting: Requesting,
         registering: Registering,
-        faults: Callable[[], tuple[Fault, ...]],
     ) -> None:
         self._local = local
         self._outbox = local.outbox
@@ -51,13 +50,13 @@ class Reception:
         self._intake = registering.intake
         self.keyspace = Keyspace(local, self._on_request)
         self.glances = Glances(local, self._after_glance)
+        self.tasks = Tasks(local, self._on_own)
         self.transactions = Transactions(
             local,
-            self.on_own,
+            self.tasks,
             settled=partial(registering.proposer.wake, settled=True),
             read_list=self.glances.takes_list,
         )
-        self.tables = TableService(local, self._on_own_of_tables, faults)
         ledgers = self._writer.ledger, self._reader.ledger
         proposer = registering.proposer
         batching = self.glances, self._writer.batches, proposer, proposer.batches
@@ -148,11 +147,8 @@ class Reception:
                 if filling:
                     batches.seal()
 
-    def on_own(self, ask: Get | Put) -> None:
-        """A get or put that this node needs for a transaction."""
-        self._on_request(self._local.me, ask)
-
-    def _on_own_of_tables(self, ask: Get | Put | Transact) -> None:
+    def _on_own(self, ask: Get | Put | Transact) -> None:
+        """A request of one of this node's tasks."""
         if isinstance(ask, Transact):
             return self.transactions.on_transact(self._local.me, ask)
         return self._on_request(self._local.me, ask)
@@ -165,9 +161,7 @@ class Reception:
     def on_answer(self, sender: NodeId, answer: Got | Written | Failed) -> None:
         """The answer to a request of this node's own, or to one that it has forwarded."""
         if sender == self._local.me:
-            if answer.rid in self.tables.scheduler.asked:
-                return self.tables.scheduler.on_answer(answer)
-            return self.transactions.tasks.on_answer(answer)
+            return self.tasks.on_answer(answer)
         return self._forwarder.on_reply(sender, answer)
 
     def check_invariants(self) -> None:
@@ -175,4 +169,4 @@ class Reception:
         self.glances.check_invariants()
         self.transactions.check_invariants()
         self.admission.check_invariants()
-        self.tables.check_invariants()
+        self.tasks.check_invariants()

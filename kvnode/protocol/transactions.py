@@ -36,7 +36,7 @@ CONTENDED = (KEYS_IN_USE, KEYS_CHANGING, KEY_LOCKED)
 """The messages of requests that have failed because of other requests."""
 
 SCRIPT = b"EVAL"
-"""The function of a step that is a Lua script (`fronts/scripts`). Without keys, its key is empty."""
+"""The function of a step that is a Lua script (`fronts/redis/scripts`). Without keys, its key is empty."""
 
 
 class KeyStep(Struct, frozen=True, array_like=True, gc=False):

@@ -4,7 +4,7 @@ Promises: thousands of connections cost the loop one descriptor. Commands that w
 carried out, also if their client has gone. A client may write a long pipeline before it reads, within
 `PIPELINE_BYTES_MAX` for all clients. Never: blocks, or knows what a command means.
 
-    accept ─► bytes ─► `fronts/redis.py` ─► `fronts/desk.py` ─► messages ─► the node, as from any client
+    accept ─► bytes ─► `redis/connection.py` ─► `common/desk.py` ─► messages ─► the node, as from any client
     bytes ◄─ replies in order ◄───────────────────────────────◄ answers
 
 Of a client that writes and does not read, either the commands or their replies must be kept, and
@@ -24,11 +24,10 @@ from random import Random
 from typing import Any
 
 from kvnode import config
-from kvnode.fronts.about import Visitor
-from kvnode.fronts.connection import Connection
-from kvnode.fronts.desk import Desk, Tell
+from kvnode.fronts.common.connection import Connection, Visitor
+from kvnode.fronts.common.desk import Desk, Tell
+from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
-from kvnode.fronts.oversized import Oversized
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.guests import IN, OUT, Door, Guest, address_text

@@ -10,9 +10,8 @@ import socket
 from collections.abc import Callable
 
 from kvnode import config
-from kvnode.fronts.about import Visitor
-from kvnode.fronts.connection import Connection
-from kvnode.fronts.desk import Desk, Lookups
+from kvnode.fronts.common.connection import Connection, Visitor
+from kvnode.fronts.common.desk import Desk, Lookups
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
 

@@ -28,8 +28,8 @@ from kvnode.auth.tls import HandshakeBudget, accept_tls, server_context
 from kvnode.auth.zap import UNFINISHED, ZapHandler
 from kvnode.config import keystate
 from kvnode.core.placement.founding import is_loopback
-from kvnode.fronts.connection import Connection
-from kvnode.fronts.guarded import Guarded
+from kvnode.fronts.common.connection import Connection, Guarded
+from kvnode.fronts.protocols import COMMAND_ROLES
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
@@ -87,7 +87,7 @@ class Security:
         self._files = files
         self.key = self._read_key()
         """A reload may replace it, and the transport then dials with the new one."""
-        self.guard = Guard(self._read_identities(self.key), Counter())
+        self.guard = Guard(self._read_identities(self.key), Counter(), COMMAND_ROLES)
         self._tls: dict[str, ssl.SSLContext] = {}
         """Protocol -> how its door speaks TLS; empty without a certificate."""
         self._validity: Validity | None = None

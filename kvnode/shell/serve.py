@@ -24,19 +24,24 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.functions import Reply
 from kvnode.core.node import Node
 from kvnode.core.placement.founding import is_loopback, parse_address
 from kvnode.core.state.local import Local
 from kvnode.core.topology.heldring import held_ring, removal
-from kvnode.fronts.about import About
-from kvnode.fronts.cluster import Guide
-from kvnode.fronts.connection import Connection
+from kvnode.fronts.common.asking import Ask
+from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
-from kvnode.fronts.guarded import GuardedMemcached, GuardedRedis
+from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.memcached.guarded import GuardedMemcached
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.scripts.requests import ScriptCache
+from kvnode.fronts.protocols import FUNCTIONS, SERVICES
+from kvnode.fronts.redis.about import About
+from kvnode.fronts.redis.cluster import Guide
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.guarded import GuardedRedis
+from kvnode.fronts.redis.scripts.requests import ScriptCache
 from kvnode.protocol.messages import Event
 from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
@@ -178,6 +183,7 @@ def assemble(
         launch.settings,
         engine.durability,
         identity.disk_id,
+        functions=FUNCTIONS,
         generation=transport.generation,
     )
     vitals = ProcessVitals(
@@ -191,6 +197,7 @@ def assemble(
     node = Node(
         local,
         vitals,
+        services=SERVICES,
         as_member=replace(launch.me, disk_id=identity.disk_id),
         breakable=faults if launch.allow_faults else None,
         on_bug=lambda sender, message, bug: loop.on_bug(sender, message, bug),
@@ -259,7 +266,16 @@ def open_doors(
     )
     rng = random.Random(secrets.randbits(64))
     admit = security.admit if security else None
-    doors = Doors(rng, lambda connection, ask: about.tell(ask, connection.number), admit)
+
+    def tell(connection: Connection, ask: Ask) -> Reply:
+        if ask.name == b"STATS":
+            connections = len(doors.visitors)
+            return node_stats(
+                ask, node.report(), node.local.settings, connections, int(time.time())
+            )
+        return about.tell(ask, connection.number)
+
+    doors: Doors = Doors(rng, tell, admit)
     for protocol, place in places.items():
         address, port = place.listen, int(place.listen.rpartition(":")[2])
         try:

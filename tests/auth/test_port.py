@@ -14,7 +14,7 @@ import zmq
 from kvctl.local.keydir import KeyDirectory
 from kvnode import config
 from kvnode.auth.keyfile import read_key
-from kvnode.auth.roles import ROLES, Role, needed
+from kvnode.auth.roles import ROLES, Role
 from kvnode.core.topology.speakers import Speakers
 from kvnode.protocol import messages as m
 from kvnode.protocol.codec import (
@@ -29,6 +29,7 @@ from kvnode.shell.security import KeyFiles, Security
 from kvnode.shell.transport import Transport
 from tests.conftest import eventually
 from tests.harness.core.hand import ring_of
+from tests.harness.fronts.logins import needed
 from tests.harness.sim.babble import KINDS, Babbler
 from tools.live.procs import free_ports
 

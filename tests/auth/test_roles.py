@@ -9,11 +9,12 @@ import pytest
 from kvnode import config
 from kvnode.auth.guard import OTHERS
 from kvnode.auth.identities import Identities, Principal
-from kvnode.auth.roles import MEMCACHED, NEEDS, REDIS, Role, needed
-from kvnode.fronts.commands import PARENTS, SPECS
+from kvnode.auth.roles import MEMCACHED, NEEDS, REDIS, Role
 from kvnode.fronts.memcached import connection as memcached
 from kvnode.fronts.memcached import text as memctext
 from kvnode.fronts.memcached.meta import META
+from kvnode.fronts.protocols import COMMAND_ROLES
+from kvnode.fronts.redis.commands import PARENTS, SPECS
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.restores import BeginRestore, EndRestore, RestoreBlock, RestoreProgress
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot, ReleaseSnapshot
@@ -22,6 +23,7 @@ from tests.harness.fronts.logins import (
     PEOPLE,
     USERS,
     memcached_as,
+    needed,
     new_guard,
     redis_as,
     say,
@@ -68,7 +70,7 @@ def test_no_event_shows_the_number_of_a_backup_or_a_restore() -> None:
 
 
 def commands_of(door: str) -> set[str]:
-    return {action[1] for action in NEEDS if isinstance(action, tuple) and action[0] == door}
+    return {name for protocol, name in COMMAND_ROLES if protocol == door}
 
 
 def test_the_table_names_every_request_of_a_client_and_no_other_message() -> None:
@@ -79,7 +81,7 @@ def test_the_table_names_every_request_of_a_client_and_no_other_message() -> Non
 
 
 def test_the_table_names_every_command_of_both_doors() -> None:
-    """A new command must be entered in `kvnode/auth/roles.py`."""
+    """A new command must have a role in the `guarded.py` of its protocol."""
     assert commands_of(REDIS) == SPECS.keys()
     known = {*memcached.PLAIN, *memctext.STORAGE, *META, *b"get gets gat gats stats quit".split()}
     assert {name.partition("|")[0].encode() for name in commands_of(MEMCACHED)} == known

@@ -8,14 +8,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import astuple
 
-from kvnode.core.functions import GONE, Content, apply, collection, pack_step, several
+from kvnode.core.functions import GONE, Content, pack_step, unpacked
 from kvnode.core.functions.content import size_problem
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
-from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.resp import Verbatim, pack
-from kvnode.fronts.scripts.calls import ScriptKeys
-from kvnode.fronts.scripts.requests import sha_of
+from kvnode.fronts.protocols import FUNCTIONS
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.functions import collection
+from kvnode.fronts.redis.resp import Verbatim, pack
+from kvnode.fronts.redis.scripts.calls import ScriptKeys
+from kvnode.fronts.redis.scripts.requests import sha_of
 from kvnode.protocol.redis.kinds import HASH, LIST, SET, ZSET, pack_collection
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import KeyStep
@@ -165,7 +167,7 @@ def runs_of_commands(draw):
 def one_by_one(commands, limit):
     content, replies = GONE, []
     for name, *args in commands:
-        reply, after = apply(name, args, content, 5)
+        reply, after = FUNCTIONS.apply(name, args, content, 5)
         problem = after and size_problem(b"k", after, limit)
         replies.append(problem or reply)
         content = content if problem else after or content
@@ -176,21 +178,23 @@ def one_by_one(commands, limit):
 @given(runs_of_commands())
 def test_commands_on_an_unpacked_collection_do_what_they_do_one_by_one(commands) -> None:
     replies, content = one_by_one(commands, 10**6)
-    together = apply(b"kv:exec", [b"", *(pack_step(c[0], c[1:]) for c in commands)], GONE, 5)
+    together = FUNCTIONS.apply(
+        b"kv:exec", [b"", *(pack_step(c[0], c[1:]) for c in commands)], GONE, 5
+    )
     assert (list(together.reply), astuple(together.content or GONE)[:4]) == (
         replies,
         astuple(content)[:4],
     )
     steps = [KeyStep(b"k", name, tuple(args)) for name, *args in commands]
-    told, changes = several.run(
-        steps, {b"k": GONE}, lambda s, held: apply(s.function, s.args, held, 5)
+    told, changes = FUNCTIONS.run(
+        steps, {b"k": GONE}, lambda s, held: FUNCTIONS.apply(s.function, s.args, held, 5)
     )
     assert (list(told), changes.get(b"k", GONE)) == (replies, content)
 
     puts = [
         Put(1, b"k", None, 0, 0, 0, function=name, args=tuple(args)) for name, *args in commands
     ]
-    version, packed = effect_of(puts, (), Ballot(1, 1), 5, 300) if puts else (None, ())
+    version, packed = effect_of(puts, (), Ballot(1, 1), 5, 300, FUNCTIONS) if puts else (None, ())
     replies, content = one_by_one(commands, 300)
     assert (list(map(unpack_reply, packed)), version and version.value) == (replies, content.value)
 
@@ -205,17 +209,18 @@ def test_a_thousand_commands_unpack_and_pack_a_collection_once(way, monkeypatch)
     calls = []
     for name in ("unpack_collection", "pack_collection", "by_score"):
         real = getattr(collection, name)
-        monkeypatch.setattr(collection, name, lambda *a, n=name, f=real: calls.append(n) or f(*a))
+        for module in (collection, unpacked):
+            monkeypatch.setattr(module, name, lambda *a, n=name, f=real: calls.append(n) or f(*a))
     board = Content(pack_collection({b"player%04d" % n: float(n) for n in range(8_000)}), kind=ZSET)
     arguments = [(b"9000", b"player%04d" % n) for n in range(1_000)]
     if way == "round":
-        replies, after = apply(
+        replies, after = FUNCTIONS.apply(
             b"kv:exec", [b"", *(pack_step(b"ZINCRBY", a) for a in arguments)], board, 5
         )
     elif way == "transaction":
         steps = [KeyStep(b"k", b"ZINCRBY", args) for args in arguments]
-        replies, changes = several.run(
-            steps, {b"k": board}, lambda s, c: apply(s.function, s.args, c, 5)
+        replies, changes = FUNCTIONS.run(
+            steps, {b"k": board}, lambda s, c: FUNCTIONS.apply(s.function, s.args, c, 5)
         )
         after = changes[b"k"]
     else:
@@ -224,7 +229,7 @@ def test_a_thousand_commands_unpack_and_pack_a_collection_once(way, monkeypatch)
         after = script.changes[b"k"]
     assert calls == ["unpack_collection", "by_score", "pack_collection"]
     assert list(replies) == [9000.0 + n for n in range(1_000)]
-    assert apply(b"ZRANGE", (b"-1", b"-1"), after, 5).reply == (b"player0999",)
+    assert FUNCTIONS.apply(b"ZRANGE", (b"-1", b"-1"), after, 5).reply == (b"player0999",)
 
 
 def test_a_command_that_is_too_large_leaves_an_unpacked_collection_as_it_was() -> None:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kvnode.fronts.commands import TOP
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.redis.commands import TOP
+from kvnode.fronts.redis.connection import RedisConnection
 from tests.harness.fronts.dialogue import read_dialogue
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import (

@@ -7,13 +7,13 @@ from random import Random
 import pytest
 
 from kvnode import config
-from kvnode.auth.roles import MEMCACHED, Role, needed
+from kvnode.auth.roles import MEMCACHED, Role
 from kvnode.core.functions import Problem
-from kvnode.fronts.asking import NEEDS_CONVERSION, Run
+from kvnode.fronts.common.asking import NEEDS_CONVERSION, Run
 from kvnode.fronts.memcached.binary import OPCODES
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.packets import Packets, ResponseStatus
-from tests.harness.fronts.logins import memcached_as
+from tests.harness.fronts.logins import memcached_as, needed
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.packets import (
     HEADER,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvnode import config
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.redis.connection import RedisConnection
 from tests.harness.fronts.guests import Visit
 
 

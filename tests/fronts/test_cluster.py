@@ -9,9 +9,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.core.functions import Pairs, Problem
-from kvnode.fronts.asking import Ask, Together
-from kvnode.fronts.cluster import NO_CLUSTER, Guide
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.common.asking import Ask, Together
+from kvnode.fronts.redis.cluster import NO_CLUSTER, Guide
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.ring import SLOTS, Ring, hash_slot
 from kvnode.protocol.types import NodeId
 from tests.harness.core.hand import N1, N2, N3, N4, ring_of

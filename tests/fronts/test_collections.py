@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvnode.core.functions.numbers import double, double_text
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.functions.numbers import double, double_text
+from kvnode.fronts.redis.table import TOP
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.redis.commands import TOP
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET, pack_collection
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server

@@ -9,8 +9,8 @@ from random import Random
 from kvnode.config import TTL_MS_MAX
 from kvnode.core.functions import Problem, Simple
 from kvnode.core.functions.packing import unpack_reply
-from kvnode.fronts.desk import Desk
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.common.desk import Desk
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.messages import Get, Got
 from kvnode.protocol.types import decode_record
 from kvnode.sim.world.world import World

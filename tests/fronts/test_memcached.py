@@ -12,13 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.core.functions import Content, Pairs, Problem, apply
+from kvnode.core.functions import Content, Pairs, Problem
 from kvnode.core.functions.content import too_large
-from kvnode.core.functions.memcached import LEASED, STALE
 from kvnode.core.functions.stored import content_of, meta_of
 from kvnode.fronts.memcached.connection import MemcachedConnection
+from kvnode.fronts.memcached.functions import LEASED, STALE
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.protocols import FUNCTIONS
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.types import Version
 from tests.harness.fronts.dialogue import read_dialogue
 from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
@@ -257,7 +258,7 @@ def test_cachedump_lists_the_keys_that_a_client_can_ask_for(monkeypatch) -> None
 
     send(b"set a 0 0 2\r\nxy\r\nset z 0 60 1\r\nx\r\n")
     node.contents |= {key: Content(b"v") for key in (b"b c", b"d\r\nEND", b"e" * 251)}
-    node.contents[b"hash"] = apply(b"HSET", (b"f", b"v"), Content(None), 0).content
+    node.contents[b"hash"] = FUNCTIONS.apply(b"HSET", (b"f", b"v"), Content(None), 0).content
     first, second = b"ITEM a [2 b; 0 s]\r\n", b"ITEM z [1 b; 1800000060 s]\r\n"
     assert send(b"stats cachedump 1 0\r\n") == first + second + b"END\r\n"
     assert send(b"stats cachedump 1 1\r\n") == first + b"END\r\n"

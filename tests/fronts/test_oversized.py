@@ -10,7 +10,7 @@ import redis
 
 from kvctl.local.cluster import MEMCACHED_PORTS, REDIS_PORTS
 from kvnode import config
-from kvnode.fronts.oversized import Oversized, prefix_of
+from kvnode.fronts.common.oversized import Oversized, prefix_of
 from tests.conftest import eventually
 from tools.live.procs import free_ports
 

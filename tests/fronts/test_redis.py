@@ -17,10 +17,10 @@ from kvnode.config import Settings
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.core.values.cursors import cursor_of
-from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
-from kvnode.fronts.census import Census
-from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.resp import pack
+from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
+from kvnode.fronts.redis.census import Census
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.resp import pack
 from kvnode.protocol.redis.databases import STORED, stored_key
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict

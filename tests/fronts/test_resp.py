@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.fronts.resp import Command, Requests, Strict, pack
+from kvnode.fronts.redis.resp import Command, Requests, Strict, pack
 from tests.harness.fronts.redis_server import pack_command
 
 

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvnode import config
-from kvnode.fronts.redis import RedisConnection
-from kvnode.fronts.scripts.requests import ScriptCache, sha_of
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.scripts.requests import ScriptCache, sha_of
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
 from tests.harness.fronts.scriptfuzz import fuzz

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvnode.fronts.stories import explained
+from kvnode.fronts.common.stories import explained
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Version, encode_record
 from tests.harness.core.hand import N1, N2, N3, WALL

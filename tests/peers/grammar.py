@@ -10,7 +10,7 @@ import hashlib
 import re
 from random import Random
 
-from kvnode.fronts.commands import SPECS
+from kvnode.fronts.redis.commands import SPECS
 from tests.harness.fronts import redis_server as edges
 
 Command = tuple[bytes, ...]

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from kvnode.fronts.commands import TOP
+from kvnode.fronts.redis.commands import TOP
 from tests.conftest import eventually
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
 from tests.peers.conftest import SEEDS

@@ -31,8 +31,7 @@ from kvnode.protocol.types import Record
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent for path in (HERE / "stored").glob("*/manifest.json"))
 STORING = ("core", "shell/disk", "shell/sqlite", "shell/rocks", "protocol/dynamodb")
-"""The packages of `kvnode` in which a decoded type may come from the disk. `functions/items` decodes only
-arguments and replies."""
+"""The packages of `kvnode` in which a decoded type may come from the disk."""
 Layout = dict[str, str]
 """Place -> what stands there."""
 

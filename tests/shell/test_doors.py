@@ -22,7 +22,7 @@ from kvnode import config
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.tally import Tally
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.messages import Error, Failed, Get, Got, Transact, Written
 from kvnode.shell.doors import IN, SHARED, Doors
 from kvnode.shell.serve import told_door

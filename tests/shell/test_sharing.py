@@ -14,6 +14,7 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.node import Node
 from kvnode.core.state.local import Local
+from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import Decoder
 from kvnode.protocol.messages import Get, Message
 from kvnode.protocol.types import EVENTUAL, NodeId
@@ -145,9 +146,9 @@ def test_what_waits_is_served_though_nothing_more_comes(wire: Wire) -> None:
     """A whole node: its loop takes the next turn by itself."""
     ring = ring_of("n1", n=1)
     engine, rng = MemoryEngine("n1"), Random(1)
-    local = Local(NodeId("n1"), 1, ring, engine, rng, Settings(), "none")
+    local = Local(NodeId("n1"), 1, ring, engine, rng, Settings(), "none", functions=FUNCTIONS)
     vitals = ProcessVitals(engine, wire.transport.counters)
-    node = Node(local, vitals, as_member=ring.members[0], founded=True)
+    node = Node(local, vitals, services=SERVICES, as_member=ring.members[0], founded=True)
     loop = Loop(node, Injector(local, engine, wire.transport, rng), lambda _: None)
     socket, _ = wire.client()
     running = Thread(target=loop.run)

@@ -11,7 +11,7 @@ import re
 
 import pytest
 
-from kvnode.fronts.commands import SPECS
+from kvnode.fronts.redis.commands import SPECS
 
 CALL = re.compile(r"\b(?:r|r2|decoded_r|pipe)\.(\w+)\(|\)\s*\.([lsz]add|[lr]push|llen)\(")
 OURS = {re.sub(r"[|-]", "_", name) for name in SPECS} | {

@@ -12,9 +12,9 @@ import sys
 from contextlib import suppress
 from random import Random
 
-from kvnode.core.functions.items.documents import apply_update, holds, project
-from kvnode.core.functions.items.expressions import Placeholders
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
+from kvnode.fronts.dynamodb.items.documents import apply_update, holds, project
+from kvnode.fronts.dynamodb.items.expressions import Placeholders
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.values import normalize_all
 from kvnode.sim.world.sdk import SdkCall, http_request

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 
-from kvnode.core.tables.ranges import value_in
+from kvnode.core.ranges.majority import value_in
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SimSdk
 from kvnode.sim.world.world import World

@@ -8,7 +8,7 @@ import pytest
 
 from kvctl.scenarios.simulating import Wanted, run_all
 from kvnode import config
-from kvnode.core.tables.ranges import value_in
+from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
@@ -188,7 +188,7 @@ def test_no_read_shows_a_value_that_one_owner_alone_has_accepted(lag_ms):
     world.partition(["n1"], ["n2", "n3"])
     table.wait()
     assert write.error == "InternalServerError" and b"doubtful" in world.disk("n1").register(key)
-    world.node("n1").node.tables.copies.lag_ms = lag_ms
+    world.node("n1").tables.copies.lag_ms = lag_ms
     for call in (table.call("GetItem", Key=typed(pk="a")), table.call("Scan")):
         assert call.error == "ServiceUnavailable"
     table.put({"pk": "a", "v": "later"}, via=1)
@@ -226,7 +226,7 @@ def test_a_lagging_copy_and_its_index_are_old_at_every_door_and_catch_up():
     table.put({"pk": "a", "n": 1})
     table.world.run(500)
     for node in table.world.nodes.values():
-        node.node.tables.copies.lag_ms = 2_000
+        node.tables.copies.lag_ms = 2_000
     table.ok("UpdateItem", **ADD)
     for seen in (1, 2):
         assert {table.get(via, strong=False, pk="a")["n"] for via in range(5)} == {seen}

@@ -17,6 +17,7 @@ from kvnode.auth.guard import Guard, Login
 from kvnode.auth.identities import Identities, Principal, access_secret
 from kvnode.auth.roles import Role
 from kvnode.fronts.dynamodb.connection import TARGETS, HttpConnection, HttpDoor
+from kvnode.fronts.protocols import COMMAND_ROLES
 from tests.tables import fuzz
 
 HEAD = b"POST / HTTP/1.1\r\nX-Amz-Target: DynamoDB_20120810.PutItem\r\n"
@@ -93,7 +94,9 @@ def keyed(role=Role.ADMIN):
         Principal("app", role, password=NEW, old_password=OLD),
         Principal("n1", Role.NODE, b"k"),
     )
-    connection.login = Login(Guard(Identities(listed), Counter()), "dynamodb", "127.0.0.1")
+    connection.login = Login(
+        Guard(Identities(listed), Counter(), COMMAND_ROLES), "dynamodb", "127.0.0.1"
+    )
     return connection
 
 

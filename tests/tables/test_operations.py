@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from kvnode import config
+from kvnode.fronts.dynamodb.operations import OPERATIONS
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.messages import Failed, Put, Transact
 from kvnode.protocol.redis.databases import STORED, TABLES
@@ -22,7 +23,7 @@ from tests.tables.simulated import SimTable, typed, values
 
 def test_each_operation_serves_its_example():
     table = SimTable("pk:S sk:N", index("byN", "n:N"))
-    assert table.world.node("n1").node.tables.operations.keys() == fuzz.requests().keys()
+    assert OPERATIONS.keys() == fuzz.requests().keys()
     for operation, parameters in fuzz.requests().items():
         table.ok(operation, **parameters)
 

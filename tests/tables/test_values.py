@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from kvnode import config
-from kvnode.core.functions.items.documents import apply_update, holds
-from kvnode.core.functions.items.expressions import Placeholders
-from kvnode.core.tables.parameters import count_marks
+from kvnode.fronts.dynamodb.items.documents import apply_update, holds
+from kvnode.fronts.dynamodb.items.expressions import Placeholders
+from kvnode.fronts.dynamodb.parameters import count_marks
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.stored import TableSchema

@@ -23,7 +23,6 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
-from kvnode.protocol.redis.commands import SPECS
 from kvnode.protocol.redis.databases import TABLES_HEADER, client_key
 from kvnode.protocol.redis.kinds import KIND_NAMES
 from kvnode.protocol.types import HASH as HASH
@@ -85,7 +84,7 @@ class Content(Struct, frozen=True, array_like=True, gc=False):
     cas: int = 0
     """The ballot of the register. What a function puts here is ignored."""
     lease: int = 0
-    """`STALE` and `LEASED` of `memcached.py`. A new value has neither."""
+    """`STALE` and `LEASED` of `memcached/functions.py`. A new value has neither."""
 
     def _replace(self, **fields: Any) -> Content:
         return replace(self, **fields)
@@ -104,6 +103,11 @@ class Outcome(Struct, frozen=True, gc=False):
 
 Function: TypeAlias = Callable[[Content, Sequence[bytes], int], Outcome]
 """Content, arguments without the key, and wall milliseconds -> outcome."""
+Changes = dict[bytes, Content]
+Command = Callable[
+    [Sequence[bytes], Sequence[bytes], Mapping[bytes, Content]], tuple[Reply, Changes]
+]
+"""Its keys, its other arguments, and what all keys hold -> the reply, and what is written."""
 
 OK = Simple("OK")
 NO_ARRAY = NullArray()
@@ -143,18 +147,6 @@ def table(*rows: tuple[bytes, Function, int, int | None]) -> dict[bytes, Functio
     arguments it takes; None for any number.
     """
     return {name: _framed(name, function, least, most) for name, function, least, most in rows}
-
-
-def commands(functions: Mapping[str, Function]) -> dict[bytes, Function]:
-    """The same for Redis commands of one key, whose arguments are counted as their rows in
-    `protocol/redis/commands.py` say. One with the flag `random` gets a seed before them.
-    """
-    rows = []
-    for name, function in functions.items():
-        spec = SPECS[name]
-        least = abs(spec.arity) - 2 + ("random" in spec.flags)
-        rows.append((name.upper().encode(), function, least, least if spec.arity > 0 else None))
-    return table(*rows)
 
 
 def _framed(name: bytes, function: Function, least: int, most: int | None) -> Function:

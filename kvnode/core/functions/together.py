@@ -7,11 +7,10 @@ tells the version of a value: one that is written here has none yet.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from kvnode.core.functions.collection import as_stored, ready_for
 from kvnode.core.functions.content import (
     Content,
     Function,
@@ -22,7 +21,9 @@ from kvnode.core.functions.content import (
     table,
     version_of,
 )
+from kvnode.core.functions.unpacked import as_stored
 
+Prepare = Callable[[bytes, Sequence[bytes], Content], Content]
 UNREADABLE = Problem("ERR this node cannot read that transaction")
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -47,12 +48,14 @@ def version(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return Outcome(version_of(content))
 
 
-def functions(single: Mapping[bytes, Function]) -> dict[bytes, Function]:
+def functions(single: Mapping[bytes, Function], ready_for: Prepare) -> dict[bytes, Function]:
     """The functions of this file, over all others."""
-    return table((b"kv:version", version, 0, 0), (b"kv:exec", _together(single), 1, None))
+    return table(
+        (b"kv:version", version, 0, 0), (b"kv:exec", _together(single, ready_for), 1, None)
+    )
 
 
-def _together(single: Mapping[bytes, Function]) -> Function:
+def _together(single: Mapping[bytes, Function], ready_for: Prepare) -> Function:
     """`kv:exec`: what WATCH remembered, or nothing, and then the packed commands. The reply has one
     reply for each, and is null if the key has changed.
     """

@@ -12,11 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions import GONE, Content, Outcome, apply, size_problem
-from kvnode.core.functions.collection import as_stored, ready_for
+from kvnode.core.functions import GONE, Content, Outcome, size_problem
 from kvnode.core.functions.content import TOO_LARGE, too_large
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import content_of, meta_of
+from kvnode.core.functions.unpacked import as_stored
 from kvnode.protocol.requests import Put
 from kvnode.protocol.types import Ballot, Record, Version, WallMillis
 
@@ -27,7 +28,12 @@ Effect = tuple[Version | None, Replies]
 
 
 def effect_of(
-    asks: Sequence[Put], current: Record, ballot: Ballot, wall: WallMillis, limit: int
+    asks: Sequence[Put],
+    current: Record,
+    ballot: Ballot,
+    wall: WallMillis,
+    limit: int,
+    functions: Functions,
 ) -> Effect:
     """What the writes of one round make of a register: one value, or any number of functions.
 
@@ -46,8 +52,10 @@ def effect_of(
             # Whoever names a version that they have read must find that the key has changed.
             content = content._replace(cas=time)
         if content.kind and len(asks) > 1:
-            content = ready_for(ask.function, ask.args, content, limit - len(ask.key))
-        outcome = within(limit, ask.key, apply(ask.function, ask.args, content, wall, time))
+            content = functions.ready_for(ask.function, ask.args, content, limit - len(ask.key))
+        outcome = within(
+            limit, ask.key, functions.apply(ask.function, ask.args, content, wall, time)
+        )
         if outcome.content is not None:
             written = content = outcome.content
         replies.append(pack_reply(outcome.reply))

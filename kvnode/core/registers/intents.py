@@ -24,8 +24,9 @@ import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import GONE, Outcome, Reply, apply
+from kvnode.core.functions import GONE, Outcome, Reply
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import content_of
 from kvnode.core.functions.together import UNREADABLE, names_in
 from kvnode.core.registers.effect import Effect, stored, version_of, within
@@ -69,7 +70,7 @@ def blocks(intent: Intent, ask: Put) -> bool:
 
 
 def intent_effect(
-    ask: Put, current: Record, ballot: Ballot, wall: WallMillis, limit: int
+    ask: Put, current: Record, ballot: Ballot, wall: WallMillis, limit: int, functions: Functions
 ) -> Effect:
     """What one of the four writes makes of a register that does not block it."""
     own, old = intent_of(ask), current[0] if current else MISSING
@@ -79,7 +80,7 @@ def intent_effect(
     if own is None:
         reply = UNREADABLE
     elif ask.function == HOLD:
-        reply, write = _run(ask, old, wall, limit)
+        reply, write = _run(ask, old, wall, limit, functions)
         if isinstance(reply, tuple):
             new = replace(old, intent=Intent(own.id, own.began, own.first, wall + own.until, write))
             reply = (*reply, (old.expires_at, content_of(old).lease))
@@ -92,7 +93,7 @@ def intent_effect(
     elif ask.function == ABORT:
         new = replace(old, intent=None)
     else:
-        reply, write = _run(ask, old, wall, limit) if ask.args[1:] else ((), held.write)
+        reply, write = _run(ask, old, wall, limit, functions) if ask.args[1:] else ((), held.write)
         if isinstance(reply, tuple):
             record = replace(own, until=wall + own.until, write=None, committed=True)
             new, reply = replace(_applied(old, write, ballot), intent=record), DONE
@@ -100,12 +101,14 @@ def intent_effect(
 
 
 def _run(
-    ask: Put, old: Version, wall: WallMillis, limit: int
+    ask: Put, old: Version, wall: WallMillis, limit: int, functions: Functions
 ) -> tuple[Reply, tuple[bytes | None, int, int] | None]:
     """The replies of a transaction's commands on this key, and what they write."""
     content = GONE if old is MISSING else content_of(old)
     now = 0 if COMPUTED.issuperset(names_in(ask.args[2:])) else wall
-    outcome: Outcome = within(limit, ask.key, apply(b"kv:exec", ask.args[1:], content, now))
+    outcome: Outcome = within(
+        limit, ask.key, functions.apply(b"kv:exec", ask.args[1:], content, now)
+    )
     return outcome.reply, None if outcome.content is None else stored(outcome.content)
 
 

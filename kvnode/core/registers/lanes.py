@@ -17,29 +17,21 @@ from __future__ import annotations
 from collections import deque
 
 from kvnode import config
-from kvnode.core.functions import STEPS
 from kvnode.core.registers.round import Round
 from kvnode.protocol.messages import Put
 from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import Millis
 
-RIDING = STEPS | {b"kv:exec"}
-"""Functions that tell no version of the key. A value in the middle of a round has none of its own."""
 NOBODY: deque[Round] = deque(maxlen=0)
 """The line of every key for which no write has had to wait."""
-
-
-def rides(one: Round) -> bool:
-    """Whether a write may share a round with others."""
-    ask = one.ask
-    plain = isinstance(ask, Put) and ask.function in RIDING and not (ask.retry or ask.author)
-    return plain and not ask.story
 
 
 class Lanes:
     """The keys that are being written here, and the writes that wait for them."""
 
-    def __init__(self) -> None:
+    def __init__(self, steps: frozenset[bytes]) -> None:
+        self._shared = steps | {b"kv:exec"}
+        """Functions that tell no version of the key. A value in the middle of a round has none of its own."""
         self.writing: dict[bytes, deque[Round]] = {}
         """Key that is being written -> the writes that wait. Invariant: `waiting` is the sum of
         their lengths, and a write of each key is under way; else the others would wait for nothing.
@@ -48,12 +40,20 @@ class Lanes:
         self.riding = 0
         """Invariant: the number of riders in all writes under way."""
 
+    def _rides(self, one: Round) -> bool:
+        """Whether a write may share a round with others."""
+        ask = one.ask
+        plain = (
+            isinstance(ask, Put) and ask.function in self._shared and not (ask.retry or ask.author)
+        )
+        return plain and not ask.story
+
     def full(self, one: Round) -> bool:
         """Whether too many writes of its key wait for this one to join them."""
         line = self.writing.get(one.ask.key)
         if line is None:
             return False
-        of_doors = rides(one) or one.writes[0].function in INTENT_WRITES
+        of_doors = self._rides(one) or one.writes[0].function in INTENT_WRITES
         return len(line) >= (config.RIDERS_MAX if of_doors else config.STRONG_LINE_MAX)
 
     def enter(self, one: Round) -> bool:
@@ -76,11 +76,16 @@ class Lanes:
             del self.writing[over.ask.key]
             return None
         first, riders = line.popleft(), []
-        if rides(first):
+        if self._rides(first):
             # They share the earliest deadline, which must not cost any of them most of its time.
             deadline, slack = first.deadline, (first.deadline - now) / 3
             room = config.RIDING_ARGUMENTS_MAX
-            while room > 0 and line and rides(line[0]) and abs(line[0].deadline - deadline) < slack:
+            while (
+                room > 0
+                and line
+                and self._rides(line[0])
+                and abs(line[0].deadline - deadline) < slack
+            ):
                 room -= len(line[0].writes[0].args)
                 riders.append(line.popleft())
                 first.deadline = min(first.deadline, riders[-1].deadline)

@@ -67,10 +67,10 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
 def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) -> Record | Refusal:
     ballot, wall, limit = one.ballot, local.cluster_wall, local.settings.max_pair_bytes
     if ask.function in INTENT_WRITES:
-        version, one.reply = intent_effect(ask, current, ballot, wall, limit)
+        version, one.reply = intent_effect(ask, current, ballot, wall, limit, local.functions)
     else:
         version, one.reply = effect_of(
-            one.writes if one.riders else (ask,), current, ballot, wall, limit
+            one.writes if one.riders else (ask,), current, ballot, wall, limit, local.functions
         )
     if version is None:
         if ask.retry:

@@ -109,7 +109,7 @@ class Proposer:
         self._local = local
         self._silent = silent
         self._outbox = local.outbox
-        self.lanes = Lanes()
+        self.lanes = Lanes(local.functions.steps)
         self.filling: list[Round] = []
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
         self._gathered: list[Round] = []

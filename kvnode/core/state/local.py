@@ -18,6 +18,7 @@ from collections import Counter
 from random import Random
 
 from kvnode.config import Settings
+from kvnode.core.functions.registry import Functions
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.outbox import Outbox
@@ -45,7 +46,7 @@ class Local:
 
     __slots__ = (
         "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart",
-        "counters", "deaf", "disk_id", "durability", "events", "generation", "intake", "latency",
+        "counters", "deaf", "disk_id", "durability", "events", "functions", "generation", "intake", "latency",
         "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "promises", "protocol", "questions",
         "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
         "waiting_since",
@@ -62,9 +63,11 @@ class Local:
         durability: str,
         disk_id: int = 0,
         *,
+        functions: Functions,
         generation: int = 0,
     ) -> None:
         self.me = me
+        self.functions = functions
         self.durability = durability
         self.boot = boot
         self.disk_id = disk_id

@@ -10,5 +10,4 @@ snapshots.py     transactions that only read, and the locked rows of a scan
 scripts.py       transactions with Lua scripts: a queue for each set of keys
 coordinator.py   lets transactions in, and answers their clients
 scriptclock.py   the time that scripts see
-tasks.py         runs a protocol that is written as a generator of requests
 """

@@ -18,15 +18,15 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import READS, STEPS, Reply, pack_step, several
+from kvnode.core.functions import Reply, pack_step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
+from kvnode.core.tasks.scheduler import Steps, Tasks
 from kvnode.core.transactions.locking import IntentWrites, reply_of
 from kvnode.core.transactions.queueing import TransactionQueue
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
-from kvnode.core.transactions.tasks import Steps, Tasks
-from kvnode.protocol.messages import Error, Failed, Get, Put, Scanned, Written
+from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
@@ -38,17 +38,17 @@ class Transactions:
     def __init__(
         self,
         local: Local,
-        request: Callable[[Get | Put], None],
+        tasks: Tasks,
         settled: Callable[[bytes], None],
         read_list: Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool],
     ) -> None:
-        """`request` is explained by `Tasks`. `settled` is told when `settle` has done what it can.
+        """`settled` is told when `settle` has done what it can.
         `read_list` begins to read keys at one moment, if it can (`requests/glances.py`).
         """
         self._read_list = read_list
         self._local = local
         self._settled = settled
-        self.tasks = Tasks(local, request)
+        self.tasks = tasks
         self._rids = self.tasks.rids
         self._settling: set[bytes] = set()
         """Keys whose intents are being settled. Invariant: a task runs for each."""
@@ -64,13 +64,17 @@ class Transactions:
             refusal = Error.INVALID, problem
         elif not local.routes.is_member:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
-        elif len(self.tasks) + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
+        elif self.tasks.transactions + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
         elif SCRIPT not in (functions := {step.function for step in ask.steps}):
             longest = config.BALLOT_LIFE_MS + steps  # many keys take many ballots
             timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
             go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
-            reads = keys and READS.issuperset(functions) and timeout > config.HURRIED_MS
+            reads = (
+                keys
+                and self._local.functions.reads.issuperset(functions)
+                and timeout > config.HURRIED_MS
+            )
             return None if reads and self._read_list(keys, go_on) else go_on(None)
         elif self.scripts.waiting >= config.SCRIPTS_WAITING_MAX:
             refusal = Error.OVERLOADED, f"{config.SCRIPTS_WAITING_MAX} scripts wait here"
@@ -88,7 +92,9 @@ class Transactions:
     ) -> None:
         """Answer from the records that the keys held at one moment. Without them, begin a task."""
         if records is not None:
-            result = replies_at_once(ask, keys, records, self._local.cluster_wall)
+            result = replies_at_once(
+                ask, keys, records, self._local.cluster_wall, self._local.functions
+            )
             if result is not CHANGING:
                 return self._answer(client, ask.rid, result)
         return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline))
@@ -102,14 +108,14 @@ class Transactions:
         if not keys:
             return self._answer(client, ask.rid, ())
         answer = partial(self._answer, client, ask.rid)
-        if READS.issuperset(functions):
+        if self._local.functions.reads.issuperset(functions):
             few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
             # Where transactions queue, no two readings would be equal.
-            if few and functions <= STEPS and self._queue.busy(keys):
+            if few and functions <= self._local.functions.steps and self._queue.busy(keys):
                 locked = partial(self._after_locking, ask, deadline, answer)
                 return self._queue.add(ask, deadline, locked)
             return (yield from self._read(ask, deadline, answer))
-        if len(keys) == 1 and functions.isdisjoint(several.FUNCTIONS):
+        if len(keys) == 1 and functions.isdisjoint(self._local.functions.several):
             commands = [pack_step(step.function, step.args) for step in ask.steps]
             args = ask.watched.get(keys[0], b""), *commands
             put = Put(self._rids.next(), keys[0], None, DEFAULT, STRONG, timeout)
@@ -127,7 +133,9 @@ class Transactions:
         while (result := (yield from snapshots.at_one_moment(ask, ask.keys))) is CHANGING:
             if snapshots.unlockable is not None:
                 return answer(snapshots.unlockable)
-            if STEPS.issuperset(step.function for step in ask.steps):  # a hold tells no version
+            if self._local.functions.steps.issuperset(
+                step.function for step in ask.steps
+            ):  # a hold tells no version
                 locked = partial(self._after_locking, ask, deadline, answer)
                 return self._queue.add(ask, deadline, locked)
             if self._local.now >= deadline:
@@ -198,13 +206,11 @@ class Transactions:
         self.tasks.start(steps())
 
     def on_tick(self, now: Millis) -> None:
-        """Give up requests whose answers are lost."""
-        self.tasks.on_tick(now)
+        """Let queued transactions go on that have waited for long."""
         self._queue.on_tick(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        self.tasks.check_invariants()
         self.scripts.check_invariants()
         self._queue.check_invariants()
-        assert len(self._settling) <= len(self.tasks), f"nothing settles {self._settling}"
+        assert len(self._settling) <= self.tasks.transactions, f"nothing settles {self._settling}"

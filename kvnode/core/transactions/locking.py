@@ -28,14 +28,14 @@ import msgspec
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import GONE, STEPS, Content, Problem, Reply, apply, pack_step, several
-from kvnode.core.functions.combining import Changes
+from kvnode.core.functions import GONE, Content, Problem, Reply, builtin, pack_step
+from kvnode.core.functions.content import Changes
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
+from kvnode.core.tasks.scheduler import Outcome, Steps
 from kvnode.core.transactions.moment import moment_of
-from kvnode.core.transactions.tasks import Outcome, Steps
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import (
     ABORT,
@@ -146,7 +146,11 @@ class Attempt:
     def run(self, evaluate: Evaluate | None) -> Steps[Reply | Failed]:
         """Steps 1 to 3. Ends with the replies, with null or a problem of a hold, or with a failure."""
         ask, first = self._ask, self._first
-        known = (step.function in STEPS or step.function in several.FUNCTIONS for step in ask.steps)
+        known = (
+            step.function in self._local.functions.steps
+            or step.function in self._local.functions.several
+            for step in ask.steps
+        )
         if evaluate is None and not all(known):
             return UNREADABLE
         blind = {} if evaluate else overwritten(ask.steps)
@@ -157,14 +161,14 @@ class Attempt:
             if (stop := (yield from self._hold({key: commands[key] for key in keys}))) != ():
                 return stop
         contents = {
-            key: GONE if key in blind else several.content_held(replies)
+            key: GONE if key in blind else builtin.content_held(replies)
             for key, replies in self._told.items()
         }
         computed = yield from self._compute(contents, evaluate)
         if isinstance(computed, Failed):
             return computed
         replies, changed = computed
-        commands = {k: [b"", *several.writing(new)] for k, new in changed.items() if k not in blind}
+        commands = {k: [b"", *builtin.writing(new)] for k, new in changed.items() if k not in blind}
         last = commands.pop(first, [])
         if found := [key for key in commands if key not in contents]:  # index entries of items
             assert first < min(found), "backups need the commit record in the smallest key"
@@ -183,10 +187,12 @@ class Attempt:
         if wall is None:
             return EXPIRING
         if evaluate is None:
-            return several.run(
+            return self._local.functions.run(
                 self._ask.steps,
                 contents,
-                lambda step, held: apply(step.function, step.args, held, wall),
+                lambda step, held: self._local.functions.apply(
+                    step.function, step.args, held, wall
+                ),
             )
         began = self._local.now
         dated = {key: held._replace(cas=self._versions[key]) for key, held in contents.items()}

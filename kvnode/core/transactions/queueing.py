@@ -7,7 +7,7 @@ they leave together. Never: is needed for safety: locks are.
 Transactions that contend for locks abort each other, and each attempt costs rounds on all its keys. So a
 node runs one at a time on a key, and those that have waited for it run as one: their steps follow each other
 under one set of locks. If that has written nothing and failed, each is tried alone.
-A transaction of the DynamoDB door that has waited for long is refused instead, as DynamoDB refuses it.
+One whose function is declared `impatient` is refused once it has waited for long.
 """
 
 from __future__ import annotations
@@ -21,10 +21,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Reply
-from kvnode.core.functions.items.change import TRANSACT
 from kvnode.core.state.local import Local
+from kvnode.core.tasks.scheduler import Steps, Tasks
 from kvnode.core.transactions.locking import ABORTED, Finish, lock
-from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import Transact, transaction_problem
 from kvnode.protocol.types import Millis
@@ -74,7 +73,7 @@ class TransactionQueue:
         if ask.pipelined or (self._locked.keys().isdisjoint(keys) and not self.busy(keys)):
             return self._begin([one])
         self._local.counters["transactions_queued"] += 1
-        if ask.steps and ask.steps[0].function == TRANSACT:
+        if ask.steps and ask.steps[0].function in self._local.functions.impatient:
             one.waits_until, one.gives_up = self._local.now + config.INTENT_WAIT_MS, True
         return self.waiting.append(one)
 

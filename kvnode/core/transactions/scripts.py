@@ -24,15 +24,15 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Reply
-from kvnode.core.functions.combining import Changes
+from kvnode.core.functions.content import Changes
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, digest_of, swapping
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
+from kvnode.core.tasks.scheduler import Steps, Tasks
 from kvnode.core.transactions.locking import Finish, lock, reply_of
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
-from kvnode.core.transactions.tasks import Steps, Tasks
 from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, VALUED
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
@@ -252,4 +252,4 @@ class Scripts:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert self.waiting == sum(map(len, self._queues.values())), f"{self.waiting} are counted"
-        assert len(self._queues) <= len(self._tasks), "a queue of scripts waits for nothing"
+        assert len(self._queues) <= self._tasks.transactions, "a queue of scripts waits for nothing"

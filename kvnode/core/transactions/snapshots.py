@@ -12,13 +12,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import GONE, Content, Reply, apply
+from kvnode.core.functions import GONE, Content, Reply, builtin
 from kvnode.core.functions.content import version_of
+from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
+from kvnode.core.tasks.scheduler import Steps
 from kvnode.core.transactions.moment import moment_of
-from kvnode.core.transactions.tasks import Steps
 from kvnode.core.values.versions import with_register
 from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.transactions import KEYS_CHANGING, KeyStep, Transact
@@ -116,7 +117,7 @@ class Snapshots:
         self, steps: Sequence[KeyStep], reading: Reading, wall: WallMillis = 0
     ) -> tuple[Reply, ...]:
         """What the owners gave is there, whatever this clock says: they decide when a value expires."""
-        return _replies(steps, reading, wall or self._local.cluster_wall)
+        return _replies(steps, reading, wall or self._local.cluster_wall, self._local.functions)
 
     def settled(self, page: Scanned, locked: Mapping[bytes, Record]) -> Steps[Scanned | Failed]:
         """A page of a scan whose locked rows show what their transactions have left.
@@ -139,7 +140,7 @@ class Snapshots:
 
 
 def replies_at_once(
-    ask: Transact, keys: list[bytes], records: list[bytes], wall: WallMillis
+    ask: Transact, keys: list[bytes], records: list[bytes], wall: WallMillis, functions: Functions
 ) -> Reply | Failed:
     """`at_one_moment` for registers that are known to have held these records at one moment."""
     if keys == ask.gets and not (ask.steps or ask.watched):
@@ -149,12 +150,14 @@ def replies_at_once(
     if any(version_of(_content(reading[key])) != seen for key, seen in ask.watched.items()):
         return None
     if {(step.function, step.args) for step in ask.steps} == {(b"GET", ())}:
-        return _replies(ask.steps, reading, wall)  # they do not look at the time
+        return _replies(ask.steps, reading, wall, functions)  # they do not look at the time
     moment = moment_of(map(_content, reading.values()), wall)
-    return CHANGING if moment is None else _replies(ask.steps, reading, moment)
+    return CHANGING if moment is None else _replies(ask.steps, reading, moment, functions)
 
 
-def _replies(steps: Sequence[KeyStep], reading: Reading, wall: WallMillis) -> tuple[Reply, ...]:
+def _replies(
+    steps: Sequence[KeyStep], reading: Reading, wall: WallMillis, functions: Functions
+) -> tuple[Reply, ...]:
     replies: list[Reply] = []
     for step in steps:
         record = reading[step.key]
@@ -164,13 +167,13 @@ def _replies(steps: Sequence[KeyStep], reading: Reading, wall: WallMillis) -> tu
             continue
         content = _content(record)
         now = min(wall, content.expires_at - 1) if content.expires_at else wall
-        replies.append(apply(step.function, step.args, content, now).reply)
+        replies.append(functions.apply(step.function, step.args, content, now).reply)
     return tuple(replies)
 
 
 def _value(version: Version) -> Reply:
     """The reply to a GET, which does not look at the time."""
-    return apply(b"GET", (), content_of(version), 0).reply
+    return builtin.SINGLE[b"GET"](content_of(version), (), 0).reply
 
 
 def _content(record: bytes) -> Content:

@@ -1,5 +1,18 @@
-"""The DynamoDB door. `kvnode/core/tables` has the operations.
+"""DynamoDB's API. Its operations are coroutines that ask their own node (docs/internals/dynamodb.md).
 
-connection.py   HTTP requests as messages to the node, and its replies as responses. Read this first
+operations.py   a row for each operation: name, input, handler, role. Read this first
+connection.py   HTTP requests as messages to the node, and its replies as responses
 signatures.py   who has signed a request, and whether they may make it
+service.py      lets requests in, and answers them
+parameters.py   the JSON of each operation, and what is wrong with it
+failures.py     failures of the core, as DynamoDB's errors
+catalog.py      the registers of tables: leases, and changes by compare-and-set
+definitions.py  CreateTable and the other operations on tables
+writes.py       puts, updates and deletes: single, in batches and in transactions
+reads.py        the same for gets
+queries.py      Query and Scan
+items/          expressions, and what a write makes of an item
+capacity.py     consumed capacity, and `fault throttle`
+jobs.py         backfill, deletion of dropped keys, time to live
+sizes.py        estimates of item counts and sizes
 """

@@ -17,20 +17,16 @@ import httptools
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.auth.roles import DYNAMODB, NEEDS
-from kvnode.fronts.desk import Desk, Errand
+from kvnode.fronts.common.connection import Guarded
+from kvnode.fronts.common.desk import Desk, Errand
+from kvnode.fronts.dynamodb.operations import OPERATIONS
 from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, signed_at, unsigned
-from kvnode.fronts.guarded import Guarded
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.messages import TableReply, TableRequest
 from kvnode.protocol.types import WallMillis
 
-TARGETS = {
-    f"DynamoDB_20120810.{action[1]}".encode(): action[1]
-    for action in NEEDS
-    if isinstance(action, tuple) and action[0] == DYNAMODB
-}
+TARGETS = {f"DynamoDB_20120810.{name}".encode(): name for name in OPERATIONS}
 RESPONSES = {
     status: f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n".encode()
     + b"Content-Type: application/x-amz-json-1.0\r\nx-amzn-RequestId: %b-%d-%d\r\n"

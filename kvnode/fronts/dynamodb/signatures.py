@@ -16,9 +16,8 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.auth.guard import Login, denial
+from kvnode.auth.guard import Login
 from kvnode.auth.identities import access_secret
-from kvnode.auth.roles import DYNAMODB
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.types import WallMillis
 
@@ -86,11 +85,11 @@ def authorize(
         expected = hmac.digest(_signing_key(secret, name, password, scope), text, "sha256")
         return hmac.compare_digest(expected.hex().encode(), signature)
 
-    if (identity := login.by_signature(name, fits)) is None:
+    if login.by_signature(name, fits) is None:
         why = "The signature does not match: the access key or its secret is wrong"
         raise ApiError("InvalidSignatureException", why)
     if not login.permits(operation):
-        raise ApiError("AccessDeniedException", denial(identity, (DYNAMODB, operation)))
+        raise ApiError("AccessDeniedException", login.denial(operation))
 
 
 def _hex(data: bytes) -> bytes:

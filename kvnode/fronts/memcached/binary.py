@@ -11,12 +11,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple
+from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import is_too_large
-from kvnode.core.functions.memcached import EXISTS, NO_NUMBER, NOT_FOUND, NOT_STORED
-from kvnode.fronts.asking import NEEDS_CONVERSION, Known, Request, Run, Then
+from kvnode.fronts.common.asking import NEEDS_CONVERSION, Known, Request, Run, Then
+from kvnode.fronts.common.pipeline import Packer
+from kvnode.fronts.memcached.functions import EXISTS, NO_NUMBER, NOT_FOUND, NOT_STORED, WITH_STORED
 from kvnode.fronts.memcached.packets import Packet, ResponseStatus
-from kvnode.fronts.pipeline import Packer
 
 
 class Opcode(NamedTuple):
@@ -156,7 +156,7 @@ def _touch(opcode: Opcode, packet: Packet) -> tuple[Request, Packer]:
             case _:
                 return Known(reply)
 
-    run = Run(packet.key, STORED, (b"mc:gat", b"%d" % int.from_bytes(packet.extras)))
+    run = Run(packet.key, WITH_STORED, (b"mc:gat", b"%d" % int.from_bytes(packet.extras)))
     return Then(run, with_new_cas), partial(_found, opcode, packet)
 
 
@@ -173,7 +173,7 @@ def _write(opcode: Opcode, packet: Packet, name: str, *args: bytes) -> tuple[Req
             case _:
                 return Known(reply)
 
-    telling = Then(Run(packet.key, STORED, (run.function, *args)), with_cas)
+    telling = Then(Run(packet.key, WITH_STORED, (run.function, *args)), with_cas)
     plain = opcode.quiet or name == "delete"
     return run if plain else telling, partial(done, opcode, packet)
 

@@ -12,10 +12,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from kvnode import config
-from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple, is_blind
+from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import Refused, too_large
-from kvnode.core.functions.memcached import BAD_EXPIRY, BAD_LINE, signed, unsigned
-from kvnode.fronts.asking import (
+from kvnode.fronts.common.asking import (
     Ask,
     Fan,
     Known,
@@ -26,18 +25,25 @@ from kvnode.fronts.asking import (
     first_problem,
     problem_among,
 )
-from kvnode.fronts.connection import TOO_LONG, Connection
-from kvnode.fronts.databases import in_database
+from kvnode.fronts.common.connection import TOO_LONG, Connection
+from kvnode.fronts.common.databases import flush, in_database
+from kvnode.fronts.common.oversized import Oversized
+from kvnode.fronts.common.pipeline import Packer
 from kvnode.fronts.memcached import binary
 from kvnode.fronts.memcached.binary import ON_KEYS, OPCODES, Opcode
 from kvnode.fronts.memcached.dump import cachedump
+from kvnode.fronts.memcached.functions import (
+    BAD_EXPIRY,
+    BAD_LINE,
+    FUNCTIONS,
+    WITH_STORED,
+    signed,
+    unsigned,
+)
 from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
-from kvnode.fronts.oversized import Oversized
-from kvnode.fronts.pipeline import Packer
-from kvnode.fronts.scans import flush
 
 MEMCACHED_VERSION = "1.6.18"
 """The version whose meaning this is. Libraries ask for it."""
@@ -58,6 +64,8 @@ Words = Sequence[bytes]
 
 class MemcachedConnection(Connection):
     """Lines or packets, as the first byte decides."""
+
+    functions = FUNCTIONS
 
     def __init__(
         self,
@@ -166,11 +174,11 @@ def _within(limit: int, request: Request, oversized: Oversized) -> Request:
     run = request.first if type(request) is Then else request
     if type(run) is not Run:
         return request
-    function, *args = run.args if run.function == STORED else (run.function, *run.args)
+    function, *args = run.args if run.function == WITH_STORED else (run.function, *run.args)
     if function not in STORING or len(run.key) + len(args[0]) <= limit:
         return request
     oversized.note(run.key)
-    if function != b"mc:set" or not is_blind(function, args):
+    if function != b"mc:set" or not FUNCTIONS.is_blind(function, args):
         return Known(too_large(limit))
     delete = Run(run.key, b"mc:delete")
     return Then(delete, lambda reply: Known(first_problem([reply]) or too_large(limit)))
@@ -268,7 +276,7 @@ def _get_and_touch(words: Words, *, cas: bool) -> tuple[Request, Packer]:
         return Known(UNKNOWN), show
     expiry, *keys = words
     signed(expiry, BAD_EXPIRY)
-    runs = tuple(Run(_key(key), STORED, (b"mc:gat", expiry)) for key in keys)
+    runs = tuple(Run(_key(key), WITH_STORED, (b"mc:gat", expiry)) for key in keys)
     return Fan(runs, _touched) if keys else Known(()), partial(_values, keys, cas=cas)
 
 

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import Refused
-from kvnode.core.functions.memcached import unsigned
-from kvnode.fronts.asking import Known, Request, Then, Walk
+from kvnode.fronts.common.asking import Known, Request, Then, Walk
+from kvnode.fronts.memcached.functions import unsigned
 
 SLAB_CLASSES = 64
 NO_CLASS = Problem("CLIENT_ERROR Illegal slab id")

@@ -14,23 +14,24 @@ from functools import partial
 from typing import TypeAlias
 
 from kvnode import config
-from kvnode.core.functions import STORED, Problem, Reply, Simple
+from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import Refused
-from kvnode.core.functions.memcached import (
+from kvnode.fronts.common.asking import Known, Request, Run, Then
+from kvnode.fronts.common.pipeline import Packer
+from kvnode.fronts.memcached.functions import (
     BAD_LINE,
     EXISTS,
     LEASED,
     NOT_FOUND,
     NOT_STORED,
     STALE,
+    WITH_STORED,
     WON,
     is_due,
     signed,
     unsigned,
 )
-from kvnode.fronts.asking import Known, Request, Run, Then
 from kvnode.fronts.memcached.text import error_line
-from kvnode.fronts.pipeline import Packer
 
 Words = Sequence[bytes]
 
@@ -148,7 +149,7 @@ def get(words: Words, data: bytes | None) -> tuple[Request, Packer]:
 
 def _stored(run: Run, told: Callable[[Reply, Reply], Reply]) -> Request:
     """A write whose reply is made of its own, and of what `mc:get` shows of the value that it left."""
-    write = Run(run.key, STORED, (run.function, *run.args))
+    write = Run(run.key, WITH_STORED, (run.function, *run.args))
     return Then(write, lambda reply: Known(told(*reply) if isinstance(reply, tuple) else reply))
 
 

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kvnode import config
-from kvnode.core.functions import STORED, Pairs, Problem, Reply, Simple
+from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import OK
-from kvnode.core.functions.memcached import EXISTS, NOT_FOUND
-from kvnode.fronts.asking import Fan, Request, Run, Then
+from kvnode.fronts.common.asking import Fan, Request, Run, Then
+from kvnode.fronts.memcached.functions import EXISTS, NOT_FOUND, WITH_STORED
 
 NAMES = (
     "cmd_get", "cmd_set", "cmd_touch", "get_hits", "get_misses", "delete_hits", "delete_misses",
@@ -56,8 +56,8 @@ class Tally:
                 self.count(first, reply)
 
     def _count(self, run: Run, reply: Reply) -> None:
-        kind = KINDS.get(run.args[0] if run.function == STORED else run.function, "set")
-        if run.function == STORED and isinstance(reply, tuple):
+        kind = KINDS.get(run.args[0] if run.function == WITH_STORED else run.function, "set")
+        if run.function == WITH_STORED and isinstance(reply, tuple):
             reply = reply[0]
         end = "misses" if reply in (None, NOT_FOUND) else "badval" if reply == EXISTS else "hits"
         names = ("cmd_set" if kind == "cas" else f"cmd_{kind}", f"{kind}_{end}")

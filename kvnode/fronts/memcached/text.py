@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kvnode import config
 from kvnode.core.functions import Problem
 from kvnode.core.functions.content import Refused, is_too_large
-from kvnode.core.functions.memcached import BAD_LINE, signed, unsigned
+from kvnode.fronts.memcached.functions import BAD_LINE, signed, unsigned
 
 STORAGE = {b"set", b"add", b"replace", b"append", b"prepend", b"cas"}
 """Commands with data, in the classic protocol."""

@@ -73,7 +73,7 @@ class StoredTable(Struct, frozen=True, array_like=True):
 
 
 class StoredItem(Struct, array_like=True, gc=False):
-    """The register of an item. `core/functions/items/receipts.py` explains the fields from `receipts` on."""
+    """The register of an item. `fronts/dynamodb/items/receipts.py` explains the fields from `receipts` on."""
 
     packed: bytes = b""
     """The attributes; empty if the item is deleted."""

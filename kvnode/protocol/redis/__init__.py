@@ -1,6 +1,6 @@
 """What nodes and clients know alike of Redis.
 
-commands.py   the table of commands: arguments, keys, and whether each writes
+patterns.py   glob patterns
 databases.py  databases 0 to 15, as ranges of stored keys
 kinds.py      how hashes, lists, sets and sorted sets are packed into one value
 """

@@ -19,7 +19,7 @@ import msgspec
 from lupa.lua51 import LuaRuntime, lua_type
 
 from kvnode import config
-from kvnode.core.functions.numbers import INT_MAX, INT_MIN
+from kvnode.core.functions.integers import INT_MAX, INT_MIN
 from kvnode.shell.lua.values import LuaMisuse, number_in, printed
 
 

@@ -15,13 +15,13 @@ from typing import Any
 from lupa.lua51 import LuaRuntime
 
 from kvnode import config
-from kvnode.core.functions import Content, Problem, Reply, apply, several, size_problem
-from kvnode.core.functions.combining import Changes
-from kvnode.core.functions.content import SYNTAX
+from kvnode.core.functions import Content, Problem, Reply, size_problem
+from kvnode.core.functions.content import SYNTAX, Changes
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
-from kvnode.fronts.scripts.calls import ScriptKeys
-from kvnode.fronts.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, usable_keys
+from kvnode.fronts.redis.functions.declared import FUNCTIONS
+from kvnode.fronts.redis.scripts.calls import ScriptKeys
+from kvnode.fronts.redis.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, usable_keys
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.transactions import SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
@@ -178,10 +178,10 @@ class Interpreter:
             elif step[1] == SCRIPT:
                 reply, changes = self._script(step, held, job, number)
             else:
-                (reply,), changes = several.run(
+                (reply,), changes = FUNCTIONS.run(
                     [KeyStep(*step)],
                     held,
-                    lambda own, of: apply(own.function, own.args, of, job.wall),
+                    lambda own, of: FUNCTIONS.apply(own.function, own.args, of, job.wall),
                 )
                 for key, new in changes.items():
                     if problem := size_problem(key, new, job.pair_bytes_max):

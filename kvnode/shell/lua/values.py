@@ -16,7 +16,8 @@ from lupa.lua51 import LuaRuntime, lua_type
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
 from kvnode.core.functions.content import NullArray, Rows, Unordered
-from kvnode.core.functions.numbers import INT_MAX, INT_MIN, double_text
+from kvnode.core.functions.integers import INT_MAX, INT_MIN
+from kvnode.fronts.redis.functions.numbers import double_text
 
 TOO_DEEP = Problem("ERR reached lua stack limit")
 TOO_LONG = (

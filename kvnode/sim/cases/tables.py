@@ -20,7 +20,7 @@ from random import Random
 from typing import Any
 
 from kvnode import config
-from kvnode.core.tables.ranges import value_in
+from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.dynamodb.stored import unpack_item, unpack_table
@@ -196,7 +196,7 @@ class TableClients:
             gets = [{"Get": TABLE | {"Key": _key(account)}} for account in ACCOUNTS]
             self._reads.append((call("TransactGetItems", {"TransactItems": gets}), ACCOUNTS))
         elif act == "lag":
-            self._world.node(rng.choice(self._world.names)).node.tables.copies.lag_ms = 300
+            self._world.node(rng.choice(self._world.names)).tables.copies.lag_ms = 300
             call("DescribeTable", TABLE)
         elif act == "query" and rng.randrange(3) == 0:
             self._reads.append(
@@ -241,7 +241,7 @@ class TableClients:
             assert world.now_ms < end, "the backfill never ends"
             world.run(AGAIN_MS / 2)
         for node in world.nodes.values():
-            node.node.tables.copies.lag_ms = 0
+            node.tables.copies.lag_ms = 0
         items, after = list[Attributes](), dict[str, Any]()
         while True:
             page = self.ask("Scan", ConsistentRead=True, **after)

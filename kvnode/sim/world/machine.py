@@ -19,6 +19,8 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends, Turn
 from kvnode.core.topology.heldring import held_ring
 from kvnode.core.topology.speakers import TO_CALLERS, Speakers
+from kvnode.fronts.dynamodb.service import TableService
+from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol.codec import MEMBER_PROTOCOL, NODE, OLDEST_PROTOCOL, Decoder, encode_batches
 from kvnode.protocol.messages import CONTROL, Get, Message, NodeReport, Put
 from kvnode.protocol.ring import Member, Ring
@@ -126,6 +128,7 @@ class SimNode:
             around.settings,
             "fsync",
             self.disk.disk_id,
+            functions=FUNCTIONS,
             generation=self._first_ring.generation(self.name),
         )
         if around.upgrading:
@@ -133,9 +136,11 @@ class SimNode:
         self.node = Node(
             self.local,
             self._vitals,
+            services=SERVICES,
             as_member=Member(self.name, self.address, self.name, disk_id=self.disk.disk_id),
             founded=self._founded and self.boot == 1 and not self.disk.wiped,
         )
+        self.tables = next(each for each in self.node.services if isinstance(each, TableService))
         around.hosts[self.address] = self.label
         self._speakers = Speakers(ring, self.name, self.boot, self.address, self.local.generation)
         self._callers: dict[NodeId, Address] = {}

@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kvnode.core.functions import Content, apply
-from kvnode.fronts.resp import pack
+from kvnode.core.functions import Content
+from kvnode.fronts.protocols import FUNCTIONS
+from kvnode.fronts.redis.resp import pack
 from tests.harness.fronts.redis_server import (
     RealRedis,
     needs_redis,
@@ -46,7 +47,7 @@ def test_random_commands_have_the_replies_of_redis(
         for command, expected in zip(commands, theirs.ask(*commands), strict=True):
             name, key, *args = command
             before = ours.get(key, Content(None))
-            reply, after = apply(name, args, before, int(time.time() * 1000))
+            reply, after = FUNCTIONS.apply(name, args, before, int(time.time() * 1000))
             if after is not None:
                 ours[key] = after
             assert same(command, pack(reply), expected), (

@@ -8,20 +8,18 @@ from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.functions import (
-    FUNCTIONS,
     GONE,
     HASH,
-    READS,
     TOO_LARGE,
     Content,
     Outcome,
     Problem,
     Simple,
-    apply,
     size_problem,
 )
 from kvnode.core.functions.stored import content_of
 from kvnode.core.functions.together import pack_step
+from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.protocol.types import STRING, Version, pack_meta
 
 NOW = 1_800_000_000_000
@@ -32,7 +30,7 @@ MINUTE = 60_000
 def run(command: str, content: Content) -> Outcome:
     """What a command written in words makes of a content."""
     name, *args = command.encode().split()
-    return apply(name, args, content, NOW)
+    return FUNCTIONS.apply(name, args, content, NOW)
 
 
 def test_a_counter_is_counted_by_a_function_of_its_value() -> None:
@@ -142,27 +140,27 @@ contents = st.builds(
 )
 
 
-@given(st.sampled_from(sorted(FUNCTIONS)), st.lists(words, max_size=5), contents)
+@given(st.sampled_from(sorted(FUNCTIONS.single)), st.lists(words, max_size=5), contents)
 def test_every_function_answers_whatever_it_is_asked(
     name: bytes, args: list[bytes], content: Content
 ) -> None:
     """Nonsense is a `Problem`, never an exception, and a problem writes nothing. The same question
     has the same answer.
     """
-    outcome = apply(name, args, content, NOW)
+    outcome = FUNCTIONS.apply(name, args, content, NOW)
 
     assert isinstance(outcome, Outcome)
-    assert outcome == apply(name, args, content, NOW)
+    assert outcome == FUNCTIONS.apply(name, args, content, NOW)
     if isinstance(outcome.reply, Problem):
         assert outcome.content is None
     if outcome.content is not None and outcome.content.value is None:
         assert outcome.content == GONE
 
 
-@given(st.sampled_from(sorted(READS)), st.lists(words, max_size=3), contents)
+@given(st.sampled_from(sorted(FUNCTIONS.reads)), st.lists(words, max_size=3), contents)
 def test_a_read_never_writes(name: bytes, args: list[bytes], content: Content) -> None:
     """So it can be answered without a round of consensus."""
-    assert apply(name, args, content, NOW).content is None
+    assert FUNCTIONS.apply(name, args, content, NOW).content is None
 
 
 def test_every_other_function_can_write() -> None:
@@ -192,24 +190,24 @@ def test_every_other_function_can_write() -> None:
     ]
     wrote = {
         name
-        for name in FUNCTIONS
+        for name in FUNCTIONS.single
         for before in samples
         for args in arguments
-        if apply(name, args.encode().split(), before, NOW).content is not None
+        if FUNCTIONS.apply(name, args.encode().split(), before, NOW).content is not None
     }
-    missing = FUNCTIONS.keys() - READS - wrote
+    missing = FUNCTIONS.single.keys() - FUNCTIONS.reads - wrote
     # Their arguments are made, not typed.
     assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write"}, missing
 
 
 def test_a_cas_does_not_fit_behind_a_write_in_the_same_round():
     steps = pack_step(b"mc:set", (b"2", b"0", b"0")), pack_step(b"mc:cas", (b"3", b"0", b"0", b"7"))
-    reply, after = apply(b"kv:exec", (b"", *steps), Content(b"1", cas=7), NOW)
+    reply, after = FUNCTIONS.apply(b"kv:exec", (b"", *steps), Content(b"1", cas=7), NOW)
     assert (reply, after.value) == ((Simple("STORED"), Simple("EXISTS")), b"2")
 
 
 @pytest.mark.parametrize("flags", [0, 5])
 def test_a_stored_value_that_is_added_to_keeps_its_expiry(flags):
     kept = Version(1, 1, {}, b"a", expires_at=NOW + MINUTE, meta=pack_meta(STRING, flags, 0))
-    after = apply(b"APPEND", (b"b",), content_of(kept), NOW).content
+    after = FUNCTIONS.apply(b"APPEND", (b"b",), content_of(kept), NOW).content
     assert (after.value, after.expires_at) == (b"ab", NOW + MINUTE)

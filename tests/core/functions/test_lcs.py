@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvnode.core.functions import Pairs
-from kvnode.core.functions.lcs import lcs
+from kvnode.fronts.redis.functions.lcs import lcs
 
 texts = st.lists(st.sampled_from(b"abcd"), max_size=20).map(bytes)
 

@@ -28,6 +28,7 @@ from kvnode.core.values.contents import Contents
 from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held, held_of
+from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol import messages as m
 from kvnode.protocol.context import encode_context, join
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Suspicion
@@ -121,11 +122,14 @@ class Hand:
         self.now = 1_000.0
         self.wall = WALL
         settings = settings if settings is not None else Settings()
-        self.local = Local(me, 1, self.ring, self.store, Random(seed), settings, "fsync")
+        self.local = Local(
+            me, 1, self.ring, self.store, Random(seed), settings, "fsync", functions=FUNCTIONS
+        )
         self.local.protocol = protocol
         self.node = Node(
             self.local,
             vitals,
+            services=SERVICES,
             as_member=self.ring.member(me) or Member(me, f"{me}:7000", me),
             founded=founded,
             breakable=breakable,

@@ -7,8 +7,8 @@ from random import Random
 import hiredis
 
 from kvnode.core.functions import Problem
-from kvnode.fronts.desk import Desk
-from kvnode.fronts.redis import RedisConnection
+from kvnode.fronts.common.desk import Desk
+from kvnode.fronts.redis.connection import RedisConnection
 from tests.harness.core.hand import CLIENT, Hand, ring_of
 
 

@@ -15,7 +15,10 @@ from kvnode.auth.identities import (
     password_hash,
 )
 from kvnode.auth.roles import Role
-from kvnode.fronts.guarded import Guarded, GuardedMemcached, GuardedRedis
+from kvnode.fronts.common.connection import Guarded
+from kvnode.fronts.memcached.guarded import GuardedMemcached
+from kvnode.fronts.protocols import COMMAND_ROLES
+from kvnode.fronts.redis.guarded import GuardedRedis
 
 PASSWORD = b"open-sesame"
 PEOPLE = {
@@ -29,7 +32,7 @@ USERS = {role: key_text(identity.key) for role, identity in PEOPLE.items()}
 
 def new_guard() -> Guard:
     """A guard that knows one identity of each role."""
-    return Guard(Identities(PEOPLE.values()), Counter())
+    return Guard(Identities(PEOPLE.values()), Counter(), COMMAND_ROLES)
 
 
 def redis_as(role: Role | None, guard: Guard | None = None) -> GuardedRedis:
@@ -83,3 +86,6 @@ if __name__ == "__main__":  # a part of `make fuzz`
     seed = SystemRandom().getrandbits(32)
     print(f"lists of identities, seed {seed}", flush=True)
     fuzz_identities(Random(seed), 300_000)
+
+
+needed = Guard(Identities(()), Counter(), COMMAND_ROLES).needed

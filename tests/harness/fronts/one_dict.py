@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple, apply, matches, several
+from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.values.cursors import cursor_of
-from kvnode.fronts.asking import Ask, Question, Run, Together, Walk
-from kvnode.fronts.connection import Connection
+from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
+from kvnode.fronts.common.connection import Connection
+from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.protocol.redis.databases import STORED, client_key, split_key
+from kvnode.protocol.redis.patterns import matches
 from kvnode.protocol.transactions import SCRIPT
 from tests.harness.fronts.lua import evaluate
 
@@ -33,7 +35,9 @@ class OneDict:
         match question:
             case Run(key, function, args):
                 before = self.contents.get(key, Content(None))
-                reply, after = apply(function, args, before, self.wall(), self._ballot + 1)
+                reply, after = FUNCTIONS.apply(
+                    function, args, before, self.wall(), self._ballot + 1
+                )
                 self._write({} if after is None else {key: after})
                 return reply
             case Together(runs, watched):
@@ -69,7 +73,10 @@ class OneDict:
     def _together(self, runs, watched):
         keys, wall = {*watched, *(key for run in runs for key in (run.key, *run.more))}, self.wall()
         held = {key: self.contents.get(key, Content(None)) for key in keys}
-        if any(apply(b"kv:version", (), held[key], wall).reply != watched[key] for key in watched):
+        if any(
+            FUNCTIONS.apply(b"kv:version", (), held[key], wall).reply != watched[key]
+            for key in watched
+        ):
             return None
         for key, content in held.items():
             held[key] = content if self._held(key) else Content(None, cas=content.cas)
@@ -81,19 +88,22 @@ class OneDict:
             return unpack_reply(result.replies[0])
 
         def single(run, content):
-            reply, after = apply(run.function, run.args, content, wall)
+            reply, after = FUNCTIONS.apply(run.function, run.args, content, wall)
             return Outcome(reply, after and after._replace(cas=-1))
 
-        replies, changes = several.run(runs, held, single)
+        replies, changes = FUNCTIONS.run(runs, held, single)
         self._write(changes)
         return replies
 
     def _is(self, key: bytes, kind: bytes) -> bool:
-        told = apply(b"TYPE", (), self.contents[key], self.wall()).reply
+        told = FUNCTIONS.apply(b"TYPE", (), self.contents[key], self.wall()).reply
         return not kind or told == Simple(kind.decode())
 
     def _held(self, key: bytes) -> bool:
-        return apply(b"EXISTS", (), self.contents.get(key, Content(None)), self.wall()).reply == 1
+        return (
+            FUNCTIONS.apply(b"EXISTS", (), self.contents.get(key, Content(None)), self.wall()).reply
+            == 1
+        )
 
     def serve(self, connection: Connection, *pieces: bytes, draw: Random | None = None) -> bytes:
         """What a client that sends these bytes gets back. With `draw` the questions are answered in

@@ -11,8 +11,8 @@ from random import Random
 from kvnode.core.functions import GONE, Problem
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.fronts.redis.table import TOP
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.redis.commands import TOP
 from tests.harness.fronts.lua import evaluate
 
 JSON = rb'[ ] { } " : , 1e999 -1 \ud800 \u00e9 null "a"'.split() + [b"\xff", b"[" * 2_000]  # noqa: RUF005

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from kvnode.fronts.desk import Desk
+from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.protocol.messages import Put
 from kvnode.protocol.types import DEFAULT, STRONG

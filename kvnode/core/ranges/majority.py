@@ -1,0 +1,226 @@
+"""Ranges: pages of registers in either direction, with only values that are chosen.
+
+Promises: each value is chosen, and no older than the request; no key with such a value is missing.
+Never: gives a snapshot, or counts a member of another epoch or without its votes.
+Input: ReadRange, RangeRead, lost peers.
+
+A value that a majority has accepted under one ballot is chosen. A later one that was acknowledged before
+would be with a member of that majority. Where the owners differ, or the key is locked, a strong get decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import TypeAlias
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.core.state.local import Local
+from kvnode.core.state.routes import Routes
+from kvnode.core.tasks.api import CoreApi, gather, unless_failed
+from kvnode.core.tasks.scheduler import Coroutine, Future
+from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, VALUED
+from kvnode.core.values.order import KeySpan, upper_bound
+from kvnode.core.values.store import HOLE, Unreadable
+from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, RangeRead, ReadRange
+from kvnode.protocol.types import Millis, NodeId, decode_record
+
+Pages: TypeAlias = dict[NodeId, RangeRead]
+OTHER_EPOCH = "it has another ring"
+
+
+class ValuePage(Struct, gc=False):
+    """Some keys of a span, in its direction."""
+
+    values: dict[bytes, bytes]
+    """Empty for a key without a value."""
+    end: bytes
+    """The last key that was looked at; empty if the span has no more."""
+    disputed: Collection[bytes] = ()
+    """The keys in which the owners that answered differ."""
+
+
+class RangePoll(Struct):
+    """One question to several members."""
+
+    waiting: set[NodeId]
+    enough: Callable[[Pages], bool]
+    over: Future
+    pages: Pages = {}
+
+
+def span_under(prefix: bytes) -> KeySpan:
+    """The keys that begin with a prefix."""
+    return KeySpan(prefix, upper_bound(prefix) or b"")
+
+
+def value_in(register: bytes) -> bytes:
+    """The value that a register has accepted, beside any intent; empty if none."""
+    return (decode_record(register[HEAD_BYTES:])[0].value or b"") if register >= VALUED else b""
+
+
+def own_page(local: Local, span: KeySpan, limit: int) -> tuple[dict[bytes, bytes], bytes]:
+    """This node's first registers in a span, `HOLE` for a damaged one; and the page's end.
+    Raises `Unreadable`.
+    """
+    keys = local.store.register_keys_between(span, limit)
+    rows, room = {}, config.SCAN_PAGE_BYTES_MAX
+    for key in keys:
+        if (register := own_register(local, key)) >= VALUED:
+            rows[key] = register
+        room -= len(key) + len(register)
+        if room <= 0:
+            return rows, key
+    return rows, keys[-1] if len(keys) == limit else b""
+
+
+def own_register(local: Local, key: bytes) -> bytes:
+    """This node's register of a key; `HOLE` if it is damaged."""
+    try:
+        return min(local.outbox.register(key), HOLE)
+    except Unreadable:
+        return HOLE
+
+
+def epoch_of(routes: Routes, partition: int) -> int:
+    """The epoch that a `ReadRange` must name."""
+    return routes.since[partition] if 0 <= partition < len(routes.since) else routes.epoch
+
+
+class Ranges:
+    """The ranges that this node reads, and its answers to those of others."""
+
+    def __init__(self, core: CoreApi) -> None:
+        self._core, self._local = core, core.local
+        self._polls: dict[int, RangePoll] = {}
+
+    def question(self, span: KeySpan, partition: int, limit: int, *, alone: bool) -> ReadRange:
+        """The message that asks for a page."""
+        epoch = epoch_of(self._local.routes, partition)
+        return ReadRange(self._core.rids.next(), epoch, partition, *span, limit, alone)
+
+    def poll(
+        self,
+        members: Iterable[NodeId],
+        request: ReadRange,
+        enough: Callable[[Pages], bool],
+        ms: Millis,
+    ) -> Coroutine[Pages]:
+        """The answers of members, once they are enough, or all that come in this time."""
+        local = self._local
+        asked = [member for member in members if member not in local.peers.avoided]
+        poll = self._polls[request.rid] = RangePoll(set(asked), enough, self._core.sleep(ms))
+        for member in asked:
+            local.outbox.send(member, request)
+        if asked:
+            yield poll.over
+        return self._polls.pop(request.rid).pages
+
+    def read(
+        self, span: KeySpan, partition: int, limit: int, deadline: Millis, *, everyone: bool = False
+    ) -> Coroutine[ValuePage]:
+        """The first keys of a span. `everyone`: all holders must answer."""
+        local, core, patience = self._local, self._core, config.TABLE_HEDGE_MS
+        while not local.standing.refusal:
+            routes, began = local.routes, local.now
+            members = routes.members if partition == EVERY_PARTITION else routes.holders(partition)
+            enough = _sufficiency(routes, partition, everyone=everyone)
+            request = self.question(span, partition, limit, alone=False)
+            wait = min(patience, core.left(deadline))
+            pages = yield from self.poll(members, request, enough, wait)
+            if enough(pages):
+                return (yield from self._merge(routes, request, pages, deadline))
+            if local.now - began >= wait:
+                patience *= 2
+            elif all(page.problem != OTHER_EPOCH for page in pages.values()):
+                out = [m for m in members if m not in pages or pages[m].problem or pages[m].lost]
+                raise core.unavailable(f"too few owners: {', '.join(out)} cannot answer")
+            yield core.sleep(config.TABLE_RETRY_MS)
+        raise core.unavailable(local.standing.refusal)
+
+    def _merge(
+        self, routes: Routes, request: ReadRange, pages: Pages, deadline: Millis
+    ) -> Coroutine[ValuePage]:
+        ends = {page.end for page in pages.values()} - {b""}
+        keys = sorted(ends.union(*[page.rows for page in pages.values()]), reverse=request.reverse)
+        values, end, unsure, disputed = {}, b"", [], set()
+        for key in keys:
+            partition = routes.partition(key)
+            votes: dict[bytes, list[NodeId]] = {}
+            for member in _counted(routes, partition, pages):
+                if (register := pages[member].rows.get(key, b"")) < HOLE:
+                    votes.setdefault(register[ACCEPTED], []).append(member)
+            agreed = next(filter(routes.poll(partition).suffice, votes.values()), ())
+            register = pages[agreed[0]].rows.get(key, b"") if agreed else b""
+            values[key] = value_in(register)
+            if not agreed or (register and register[0] & LOCKED):
+                unsure.append(key)
+            if len(agreed) < len(routes.holders(partition)):
+                disputed.add(key)
+            if key in ends or len(values) == request.limit:
+                end = key
+                break
+        values |= yield from self.get_all(unsure, deadline)
+        return ValuePage(values, end, disputed)
+
+    def get_all(self, keys: list[bytes], deadline: Millis) -> Coroutine[dict[bytes, bytes]]:
+        """The chosen values of these keys."""
+        core = self._core
+        found = yield from gather(core.spawn(core.get(key, deadline)) for key in keys)
+        return {key: v.value or b"" for key, v in zip(keys, unless_failed(found), strict=True)}
+
+    def on_read_range(self, sender: NodeId, request: ReadRange) -> None:
+        """Tell this node's page, once all of it is durable."""
+        local, standing = self._local, self._local.standing
+        if request.epoch != epoch_of(local.routes, request.partition):
+            return local.outbox.send(sender, RangeRead(request.rid, {}, problem=OTHER_EPOCH))
+        if standing.restoring:
+            return local.outbox.send(sender, RangeRead(request.rid, {}, problem=standing.refusal))
+        try:
+            span = KeySpan(request.low, request.high, request.reverse)
+            rows, end = own_page(local, span, request.limit)
+        except Unreadable:
+            return local.outbox.send(sender, RangeRead(request.rid, {}, problem="it is damaged"))
+        lost = tuple(sorted(standing.recovering | standing.voteless))
+        return local.outbox.ack(sender, RangeRead(request.rid, rows, end, lost))
+
+    def on_range_read(self, sender: NodeId, page: RangeRead) -> None:
+        """A member's page."""
+        poll = self._polls.get(page.rid)
+        if poll is None or sender not in poll.waiting:
+            return self._local.ignore("range_read")
+        poll.waiting.remove(sender)
+        poll.pages[sender] = page
+        return poll.over.resolve() if not poll.waiting or poll.enough(poll.pages) else None
+
+    def on_peer_lost(self, peer: NodeId) -> None:
+        """Do not wait for a member that cannot be reached."""
+        for rid in [rid for rid, poll in self._polls.items() if peer in poll.waiting]:
+            self.on_range_read(peer, RangeRead(rid, {}, problem="it cannot be reached"))
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(poll.waiting for poll in self._polls.values()), "a range waits for nobody"
+
+
+def _counted(routes: Routes, partition: int, pages: Pages) -> list[NodeId]:
+    """The holders of a partition whose pages count for it."""
+    return [
+        member
+        for member in routes.holders(partition)
+        if (page := pages.get(member)) and not page.problem and partition not in page.lost
+    ]
+
+
+def _sufficiency(routes: Routes, partition: int, *, everyone: bool) -> Callable[[Pages], bool]:
+    """The test whether enough holders of a partition, or of each one, have answered."""
+
+    def enough(pages: Pages) -> bool:
+        for each in range(len(routes.owners)) if partition == EVERY_PARTITION else (partition,):
+            poll, counted = routes.poll(each), _counted(routes, each, pages)
+            if len(counted) < len(poll.members) if everyone else not poll.suffice(counted):
+                return False
+        return True
+
+    return enough

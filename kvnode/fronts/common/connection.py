@@ -1,0 +1,180 @@
+"""What the connections of all front doors have in common, as the shell sees it.
+
+Promises: whoever moves the bytes needs to know no protocol. Never: blocks or waits.
+
+    bytes ──► receive ──┐                    ┌──► questions for the node
+                        ├──► state ──► take ─┤
+    answers ─► answer ──┘                    └──► output for the client
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import ClassVar, NamedTuple, Protocol
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.auth.guard import Login
+from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions.registry import Functions
+from kvnode.fronts.common.asking import Question, Run, Together
+from kvnode.fronts.common.pipeline import Packer, Pipeline
+
+TOO_LONG = Problem(
+    "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
+    f"may have {config.PIPELINE_BYTES_MAX >> 20} MB on a node. Send fewer commands before you read"
+)
+
+
+class Due(Struct, frozen=True, gc=False):
+    """What a connection wants done now."""
+
+    questions: list[tuple[int, Question]]
+    """To be answered under their numbers, in any order."""
+    output: bytes
+    closes: bool
+    """Whether the connection is to be closed once the output has left."""
+
+
+class Connection(ABC):
+    """One client of a front door."""
+
+    functions: ClassVar[Functions] = Functions()
+    """Those that its commands may name."""
+    lookups: ClassVar[frozenset[bytes]] = frozenset()
+    """Those that count as a hit or a miss."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        """Which connection of the node this is."""
+        self.name = b""
+        """What the client calls itself, if its protocol lets it."""
+        self.db = 0
+        """The database of its keys."""
+        self.library: dict[bytes, bytes] = {}
+        """What CLIENT SETINFO told: `lib-name` and `lib-ver`."""
+        self._pipeline = Pipeline(self.functions)
+        self._closing = False
+        """Whether nothing more is read, and the end comes when all is answered."""
+        self.lone: tuple[Run | Together | list[bytes], Packer] | None = None
+        """The only command of an idle connection, or the keys of its GETs. It has no place in the pipeline,
+        so nothing more may be received until it is answered or `enqueue` is called."""
+        self.deferred = 0
+        """Commands that are parsed, and wait outside the pipeline."""
+        self.refused = False
+        """Whether its pipeline was too long. No further command is carried out then."""
+        self.refusals = 0
+        """Commands that have come since, and have not been told so yet."""
+
+    @property
+    def full(self) -> bool:
+        """Whether the client has sent so much that nothing more should be read from it now."""
+        return len(self._pipeline.entries) + self.deferred >= config.UNANSWERED_MAX
+
+    @property
+    def queued(self) -> int:
+        """How many commands its open transaction has; -1 without one."""
+        return -1
+
+    @property
+    def idle(self) -> bool:
+        """Whether none of its commands is under way, or waits."""
+        return not (self._pipeline.entries or self.lone)
+
+    @property
+    def commands(self) -> int:
+        """How many commands the client has sent."""
+        return self._pipeline.commands
+
+    @abstractmethod
+    def receive(self, data: bytes) -> None:
+        """Bytes from the client."""
+
+    def receive_alone(self, data: bytes) -> int:
+        """The same, but a single command on one key may become `lone`. Returns how many commands came."""
+        before = self.commands
+        self.receive(data)
+        return self.commands - before
+
+    def enqueue(self) -> None:
+        """Let the lone command go the way of all others; GETs in smaller groups."""
+        assert self.lone is not None
+        (request, packer), self.lone = self.lone, None
+        if not isinstance(request, list):
+            return self._pipeline.add(request, packer)
+        for key in request:
+            self._pipeline.add(Run(key, b"GET"), packer)
+            self._pipeline.entries[-1].group_max = len(request) // 4
+        return None
+
+    def end(self) -> None:
+        """The client sends no more. What it has sent is still carried out and answered."""
+        self._closing = True
+
+    def release(self) -> None:  # noqa: B027 -- most connections share nothing
+        """The connection is closed: give back what it shares with others."""
+
+    def refuse(self) -> None:
+        """Carry out what has been received, and refuse all that follows."""
+        self.refused = True
+
+    @abstractmethod
+    def _refusal_text(self) -> bytes:
+        """`TOO_LONG` in this protocol."""
+
+    def answer(self, number: int, reply: Reply) -> None:
+        """The node's answer to a question."""
+        self._pipeline.answer(number, reply)
+
+    def take(self, *, paused: bool = False) -> Due:
+        """What is to be done now. To be called after `receive` and `answer`. `paused`: the client has
+        so much to read that no further command begins.
+        """
+        pipeline, entries = self._pipeline, self._pipeline.entries
+        questions = pipeline.questions(paused=paused) if entries else []
+        output = pipeline.output() if entries and entries[0].shown is not None else b""
+        if self.refusals and not (entries or paused):
+            count = min(self.refusals, config.UNANSWERED_MAX)
+            self.refusals -= count
+            output += self._refusal_text() * count
+        return Due(questions, output, self._closing and not (entries or self.refusals or self.lone))
+
+
+class Guarded(Connection):
+    """A connection that needs an identity."""
+
+    login: Login
+
+
+class Visitor(NamedTuple):
+    """One connection, as CLIENT LIST shows it."""
+
+    connection: Connection
+    address: str
+    own_address: str
+    descriptor: int
+    age_ms: int
+    idle_ms: int
+    unsent_bytes: int
+
+    @property
+    def number(self) -> int:
+        """Its id."""
+        return self.connection.number
+
+
+class Guests(Protocol):
+    """All connections of a node."""
+
+    @property
+    def visitors(self) -> Sequence[Visitor]:
+        """Who is connected."""
+
+    @property
+    def totals(self) -> Mapping[str, int]:
+        """What Redis clients have done since the boot, by the names of INFO."""
+
+    def dismiss(self, number: int) -> None:
+        """End a connection. If it has just asked for that, it still gets its reply."""

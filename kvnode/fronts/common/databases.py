@@ -1,0 +1,104 @@
+"""Databases: the stored keys of a request, and the deletion of all keys.
+
+Promises: commands are written without a thought of databases, and `in_database` maps every key that
+they ask for. Never: flushes unless the node allows it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import Problem, Reply
+from kvnode.core.functions.content import OK
+from kvnode.fronts.common.asking import (
+    Ask,
+    Fan,
+    Known,
+    Request,
+    Run,
+    Then,
+    Together,
+    Walk,
+    first_problem,
+    in_part,
+)
+from kvnode.protocol.redis.databases import MARK, stored_key
+from kvnode.protocol.types import EVENTUAL
+
+
+def in_database(request: Request, db: int) -> Request:
+    """The same request with the stored keys of a database."""
+    match request:
+        case Run():
+            return _stored(request, db)
+        case Fan(runs):
+            return request._replace(runs=tuple([_stored(run, db) for run in runs]))
+        case Together(runs, watched):
+            tokens = {stored_key(db, key): token for key, token in watched.items()}
+            return replace(request, runs=tuple([_stored(run, db) for run in runs]), watched=tokens)
+        case Then(first, then):
+            return Then(in_database(first, db), lambda reply: in_database(then(reply), db))
+        case _:
+            return request
+
+
+def _stored(run: Run, db: int) -> Run:
+    if not (db or run.more) and run.key < MARK:
+        return run
+    more = tuple([stored_key(db, key) for key in run.more])
+    return replace(run, key=stored_key(db, run.key), more=more)
+
+
+def flush(db: int) -> Request:
+    """FLUSHDB, and with `STORED` FLUSHALL: deletes every key that it finds, one by one, if the node
+    says that this is allowed.
+    """
+    allowed, walk = Ask(b"FLUSHALL"), Walk(db, most=config.FLUSH_KEYS)
+    return Then(allowed, lambda reply: _flush_from(walk) if reply == OK else Known(reply))
+
+
+def _flush_from(walk: Walk) -> Request:
+    """Deletes the keys of a page, each in its own mode. Then it reads the page again: what is left of
+    them are values of mode `eventual` beside strong keys, which keep a cluster from being empty.
+    """
+
+    def delete(page: Reply) -> Request:
+        match page:
+            case (bytes(after), tuple(found)):
+                keys = {key: stored_key(walk.db, key) for key in found if isinstance(key, bytes)}
+                rest = _flush_from(walk._replace(after=after)) if after else Known(OK)
+                again = Then(walk, lambda page: _delete_strays(page, keys, rest))
+                return (
+                    _delete_all([Run(key, b"DEL") for key in keys.values()], again)
+                    if keys
+                    else rest
+                )
+            case Problem() if walk.after:
+                return Known(in_part(page))
+            case _:
+                return Known(page)
+
+    return Then(walk, delete)
+
+
+def _delete_strays(page: Reply, deleted: Mapping[bytes, bytes], rest: Request) -> Request:
+    """Deletes the versions of those keys that a page still shows. deleted: key -> its stored key."""
+    match page:
+        case (bytes(), tuple(found)):
+            left = [deleted[key] for key in found if isinstance(key, bytes) and key in deleted]
+            runs = [Run(key, b"DEL", mode=EVENTUAL, force=True) for key in left]
+            return _delete_all(runs, rest) if runs else rest
+        case _:
+            return Known(in_part(page) if isinstance(page, Problem) else page)
+
+
+def _delete_all(runs: Sequence[Run], rest: Request) -> Request:
+    """Carries out these deletes, then goes on with the rest."""
+
+    def check(problem: Reply) -> Request:
+        return Known(in_part(problem)) if isinstance(problem, Problem) else rest
+
+    return Then(Fan(tuple(runs), first_problem), check)

@@ -1,0 +1,464 @@
+"""The desk of a front door: asks the node what a client's commands need, in the node's own messages.
+
+Promises: each question is one message to the node, and whatever comes back becomes one
+reply. What may have been carried out is never told as if it had not been. Never: has a socket or a
+clock.
+
+    Run GET      ─► Get                   ─► Got      ─► GET is applied to what was read
+    Run INCR     ─► Put, with the function ─► Written ─► what the function answered
+    Together     ─► Transact              ─► Written  ─► the replies of all its runs
+    GETs         ─► Transact, with a list ─► Written  ─► their values
+    Walk         ─► Scan                  ─► Scanned  ─► some keys, and where to go on
+    Ask          ─► `tell`, which the shell gives: what only the node itself knows
+
+Reads and plain writes follow the mode of their key (`core/keyspace.py`). Of siblings a client is shown
+the one that was written last.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Any, TypeAlias
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.core.functions import Content, Problem, Reply
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.registry import Functions
+from kvnode.core.functions.stored import content_of
+from kvnode.fronts.common import stories
+from kvnode.fronts.common.asking import (
+    NEEDS_CONVERSION,
+    NOT_SURE,
+    Ask,
+    Question,
+    Run,
+    Together,
+    Walk,
+)
+from kvnode.fronts.common.connection import Connection
+from kvnode.fronts.common.oversized import Oversized
+from kvnode.protocol import messages as m
+from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
+from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.redis.patterns import matches
+from kvnode.protocol.requests import EVENTUAL_KEY
+from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import (
+    DEFAULT,
+    EVENTUAL,
+    STRONG,
+    Record,
+    Version,
+    WallMillis,
+    decode_record,
+    expired,
+)
+
+EMPTY = Content(None)
+
+Tell: TypeAlias = Callable[[Connection, Ask], Reply]
+"""Answers what only the node itself knows."""
+ToNode: TypeAlias = m.Put | m.Transact | m.Get | m.Scan | m.Explain
+
+
+class Lookups(Struct):
+    """How many reads of a key found something, and how many did not."""
+
+    hits: int = 0
+    misses: int = 0
+
+    def count(self, connection: Connection, runs: Sequence[Run], replies: Reply) -> None:
+        """Count the replies to runs that were asked together."""
+        if type(replies) is not tuple:
+            return
+        for place, run in enumerate(runs):
+            if run.function in connection.lookups and place < len(replies):
+                self.count_one(connection.functions, run, replies[place])
+
+    def count_gets(self, replies: Sequence[Reply]) -> None:
+        """Count the replies to GETs."""
+        kinds = list(map(type, replies))
+        hits = kinds.count(bytes)
+        self.hits += hits
+        if hits < len(kinds):
+            self.misses += replies.count(None)
+
+    def count_one(self, functions: Functions, run: Run, reply: Reply) -> None:
+        """Count one lookup. It has missed if it answers as it would without the key."""
+        if type(reply) is Problem:
+            return
+        absent = (
+            None
+            if run.function == b"GET"
+            else functions.apply(run.function, run.args, EMPTY, 0).reply
+        )
+        if reply == absent:
+            self.misses += 1
+        else:
+            self.hits += 1
+
+
+class Errand(Struct, frozen=True, gc=False):
+    """What is to be done for a client now."""
+
+    messages: list[m.Message]
+    """To the node, as if from the client itself."""
+    output: bytes
+    closes: bool
+
+
+class Desk:
+    """The questions of one connection to the node."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        rng: Random,
+        tell: Tell,
+        lookups: Lookups | None = None,
+        oversized: Oversized | None = None,
+    ) -> None:
+        self._oversized = oversized or Oversized()
+        self._lookups = lookups or Lookups()
+        self.connection = connection
+        self._functions, self._counted = connection.functions, connection.lookups
+        self._rng = rng
+        self._tell = tell
+        self._asked: dict[int, tuple[Question, Reply]] = {}
+        """Request id -> the question, and its reply if that is known already."""
+        self._held: deque[m.Message] = deque()
+        """Messages of `_asked` that have not gone to the node yet."""
+        self._remembers = False
+        """Whether the node is asked how each request went, since the first KV.STORY."""
+        self._story: m.Story | None = None
+        """How the last one went."""
+
+    def hear(self, messages: Sequence[m.Message], wall: WallMillis) -> None:
+        """The node's answers."""
+        for message in messages:
+            rid = getattr(message, "rid", -1)
+            asked = self._asked.pop(rid, None)
+            if asked is None:
+                continue
+            self.connection.answer(rid - 1, self._heard(message, *asked, wall))
+
+    def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
+        """The message for the connection's lone command. None if it must go through the pipeline."""
+        assert self.connection.lone is not None
+        lone = self.connection.lone[0]
+        if isinstance(lone, list):
+            timeout = config.FRONT_TIMEOUT_MS
+            if len(lone) > 1:
+                return m.Transact(rid, (), timeout + 2 * len(lone), {}, True, STORED, lone)
+            return m.Get(rid, lone[0], DEFAULT, STRONG, timeout, self._remembers, False, 0, True)
+        message = self._run(rid, lone, wall) if type(lone) is Run else self._transact(rid, lone)
+        return message if rid in self._asked else None  # type: ignore[return-value]
+
+    def hear_alone(self, message: Any, wall: WallMillis) -> bytes | None:
+        """The packed reply to the lone command. None if it has gone to the pipeline: the node was too
+        busy to begin it, or has not read a list as a whole.
+        """
+        connection = self.connection
+        assert connection.lone is not None
+        lone, packer = connection.lone
+        if type(message) is m.Failed:
+            busy = message.error == m.Error.OVERLOADED and not message.maybe_applied
+            if busy or (isinstance(lone, list) and len(set(lone)) > 1):
+                self._asked.pop(message.rid, None)
+                connection.enqueue()
+                return None
+        connection.lone = None
+        if not isinstance(lone, list):
+            return packer(self._heard(message, lone, self._asked.pop(message.rid)[1], wall))
+        if type(message) is m.Written:
+            values: Any = unpack_reply(message.reply)
+            self._lookups.count_gets(values)
+            return b"".join([packer(value) for value in values])
+        if type(message) is m.Got and message.register and message.record and not self._remembers:
+            version = decode_record(message.record)[0]
+            if version.value is not None and not version.meta:
+                self._lookups.hits += 1
+                return packer(version.value)
+        return packer(self._heard(message, Run(lone[0], b"GET"), None, wall)) * len(lone)
+
+    def _heard(
+        self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
+    ) -> Reply:
+        """The reply that an answer gives. `reply` is the one that was known when it was asked."""
+        if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
+            self._story = message.story
+        if type(message) is m.Got and type(question) is Run:
+            reply = shown(question, message, wall, self._functions)
+        elif type(message) is not m.Written:
+            reply = self._reply(message, question, wall)
+        elif message.reply:
+            reply = unpack_reply(message.reply)
+        elif type(question) is Run and question.mode == STRONG:  # its key is eventual
+            reply = self._functions.blind_outcome(question.function, question.args, wall).reply
+        if type(question) is Run:
+            if type(reply) is bytes and question.function == b"GET":
+                self._lookups.hits += 1
+            elif question.function in self._counted:
+                self._lookups.count_one(self._functions, question, reply)
+            if type(reply) is Problem:
+                self._oversized.note_replies((question,), reply)
+        elif type(question) is Together:
+            self._lookups.count(self.connection, question.runs, reply)
+            # A pipeline that is refused as a whole is asked again in parts.
+            if Problem in map(type, reply) if type(reply) is tuple else not question.pipelined:
+                self._oversized.note_replies(question.runs, reply)
+        return reply
+
+    def take(self, wall: WallMillis, *, paused: bool = False) -> Errand:
+        """What is to be done now. To be called after the connection has received, and after `hear`."""
+        messages: list[m.Message] = []
+        output = b""
+        while True:
+            due = self.connection.take(paused=paused)
+            output += due.output
+            known = False
+            for number, question in due.questions:
+                if type(question) is Run:
+                    message = self._run(number + 1, question, wall)
+                elif type(question) is Together:
+                    message = self._transact(number + 1, question)
+                else:
+                    message = self._message(number + 1, question, wall)
+                if isinstance(message, ToNode):
+                    messages.append(message)
+                else:
+                    self.connection.answer(number, message)
+                    known = True
+            if not known:
+                if self._held or len(self._asked) > config.ASKED_MAX:
+                    messages = self._with_room(messages)
+                return Errand(messages, output, due.closes)
+
+    # ---- asking ----------------------------------------------------------------------------
+
+    def _message(self, rid: int, question: Walk | Ask, wall: WallMillis) -> ToNode | Reply:
+        """The message that asks the node, or the reply if none is needed."""
+        match question:
+            case Ask(b"KV.SIBLINGS" | b"KV.EXPLAIN", (key,)) if problem := no_key(key):
+                return problem
+            case Walk(db, after, cursor, most):
+                if question.anywhere:
+                    # Half the time the beginning: most keys are text, and most places lie behind it.
+                    after = self._rng.choice((b"", self._rng.randbytes(2)))
+                limit = min(max(most, 1), config.SCAN_PAGE_MAX)
+                message: ToNode = m.Scan(
+                    rid=rid,
+                    after=after,
+                    prefix=prefix_of(question.pattern)[: config.KEY_BYTES_MAX],
+                    limit=limit,
+                    r=DEFAULT,
+                    timeout_ms=config.FRONT_TIMEOUT_MS,
+                    db=db,
+                    cursor=cursor,
+                )
+            case Ask(b"KV.SIBLINGS", (key,)):
+                message = m.Get(
+                    rid=rid,
+                    key=key,
+                    r=DEFAULT,
+                    mode=EVENTUAL,
+                    timeout_ms=config.FRONT_TIMEOUT_MS,
+                    db=STORED,
+                )
+            case Ask(b"KV.EXPLAIN", (key,)):
+                message = m.Explain(rid=rid, key=key, timeout_ms=config.FRONT_TIMEOUT_MS, db=STORED)
+            case Ask(b"KV.STORY"):
+                self._remembers = True
+                return stories.told(self._story)
+            case Ask():
+                return self._tell(self.connection, question)
+        self._asked[rid] = (question, None)
+        return message
+
+    def _run(self, rid: int, run: Run, wall: WallMillis) -> ToNode | Reply:
+        """The same for one function of one key."""
+        if not 0 < len(run.key) <= config.KEY_BYTES_MAX and (problem := no_key(run.key)):
+            return problem
+        known: Reply = None
+        if run.function in self._functions.reads:
+            message: ToNode = m.Get(
+                rid,
+                run.key,
+                DEFAULT,
+                run.mode,
+                config.FRONT_TIMEOUT_MS,
+                self._remembers,
+                follow=run.mode == STRONG,
+                db=STORED,
+            )
+        elif run.mode == STRONG:
+            message = self._put(rid, run)
+        else:
+            # A blind change, which does not depend on what is there.
+            reply, content = self._functions.apply(run.function, run.args, EMPTY, wall)
+            if content is None and isinstance(reply, Problem):
+                return reply
+            known = reply if content is not None else 1
+            message = self._put(rid, run, content or EMPTY, wall)
+        self._asked[rid] = (run, known)
+        return message
+
+    def _transact(self, rid: int, together: Together) -> ToNode | Reply:
+        """The same for several functions at one moment."""
+        runs, steps, gets = together.runs, [], []
+        timeout = config.FRONT_TIMEOUT_MS + len(runs) * 2
+        if len(runs) > 1 and {(run.function, run.args) for run in runs} == {(b"GET", ())}:
+            gets = [run.key for run in runs]
+        else:
+            steps = [KeyStep(run.key, run.function, run.args, run.more) for run in runs]
+        ask = m.Transact(
+            rid, tuple(steps), timeout, together.watched, together.pipelined, STORED, gets
+        )
+        if not (all(keys := ask.keys) and are_usual(keys)):
+            for key in keys:
+                if problem := no_key(key):
+                    return problem
+        self._asked[rid] = (together, None)
+        return ask
+
+    def _with_room(self, messages: list[m.Message]) -> list[m.Message]:
+        """These messages join the line. Returns those from its head that may go to the node now."""
+        held = self._held
+        held += messages
+        room = config.ASKED_MAX - (len(self._asked) - len(held))
+        return [held.popleft() for _ in range(min(room, len(held)))]
+
+    def _put(
+        self, rid: int, run: Run, content: Content | None = None, wall: WallMillis = 0
+    ) -> m.Put:
+        if content is None:
+            return m.Put(
+                rid=rid,
+                key=run.key,
+                value=None,
+                w=DEFAULT,
+                mode=STRONG,
+                timeout_ms=config.FRONT_TIMEOUT_MS,
+                function=run.function,
+                args=tuple(run.args),
+                story=self._remembers,
+                follow=True,
+                db=STORED,
+            )
+        return m.Put(
+            rid=rid,
+            key=run.key,
+            value=content.value,
+            w=DEFAULT,
+            mode=run.mode,
+            timeout_ms=config.FRONT_TIMEOUT_MS,
+            ttl_ms=min(max(1, content.expires_at - wall), config.TTL_MS_MAX)
+            if content.expires_at
+            else 0,
+            story=self._remembers,
+            force=run.force,
+            db=STORED,
+        )
+
+    # ---- what came back --------------------------------------------------------------------
+
+    def _reply(self, message: m.Message, question: Question, wall: WallMillis) -> Reply:
+        match message, question:
+            case m.Failed(), Run(_, function):
+                return problem_of(message, reads=function in self._functions.reads)
+            case m.Failed(), Together():
+                return problem_of(message, reads=False)
+            case m.Failed(), _:
+                return problem_of(message, reads=True)
+            case m.Explained(), Ask():
+                return stories.explained(message, wall)
+            case m.Got(), Ask():
+                return tuple(version.value for version in alive_in(message.record, wall))
+            case m.Scanned(), Walk():
+                return self._page(message, question, wall)
+            case _:
+                return Problem("ERR the node gave an answer that nobody expected")
+
+    def _page(self, told: m.Scanned, walk: Walk, wall: WallMillis) -> Reply:
+        found: list[Reply] = []
+        last = told.after
+        for row in told.rows:
+            content = newest(row.record, wall)
+            if walk.ends_alive and content.value is not None:
+                last = row.key
+            wanted = not walk.kind or KIND_NAMES.get(content.kind, "unknown").encode() == walk.kind
+            if wanted and content.value is not None and matches(walk.pattern, row.key):
+                details = row.key, content.expires_at, len(content.value)
+                found.append(details if walk.details else row.key)
+        if walk.shuffled:
+            self._rng.shuffle(found)
+        return (last if told.more else b"", tuple(found))
+
+
+def no_key(key: bytes) -> Problem | None:
+    """Why these bytes cannot be a stored key; None if they can."""
+    problem = key_problem(STORED, key)
+    return Problem(f"ERR {problem}") if problem else None
+
+
+def shown(run: Run, got: m.Got, wall: WallMillis, functions: Functions) -> Reply:
+    """The reply to a read. What the owners of a register gave is there, whatever the clock of this node
+    says: they decide together when a value has expired. In another mode a key may have siblings.
+    """
+    given = got.register and run.mode == STRONG
+    versions = decode_record(got.record) if got.record and (given or run.function == b"GET") else ()
+    if len(versions) == 1 and run.function == b"GET":
+        version = versions[0]
+        if not version.meta and (given or not version.expires_at):
+            return version.value  # as the function would
+    if not given:
+        return functions.apply(run.function, run.args, newest(got.record, wall), wall).reply
+    if versions[0].expires_at:
+        wall = min(wall, versions[0].expires_at - 1)
+    return functions.apply(run.function, run.args, content_of(versions[0]), wall).reply
+
+
+def alive_in(record: bytes, wall: WallMillis) -> list[Version]:
+    """The versions that have a value."""
+    versions: Record = decode_record(record) if record else ()
+    return [v for v in versions if v.value is not None and not expired(v, wall)]
+
+
+def newest(record: bytes, wall: WallMillis) -> Content:
+    """What a client with one value a key is shown: the value that was written last.
+
+    A deleted key has a version, too: a transaction compares it with what WATCH was told.
+    """
+    alive = alive_in(record, wall)
+    if not alive:
+        gone = decode_record(record) if record else ()
+        return Content(None, cas=max((version.time for version in gone), default=0))
+    return content_of(max(alive, key=lambda v: v.time))
+
+
+def prefix_of(pattern: bytes) -> bytes:
+    """The text before the first special character of a pattern. Only such keys can match."""
+    for place, char in enumerate(pattern):
+        if char in b"*?[\\":
+            return pattern[:place]
+    return pattern
+
+
+def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
+    """An error of the node in the words of Redis, where it has words for it."""
+    text = " ".join(failed.message.split())
+    if failed.maybe_applied and not reads:
+        return Problem(f"{NOT_SURE} the command may have been carried out, or may not: {text}")
+    match failed.error:
+        case m.Error.UNAVAILABLE:
+            return Problem(f"CLUSTERDOWN {text}")
+        case m.Error.OVERLOADED | m.Error.INDETERMINATE | m.Error.REFUSED:
+            return Problem(f"TRYAGAIN {text}")
+        case m.Error.CONFLICT if failed.message == EVENTUAL_KEY:
+            return Problem(f"{NEEDS_CONVERSION}: {failed.hint}")
+        case _:
+            return Problem(f"ERR {text}")

@@ -1,0 +1,206 @@
+"""The tables of one node: lets the door's requests in, runs their operations, and answers.
+
+Promises: each request gets one reply. Requests under way need bounded memory: further ones wait in line,
+and are throttled if that takes long. Never: costs a node without tables more than a look at each tick.
+Input: TableRequest, ReadRange, RangeRead, ItemsCommitted, lost peers, ticks.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from kvnode import config
+from kvnode.core.ranges.copies import SingleCopies, Stamping
+from kvnode.core.ranges.majority import Ranges
+from kvnode.core.state.dispatch import Handled, from_client, from_node
+from kvnode.core.state.local import Local
+from kvnode.core.state.outbox import Turn
+from kvnode.core.tasks.api import CoreApi
+from kvnode.core.tasks.scheduler import Tasks
+from kvnode.fronts.dynamodb import parameters as p
+from kvnode.fronts.dynamodb.capacity import ItemThrottle
+from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
+from kvnode.fronts.dynamodb.definitions import Definitions
+from kvnode.fronts.dynamodb.failures import ERRORS
+from kvnode.fronts.dynamodb.jobs import TableJobs
+from kvnode.fronts.dynamodb.operations import OPERATIONS, Handlers
+from kvnode.fronts.dynamodb.queries import Queries
+from kvnode.fronts.dynamodb.reads import ItemReader
+from kvnode.fronts.dynamodb.sizes import TableSizes
+from kvnode.fronts.dynamodb.writes import ItemWriter
+from kvnode.protocol.dynamodb import errors
+from kvnode.protocol.dynamodb.errors import ApiError
+from kvnode.protocol.dynamodb.keys import ENTRIES, ITEMS
+from kvnode.protocol.dynamodb.messages import (
+    ItemsCommitted,
+    RangeRead,
+    ReadRange,
+    TableReply,
+    TableRequest,
+)
+from kvnode.protocol.dynamodb.stored import encode_json, unpack_item
+from kvnode.protocol.faults import LAG, THROTTLE, Fault
+from kvnode.protocol.types import ClientId, Millis, NodeId
+
+STAMPING = Stamping(ITEMS, ENTRIES, lambda value: unpack_item(value).stamp)
+
+
+class TableService:
+    """The mechanisms of tables, wired together."""
+
+    def __init__(
+        self,
+        local: Local,
+        tasks: Tasks,
+        faults: Callable[[], tuple[Fault, ...]],
+    ) -> None:
+        """`faults` tells those in force here."""
+        self._local, self._faults = local, faults
+        self._tasks = tasks
+        self._core = core = CoreApi(local, tasks, ERRORS)
+        self._ranges, self._throttle = ranges, throttle = Ranges(core), ItemThrottle(local)
+        self.copies = copies = SingleCopies(core, ranges, STAMPING)
+        catalog, sizes = Catalog(core), TableSizes(core, ranges)
+        writer = ItemWriter(core, catalog, copies, throttle, sizes)
+        self._jobs = TableJobs(core, catalog, ranges, writer)
+        self._handlers = Handlers(
+            Definitions(core, catalog, ranges, sizes),
+            writer,
+            ItemReader(core, catalog, copies, throttle),
+            Queries(core, catalog, ranges, copies, throttle),
+        )
+        self._line: deque[tuple[ClientId, Invocation, int]] = deque()
+        self._work_bytes = 0
+        """Invariant: what the requests under way are reckoned to need."""
+        self._in_force: tuple[Fault, ...] = ()
+        self._used = False
+        """Whether anything about tables has come since the last tick."""
+
+    def rows_for_clients(self) -> list[Handled]:
+        """What the door says."""
+        return [from_client(TableRequest, self.on_request)]
+
+    def rows_for_nodes(self) -> list[Handled]:
+        """What members may say about tables."""
+        return [
+            from_node(ReadRange, self._on_read_range),
+            from_node(RangeRead, self._ranges.on_range_read),
+            from_node(ItemsCommitted, self._on_items_committed),
+        ]
+
+    def _on_read_range(self, sender: NodeId, request: ReadRange) -> None:
+        self._catch_up()
+        (self.copies if request.alone else self._ranges).on_read_range(sender, request)
+
+    def _on_items_committed(self, _: NodeId, told: ItemsCommitted) -> None:
+        self._catch_up()
+        self.copies.learn(told.stamps)
+
+    def _catch_up(self) -> None:
+        """Tables are in use. An idle node may have had no tick for a while, so have one first."""
+        self._used = True
+        self._jobs.survey_at = min(self._jobs.survey_at, self._local.now + config.SURVEY_MS)
+        self.copies.on_tick(self._local.now)
+
+    def on_request(self, client: ClientId, request: TableRequest) -> None:
+        """A call that the door has let in."""
+        local = self._local
+        if not self._used or self.copies.lag_ms:
+            self._catch_up()
+        try:
+            weight = self._weight_of(request)
+        except ApiError as error:
+            return self._answer(client, request.rid, 0, error)
+        call = Invocation(request, local.now + config.TABLE_REQUEST_MS, local.cluster_wall)
+        if self._line or self._work_bytes >= config.TABLE_WORK_BYTES:
+            return self._line.append((client, call, weight))
+        return self._begin(client, call, weight)
+
+    def _weight_of(self, request: TableRequest) -> int:
+        """The memory that a request is reckoned to need. Raises `ApiError` if it cannot be served."""
+        local, body = self._local, request.body
+        if not local.routes.is_member:
+            raise ApiError(errors.UNAVAILABLE, f"{local.me} is no member of this cluster")
+        least = OPERATIONS[request.operation].work_bytes
+        if len(body) * config.MARK_BYTES <= least:
+            return least
+        return max(least, len(body) + p.count_marks(body) * config.MARK_BYTES)
+
+    def _begin(self, client: ClientId, call: Invocation, weight: int) -> None:
+        request = call.request
+        operation = OPERATIONS[request.operation]
+        try:
+            coroutine = operation.handler(self._handlers)(
+                call, p.decode(operation.input, request.body)
+            )
+        except ApiError as error:
+            return self._answer(client, request.rid, 0, error)
+        self._work_bytes += weight
+        return self._core.start(coroutine, partial(self._answer, client, request.rid, weight))
+
+    def _answer(self, client: ClientId, rid: int, weight: int, result: object) -> None:
+        local = self._local
+        self._work_bytes -= weight
+        reply: Any
+        if isinstance(result, ApiError):
+            if result.name == errors.CONFLICTING:  # with a transaction of ours, as for an index
+                result = ApiError(errors.THROTTLED, result.message)
+            local.counters[errors.COUNTED + result.name] += 1
+            reply = TableReply(rid, result.status, result.body)
+        else:
+            reply = TableReply(rid, 200, encode_json(result))
+        local.outbox.send(client, reply)
+        if self._line and weight:
+            local.outbox.soon(self._go_on, None)
+
+    def _go_on(self, _: None = None) -> None:
+        """Begin the requests for which there is room, and refuse those that have waited too long."""
+        line, late = self._line, self._local.now + config.TABLE_REQUEST_MS / 2
+        while line and line[0][1].deadline < late:
+            client, call, _weight = line.popleft()
+            busy = ApiError(errors.THROTTLED, f"{self._local.me} has too many requests under way")
+            self._answer(client, call.request.rid, 0, busy)
+        while line and self._work_bytes < config.TABLE_WORK_BYTES:
+            self._begin(*line.popleft())
+
+    def on_faults(self) -> None:
+        """The faults in force may have changed."""
+        self._in_force = faults = self._faults()
+        self.copies.lag_ms = max((f.amount for f in faults if f.kind == LAG), default=0)
+        self._throttle.per_s = min((f.amount for f in faults if f.kind == THROTTLE), default=0)
+        self.copies.on_tick(self._local.now)
+
+    def on_tick(self, now: Millis) -> None:
+        """Serve the line, and look for jobs."""
+        self._used = False
+        if self._in_force:
+            self.on_faults()
+        self.copies.on_tick(now)
+        if self._line:
+            self._go_on()
+        if now >= self._jobs.survey_at:
+            self._jobs.survey()
+
+    def on_turn(self, turn: Turn) -> None:
+        """Under lag, keep the values that a turn replaces."""
+        if self.copies.lag_ms:
+            self.copies.on_turn(turn)
+
+    def on_peer_lost(self, peer: NodeId) -> None:
+        """A peer cannot be reached."""
+        self._ranges.on_peer_lost(peer)
+
+    @property
+    def busy(self) -> bool:
+        """Whether a client still waits for an answer."""
+        return bool(self._work_bytes or self._line)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        for mechanism in (self._ranges, self.copies):
+            mechanism.check_invariants()
+        assert self._work_bytes >= 0, "a request was answered twice"
+        assert not (self._work_bytes and self._tasks.idle), "a request waits for nothing"

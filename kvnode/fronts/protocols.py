@@ -1,0 +1,27 @@
+"""What all protocols declare, as the shell and the simulator hand it to the core and the guard.
+
+Promises: a node has all of it, also where a port is disabled: other nodes' clients need it there.
+Never: names a single command.
+"""
+
+from __future__ import annotations
+
+from kvnode.auth.roles import DYNAMODB, MEMCACHED, REDIS, Action, Role
+from kvnode.core.functions.registry import Functions
+from kvnode.fronts.dynamodb.items import change as dynamodb_functions
+from kvnode.fronts.dynamodb.operations import OPERATIONS
+from kvnode.fronts.dynamodb.service import TableService
+from kvnode.fronts.memcached import functions as memcached_functions
+from kvnode.fronts.memcached import guarded as memcached_roles
+from kvnode.fronts.redis import guarded as redis_roles
+from kvnode.fronts.redis.functions import declared as redis_functions
+
+FUNCTIONS = Functions(
+    redis_functions.DECLARED, memcached_functions.DECLARED, dynamodb_functions.DECLARED
+)
+SERVICES = (TableService,)
+COMMAND_ROLES: dict[Action, Role] = {
+    **{(REDIS, name): role for name, role in redis_roles.COMMAND_ROLES.items()},
+    **{(MEMCACHED, name): role for name, role in memcached_roles.COMMAND_ROLES.items()},
+    **{(DYNAMODB, name): row.role for name, row in OPERATIONS.items()},
+}

@@ -1,0 +1,18 @@
+"""The Redis protocol.
+
+table.py         a row for each command: arguments, keys, and whether it writes. Read this first
+functions/       what each command makes of the values of its keys
+resp.py          bytes to commands, replies to bytes
+connection.py    one connection, and the commands that change it
+guarded.py       roles, and connections of a node with keys
+commands.py      finds the row of a command; COMMAND and HELP
+keyed.py         commands on keys, as requests to the node
+scans.py         commands about all keys: SCAN, KEYS, DBSIZE
+databases.py     MOVE and COPY
+scripts/         EVAL and its relatives, and what a script's commands do
+transaction.py   MULTI and EXEC as one request
+answers.py       replies that need neither node nor connection: settings, users, names
+about.py         what a node tells of itself: INFO, TIME and the like
+census.py        the keys of each database, counted for INFO
+cluster.py       CLUSTER SLOTS and the like, and which node is better for a key
+"""

@@ -1,0 +1,561 @@
+"""One connection of a Redis client.
+
+Promises: it answers as Redis does, in the order of the commands, whatever bytes arrive. Never: does
+anything itself: it hands out questions for the node, and takes the answers.
+
+    connection = RedisConnection(number=7)
+    connection.receive(b"*2\\r\\n$4\\r\\nINCR\\r\\n$1\\r\\nx\\r\\n")
+    due = connection.take()             # due.questions == [(0, Run(b"x", b"INCR"))]
+    connection.answer(0, 1)
+    connection.take().output            # b":1\\r\\n"
+
+What a command means stands in docs/redis.md.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from kvnode import config
+from kvnode.core.functions import Problem, Reply, Simple
+from kvnode.core.functions.content import OK, SYNTAX, Refused
+from kvnode.core.functions.integers import integer
+from kvnode.fronts.common.asking import Ask, Fan, Known, Request, Run, Then, first_problem
+from kvnode.fronts.common.connection import TOO_LONG, Connection
+from kvnode.fronts.common.databases import flush, in_database
+from kvnode.fronts.common.pipeline import Packer
+from kvnode.fronts.redis import answers, databases, scans
+from kvnode.fronts.redis.census import Census
+from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
+from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
+from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
+from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack
+from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
+from kvnode.fronts.redis.transaction import transaction
+from kvnode.protocol.redis.databases import MARK, STORED, stored_key
+from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.types import MODES, STRONG
+
+Args = Sequence[bytes]
+Better = Callable[[int], Problem | None]
+"""Slot -> MOVED, if another node is the better one to ask."""
+
+AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
+"""Commands that a transaction does not queue."""
+
+ASKED = {
+    "client",
+    "cluster",
+    "config",
+    "debug",
+    "kv.story",
+    "time",
+    "wait",
+}
+"""Commands that go to the node as they are, subcommands included, unless the connection knows the
+answer."""
+
+ARGUMENT_BYTES = 48
+"""What Python needs to keep an argument, beside its bytes."""
+
+EXECABORT = Problem("EXECABORT Transaction discarded because of previous errors.")
+QUEUED = Simple("QUEUED")
+BAD_VERSION = Problem("ERR Protocol version is not an integer or out of range")
+NO_VERSION = Problem("NOPROTO unsupported protocol version")
+
+
+PACKERS: dict[int, Packer] = {2: pack, 3: lambda reply: pack(reply, 3)}
+"""By version of the protocol."""
+SCRIPT_PACKERS: dict[Packer, Packer] = {each: partial(pack_only, each) for each in PACKERS.values()}
+EXEC_PACKERS: dict[int, Packer] = {
+    2: lambda reply: NULL_ARRAY[2] if reply is None else pack(reply),
+    3: lambda reply: NULL_ARRAY[3] if reply is None else pack(reply, 3),
+}
+
+
+CHANGEABLE = ("db", "mode", "version", "name", "_follows", "_reads_anywhere", "_silent", "_skips")
+"""Attributes of a connection that a queued command may set."""
+
+
+def _with_answers(asks: list[tuple[int, Ask]], replies: Reply) -> Request:
+    """The replies of a transaction, with those of TIME and the like, which follow its commit."""
+    if not asks or not isinstance(replies, tuple):
+        return Known(replies)
+    (place, ask), whole = asks[0], replies
+    return Then(ask, lambda r: _with_answers(asks[1:], (*whole[:place], r, *whole[place + 1 :])))
+
+
+def nowhere(_: int) -> Problem | None:
+    """Where there is only one node, no other is better."""
+    return None
+
+
+ORDERS = {b"connection": True, b"keys": False}
+"""What KV.ORDER takes -> whether a command waits for earlier ones on other keys."""
+
+
+class RedisConnection(Connection):
+    """The state that Redis keeps for a client, and the commands that change it."""
+
+    functions = FUNCTIONS
+    lookups = LOOKUPS
+
+    def __init__(
+        self,
+        number: int,
+        better: Better = nowhere,
+        mode: int = STRONG,
+        scripts: ScriptCache | None = None,
+        census: Census | None = None,
+    ) -> None:
+        """`better` knows which node serves a slot better than this one. `mode` is the one to begin in.
+        `scripts` and `census` are those of the node.
+        """
+        super().__init__(number)
+        self._scripts = ScriptCache() if scripts is None else scripts
+        self._seeds = itertools.count(number << 32)
+        self._first_mode = mode
+        self._better = better
+        self._census = census
+        self._alone = False
+        """Whether the command that is being accepted is the only one of this connection."""
+        self._deferred: list[Command] | None = None
+        """Commands behind an EXEC that may change the state of this connection, until it is known."""
+        self._requests = Requests()
+        self._commands: dict[str, Callable[[Args], Request]] = self._table()
+        self._begin_anew()
+
+    def _begin_anew(self) -> None:
+        """The state of a new connection, and after RESET."""
+        self.name = b""
+        self.library = {}
+        self.db = 0
+        self.version = 2
+        """Of the protocol."""
+        self.mode = self._first_mode
+        self._pipeline.ordered = True
+        self._queue: list[tuple[Spec, Command]] | None = None
+        """The commands since MULTI."""
+        self._queued_bytes = 0
+        self._spoilt = False
+        """Whether one of them was wrong."""
+        self._watched: dict[bytes, Reply] = {}
+        """Watched key -> its version, once the node has told it."""
+        self._follows = False
+        """Whether the client has asked who serves which slots, so that it understands MOVED."""
+        self._reads_anywhere = False
+        """Whether it wants no MOVED for commands that only read."""
+        self._silent = False
+        self._skips = 0
+        """Replies that are left out: 2 for CLIENT REPLY SKIP and the command after it."""
+
+    # ---- the door ------------------------------------------------------------------------------
+
+    def receive(self, data: bytes) -> None:
+        """Bytes from the client."""
+        if self._closing:
+            return
+        if self.refused:
+            # Each gets its error: a client that lost its connection would send all of it again.
+            self.refusals += len(self._requests.feed(data))
+            return
+        self._take_on(self._requests.feed(data))
+
+    def receive_alone(self, data: bytes) -> int:
+        """The same, but a single command on one key may become `lone`, and so may any number of GETs,
+        which every role may send. Returns how many commands came.
+        """
+        if self._pipeline.entries or self._closing or self.refused or not self._is_known():
+            return super().receive_alone(data)
+        unusual = self.db or self._follows or self._silent or self._skips or self.mode != STRONG
+        if not unusual and self._queue is None and (keys := self._requests.keys_of_gets(data)):
+            self.lone = keys, PACKERS[self.version]
+            return len(keys)
+        commands = self._requests.feed(data)
+        if len(commands) != 1 or self._requests.problem is not None:
+            self._take_on(commands)
+            return len(commands)
+        self._alone = True
+        self._accept_all(commands)
+        self._alone = False
+        return 1
+
+    def _is_known(self) -> bool:
+        """Whether the client may send more than a login."""
+        return True
+
+    @property
+    def queued(self) -> int:
+        """How many commands its open transaction has; -1 without one."""
+        return -1 if self._queue is None else len(self._queue)
+
+    def _take_on(self, commands: list[Command]) -> None:
+        self._accept_all(commands)
+        self.deferred = len(self._deferred or ())
+        if self._requests.problem is not None and not self._closing and self._deferred is None:
+            self._pipeline.add(Known(self._requests.problem), self._packer())
+            self._closing = True
+
+    def _refusal_text(self) -> bytes:
+        return pack(TOO_LONG)
+
+    # ---- from a command to a request -----------------------------------------------------------
+
+    def _accept_all(self, commands: list[Command]) -> None:
+        """The only way in for commands: `guarded.py` checks them here."""
+        for command in commands:
+            if self._deferred is not None:
+                self._deferred.append(command)
+                continue
+            self._accept(command)
+            if self._closing:
+                return
+
+    def _accept(self, command: Command) -> None:
+        if self._follows and (moved := self._moved(command)) is not None:
+            self._pipeline.add(Known(moved), self._packer())
+            return
+        if command[0] in EVALSHA and self._accept_script(command):
+            return
+        plain = PLAIN.get(command[0])
+        if plain and self._queue is None and plain.counts(command):
+            # The short way for nearly all commands; what follows would come to the same.
+            key = command[1]
+            if self.db or key >= MARK:
+                key = stored_key(self.db, key)
+            run: Request = Run(key, command[0].upper(), tuple(command[2:]), self.mode)
+            if self.mode != STRONG and "readonly" not in plain.flags:
+                run = in_mode(run, self.mode, reads=False)
+            if self._alone and type(run) is Run:
+                self.lone = run, self._packer()
+            else:
+                self._pipeline.add(run, self._packer())
+            return
+        spec = look_up(command)
+        if isinstance(spec, Spec):
+            spec = self._too_much(spec, command) or spec
+        if isinstance(spec, Problem):
+            if command[0].lower() in answers.HTTP:
+                self._closing = True
+                return
+            self._spoilt = True
+            request: Request = Known(spec)
+        elif self._queue is not None and spec.name not in AT_ONCE:
+            self._queue.append((spec, command))
+            request = Known(QUEUED)
+        else:
+            request = self._request(spec, command)
+        # After the command, because HELLO answers in the version that it has chosen.
+        executes = isinstance(spec, Spec) and spec.name == "exec"
+        self._pipeline.add(request, self._packer(executes=executes))
+
+    def _accept_script(self, command: Command) -> bool:
+        """The short way for an EVALSHA of one key. False if it needs the long one."""
+        usual = self.mode == STRONG and self._queue is None and not self.db
+        script = self._scripts.of_one_key(command) if usual else None
+        if script is None:
+            return False
+        packer = self._packer()
+        packer = SCRIPT_PACKERS.get(packer, packer)
+        if self._alone:
+            self.lone = script, packer
+        else:
+            self._pipeline.add(script, packer)
+        return True
+
+    def _too_much(self, spec: Spec, command: Command) -> Problem | None:
+        """Why a command, or the transaction that it joins, would hold the node up for too long."""
+        if len(command) > config.KEYS_MAX and len(spec.keys(command)) > config.KEYS_MAX:
+            return Problem(f"ERR a command has at most {config.KEYS_MAX} keys here")
+        if self._queue is None or spec.name in AT_ONCE:
+            return None
+        self._queued_bytes += sum(map(len, command)) + len(command) * ARGUMENT_BYTES
+        if len(self._queue) >= config.QUEUED_MAX or self._queued_bytes > config.COMMAND_BYTES_MAX:
+            most = f"{config.QUEUED_MAX} commands and {config.COMMAND_BYTES_MAX >> 20} MB"
+            return Problem(f"ERR a transaction has at most {most} here")
+        return None
+
+    def _moved(self, command: Command) -> Problem | None:
+        """Where a cluster client should send this command instead, if its keys have one slot.
+
+        The commands of a transaction stay: any node coordinates one.
+        """
+        spec = TOP.get(command[0].decode("latin-1").lower())
+        if spec is None or self._queue is not None or not spec.counts(command):
+            return None
+        if self._reads_anywhere and "readonly" in spec.flags:
+            return None
+        slots = {hash_slot(key) for key in spec.keys(command)}
+        return self._better(slots.pop()) if len(slots) == 1 else None
+
+    def _request(self, spec: Spec, command: Command) -> Request:
+        """What a command asks of the node. Commands of the connection change its state here."""
+        own = self._commands.get(spec.name)
+        if own is None:
+            parent, _, word = spec.name.partition("|")
+            if word == "help":
+                return Known(help_of(parent))
+            if parent in ASKED:
+                return Ask(parent.upper().encode(), tuple(command[1:]))
+            if spec.name in self._scripts.commands:
+                request = self._scripts.request(spec.name, command[1 + bool(word) :])
+            else:
+                request = request_of(spec, command[1:], next(self._seeds))
+            request = in_database(request, self.db)
+            return in_mode(request, self.mode, reads="readonly" in spec.flags)
+        try:
+            return own(command[1 + ("|" in spec.name) :])
+        except Refused as refused:
+            return Known(refused.problem)
+
+    def _packer(self, *, executes: bool = False) -> Packer:
+        """Packs the reply to the command that was just accepted."""
+        if self._silent or self._skips:
+            self._skips = max(self._skips - 1, 0)
+            return lambda reply: b""
+        return (EXEC_PACKERS if executes else PACKERS)[self.version]
+
+    def _table(self) -> dict[str, Callable[[Args], Request]]:
+        """The commands of the connection itself."""
+        return {
+            "ping": answers.ping,
+            "echo": lambda args: Known(args[0]),
+            "quit": self._quit,
+            "reset": self._reset,
+            "hello": self._hello,
+            "auth": self._auth,
+            "select": self._select,
+            "multi": self._multi,
+            "exec": self._exec,
+            "discard": self._discard,
+            "watch": self._watch,
+            "unwatch": self._unwatch,
+            "client|id": lambda args: Known(self.number),
+            "client|getname": lambda args: Known(self.name or None),
+            "client|setname": self._set_name,
+            "client|setinfo": self._set_library,
+            "client|reply": self._reply,
+            "client|no-evict": answers.on_or_off,
+            "client|no-touch": answers.on_or_off,
+            "client|tracking": answers.tracking,
+            "client|getredir": lambda args: Known(-1),
+            "config|get": answers.settings,
+            "config|set": answers.keep_settings,
+            "command": lambda args: Known(describe((b"INFO",))),
+            "command|count": lambda args: Known(describe((b"COUNT",))),
+            "command|docs": lambda args: Known(describe((b"DOCS", *args))),
+            "command|info": lambda args: Known(describe((b"INFO", *args))),
+            "command|list": lambda args: Known(describe((b"LIST", *args))),
+            "command|getkeys": lambda args: Known(describe((b"GETKEYS", *args))),
+            "flushall": lambda args: self._flush(args, STORED),
+            "flushdb": lambda args: self._flush(args, self.db),
+            "scan": lambda args: scans.scan(args, self.db),
+            "keys": lambda args: scans.keys(args, self.db),
+            "dbsize": lambda args: scans.dbsize(args, self.db),
+            "randomkey": lambda args: scans.randomkey(args, self.db),
+            "copy": lambda args: in_mode(databases.copy(args, self.db), self.mode, reads=False),
+            "move": lambda args: in_mode(databases.move(args, self.db), self.mode, reads=False),
+            "kv.explain": lambda args: Ask(b"KV.EXPLAIN", (stored_key(self.db, args[0]),)),
+            "kv.siblings": lambda args: Ask(b"KV.SIBLINGS", (stored_key(self.db, args[0]),)),
+            "function|flush": answers.flush_functions,
+            "function|list": answers.list_functions,
+            "info": self._census.info if self._census else lambda args: Ask(b"INFO", tuple(args)),
+            "memory|usage": lambda args: databases.memory_usage(args, self.db),
+            "cluster|keyslot": lambda args: Known(hash_slot(args[0])),
+            "cluster|countkeysinslot": lambda args: scans.count_in_slot(args, self.db),
+            "cluster|slots": lambda args: self._follow(b"SLOTS"),
+            "cluster|shards": lambda args: self._follow(b"SHARDS"),
+            "readonly": lambda args: self._read(anywhere=True),
+            "readwrite": lambda args: self._read(anywhere=False),
+            "asking": lambda args: Known(OK),
+            "kv.mode": self._mode,
+            "kv.order": self._order,
+        }
+
+    # ---- the protocol and who speaks it --------------------------------------------------------
+
+    def _quit(self, args: Args) -> Request:
+        self._closing = True
+        return Known(OK)
+
+    def _reset(self, args: Args) -> Request:
+        self._begin_anew()
+        return Known(Simple("RESET"))
+
+    def _hello(self, args: Args) -> Request:
+        """HELLO [version [AUTH user password] [SETNAME name]]."""
+        version, name = self.version, self.name
+        if args:
+            version = integer(args[0], BAD_VERSION)
+            if version not in (2, 3):
+                raise Refused(NO_VERSION)
+        rest = list(args[1:])
+        while rest:
+            match [rest[0].upper(), *rest[1:]]:
+                case [b"AUTH", user, password, *rest]:
+                    self._log_in(user, password)
+                case [b"SETNAME", name, *rest]:
+                    answers.check_name(name, "Client names")
+                case _:
+                    word = rest[0].decode("latin-1")
+                    raise Refused(Problem(f"ERR Syntax error in HELLO option '{word}'"))
+        self.version, self.name = version, name
+        return Known(answers.greeting(version, self.number))
+
+    def _auth(self, args: Args) -> Request:
+        if len(args) > 2:
+            return Known(SYNTAX)
+        self._log_in(args[0] if len(args) == 2 else None, args[-1])
+        return Known(OK)
+
+    def _log_in(self, user: bytes | None, password: bytes) -> None:
+        """A node without keys has one user, and any password is right for it. Raises `Refused`."""
+        if user != b"default":
+            raise Refused(answers.NO_PASSWORD if user is None else answers.WRONG_PASSWORD)
+
+    def _select(self, args: Args) -> Request:
+        self.db = databases.database_in(args[0])
+        return Known(OK)
+
+    def _set_name(self, args: Args) -> Request:
+        answers.check_name(args[0], "Client names")
+        self.name = args[0]
+        return Known(OK)
+
+    def _set_library(self, args: Args) -> Request:
+        option = args[0].lower()
+        if option not in {b"lib-name", b"lib-ver"}:
+            word = args[0].decode("latin-1")
+            raise Refused(Problem(f"ERR Unrecognized option '{word}'"))
+        answers.check_name(args[1], option.decode())
+        self.library[option] = args[1]
+        return Known(OK)
+
+    def _reply(self, args: Args) -> Request:
+        """CLIENT REPLY: a client that wants no replies gets none to this command either."""
+        match args[0].upper():
+            case b"ON":
+                self._silent, self._skips = False, 0
+            case b"OFF":
+                self._silent = True
+            case b"SKIP":
+                self._skips = 0 if self._silent else 2
+            case _:
+                raise Refused(SYNTAX)
+        return Known(OK)
+
+    def _follow(self, word: bytes) -> Request:
+        """CLUSTER SLOTS and SHARDS: what libraries ask that will send each key to its node.
+
+        People ask for NODES. They do not want to be sent away for the next key.
+        """
+        self._follows = True
+        return Ask(b"CLUSTER", (word,))
+
+    def _flush(self, args: Args, db: int) -> Request:
+        """FLUSHALL and FLUSHDB [ASYNC|SYNC]: it has ended when it answers, in any case."""
+        if len(args) > 1 or (args and args[0].upper() not in {b"ASYNC", b"SYNC"}):
+            return Known(SYNTAX)
+        return flush(db)
+
+    def _read(self, *, anywhere: bool) -> Request:
+        self._reads_anywhere = anywhere
+        return Known(OK)
+
+    def _mode(self, args: Args) -> Request:
+        """KV.MODE [eventual|quorum|strong]."""
+        if args:
+            word = args[0].decode("latin-1").lower()
+            if word not in MODES:
+                raise Refused(Problem(f"ERR a mode is one of {', '.join(MODES)}, not '{word}'"))
+            self.mode = MODES[word]
+            return Known(OK)
+        return Known(next(name.encode() for name, mode in MODES.items() if mode == self.mode))
+
+    def _order(self, args: Args) -> Request:
+        """KV.ORDER [connection|keys]."""
+        if not args:
+            return Known(next(word for word in ORDERS if ORDERS[word] == self._pipeline.ordered))
+        if len(args) > 1 or args[0].lower() not in ORDERS:
+            raise Refused(Problem("ERR an order is one of connection, keys"))
+        self._pipeline.ordered = ORDERS[args[0].lower()]
+        return Known(OK)
+
+    # ---- transactions --------------------------------------------------------------------------
+
+    def _multi(self, args: Args) -> Request:
+        if self._queue is not None:
+            return Known(Problem("ERR MULTI calls can not be nested"))
+        self._queue, self._queued_bytes, self._spoilt = [], 0, False
+        return Known(OK)
+
+    def _exec(self, args: Args) -> Request:
+        queue, spoilt, watched = self._queue, self._spoilt, self._watched
+        if queue is None:
+            return Known(Problem("ERR EXEC without MULTI"))
+        self._queue, self._watched = None, {}
+        if spoilt:
+            return Known(EXECABORT)
+        before = self._state()
+        parts = [
+            Ask(b"INFO", tuple(command[1:]))
+            if spec.name == "info"
+            else self._request(spec, command)
+            for spec, command in queue
+        ]
+        request = transaction([Known(None) if type(p) is Ask else p for p in parts], watched)
+        if asks := [(place, part) for place, part in enumerate(parts) if type(part) is Ask]:
+            request = Then(request, partial(_with_answers, asks))
+        if (after := self._state()) == before:
+            return request
+        self._restore(before)
+        self._deferred = []
+        return Then(request, partial(self._executed, after))
+
+    def _state(self) -> list[Any]:
+        """What a queued command may change of this connection."""
+        return [self._pipeline.ordered, dict(self.library), *[getattr(self, n) for n in CHANGEABLE]]
+
+    def _restore(self, state: list[Any]) -> None:
+        self._pipeline.ordered, self.library, *rest = state
+        vars(self).update(zip(CHANGEABLE, rest, strict=True))
+
+    def _executed(self, state: list[Any], reply: Reply) -> Request:
+        """A transaction that changes this connection is over: the commands behind it can begin."""
+        if isinstance(reply, tuple):
+            self._restore(state)
+        commands, self._deferred = self._deferred or [], None
+        ended, self._closing = self._closing, False
+        self._take_on(commands)
+        self._closing |= ended
+        return Known(reply)
+
+    def _discard(self, args: Args) -> Request:
+        if self._queue is None:
+            return Known(Problem("ERR DISCARD without MULTI"))
+        self._queue, self._watched = None, {}
+        return Known(OK)
+
+    def _watch(self, args: Args) -> Request:
+        """WATCH: remembers the versions of keys. What was watched already keeps its version."""
+        if self._queue is not None:
+            return Known(Problem("ERR WATCH inside MULTI is not allowed"))
+        watched = self._watched
+        named = dict.fromkeys([stored_key(self.db, key) for key in args])
+        keys = [key for key in named if key not in watched]
+        if not keys:
+            return Known(OK)
+        watched.update(dict.fromkeys(keys))
+
+        def remember(replies: Sequence[Reply]) -> Reply:
+            watched.update(zip(keys, replies, strict=True))
+            return first_problem(replies) or OK
+
+        return Fan(tuple(Run(key, b"kv:version") for key in keys), remember)
+
+    def _unwatch(self, args: Args) -> Request:
+        self._watched = {}
+        return Known(OK)

@@ -1,0 +1,101 @@
+"""The set commands of Redis on one key. A set is one value, within the size of a pair.
+
+Promises: each answers as Redis 7.2 does. Never: promises an order of the members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvnode.core.functions.content import SYNTAX, Content, Function, Outcome, Refused, Unordered
+from kvnode.fronts.redis.functions.collection import (
+    at_least,
+    holding,
+    picked,
+    scanned,
+    signed,
+    unpacked,
+)
+from kvnode.fronts.redis.table import commands
+from kvnode.protocol.redis.kinds import SET
+
+
+def members(content: Content) -> dict[bytes, None]:
+    """The members of a set, as the keys of a dict; none if there is no value."""
+    return unpacked(content, SET) or {}
+
+
+def scard(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SCARD."""
+    return Outcome(len(members(content)))
+
+
+def smembers(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SMEMBERS."""
+    return Outcome(Unordered(tuple(members(content))))
+
+
+def sismember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SISMEMBER."""
+    return Outcome(int(args[0] in members(content)))
+
+
+def smismember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SMISMEMBER."""
+    held = members(content)
+    return Outcome(tuple(int(member in held) for member in args))
+
+
+def sscan(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SSCAN."""
+    return Outcome(scanned(args, lambda: members(content), lambda member: (member,)))
+
+
+def srandmember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SRANDMEMBER, behind a seed."""
+    if args[2:]:
+        raise Refused(SYNTAX)
+    count = signed(args[1]) if args[1:] else 1
+    found = picked(members(content), count, args[0], now)
+    return Outcome(tuple(found) if args[1:] else next(iter(found), None))
+
+
+def sadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SADD: the reply counts the members that are new."""
+    held = members(content)
+    before = len(held)
+    held |= dict.fromkeys(args)
+    new = len(held) - before
+    return Outcome(new, holding(content, SET, held) if new else None)
+
+
+def srem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SREM: the reply counts the members that were there."""
+    held = members(content)
+    gone = [held.pop(member) for member in args if member in held]
+    return Outcome(len(gone), holding(content, SET, held) if gone else None)
+
+
+def spop(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """SPOP, behind a seed."""
+    if args[2:]:
+        raise Refused(SYNTAX)
+    count = at_least(0, args[1]) if args[1:] else 1
+    found = picked(members(content), count, args[0], now)
+    reply = Unordered(tuple(found)) if args[1:] else next(iter(found), None)
+    return Outcome(reply, srem(content, found, now).content)
+
+
+FUNCTIONS: dict[bytes, Function] = commands(
+    {
+        "scard": scard,
+        "smembers": smembers,
+        "sismember": sismember,
+        "smismember": smismember,
+        "sscan": sscan,
+        "srandmember": srandmember,
+        "sadd": sadd,
+        "srem": srem,
+        "spop": spop,
+    }
+)

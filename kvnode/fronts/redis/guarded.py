@@ -1,0 +1,148 @@
+"""The roles of Redis commands, and connections on which each command passes the guard first.
+
+Promises: a client without an identity is told only that it needs one, and can make the node keep
+only `LOGIN_BYTES_MAX` for it. A refused command is not carried out, and spoils its transaction.
+Never: decides itself (`kvnode/auth/guard.py` does).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from kvnode import config
+from kvnode.auth.roles import Role, by_name
+from kvnode.core.functions import Problem
+from kvnode.core.functions.content import Refused
+from kvnode.fronts.common.asking import Known, Request
+from kvnode.fronts.common.connection import Guarded
+from kvnode.fronts.redis import answers
+from kvnode.fronts.redis.commands import PARENTS, Spec, look_up
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.resp import Command
+from kvnode.fronts.redis.table import SPECS
+
+_WITHOUT_KEYS = {
+    Role.READ: """
+        randomkey keys scan dbsize wait object object|help multi exec discard watch unwatch
+        script script|load script|exists script|help
+        ping echo quit reset hello auth select time info readonly readwrite asking
+        client client|id client|getname client|setname client|setinfo client|info client|no-evict
+        client|no-touch client|reply client|tracking client|getredir client|help
+        config config|get config|help function function|list function|help
+        command command|count command|docs command|info command|list command|getkeys command|help
+        cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
+        cluster|myid cluster|countkeysinslot cluster|help
+        memory memory|help kv.mode kv.order kv.story
+    """,
+    Role.ADMIN: """
+        flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
+        script|flush script|kill
+    """,
+}
+COMMAND_ROLES = {
+    name: Role.READ if "readonly" in spec.flags else Role.WRITE
+    for name, spec in SPECS.items()
+    if spec.first or spec.numkeys
+} | by_name(_WITHOUT_KEYS)
+"""A subcommand stands behind its command and a bar. The role of a command on keys follows from its row."""
+
+NO_AUTH = Problem("NOAUTH Authentication required.")
+HELLO_NO_AUTH = Problem(
+    "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> "
+    "AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol "
+    "version at the same time"
+)
+BEFORE_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
+ROUTINE_WORDS = {
+    role: frozenset(
+        spelled.encode()
+        for name, least in COMMAND_ROLES.items()
+        if least <= min(role, Role.WRITE)
+        if name.partition("|")[0] not in PARENTS | {"auth", "hello", "reset", "exec"}
+        for spelled in (name, name.upper())
+    )
+    for role in Role
+}
+"""Role -> the Redis commands that it may send whatever their arguments, as clients spell them. None
+of them can change the identity, so a packet of these is checked at once."""
+
+
+class GuardedRedis(RedisConnection, Guarded):
+    """A Redis client, who gets its identity by AUTH or HELLO."""
+
+    _anonymous_bytes = 0
+
+    def receive(self, data: bytes) -> None:
+        """Bytes from the client. Without an identity, only as many are parsed as a login needs."""
+        if self.login.identity is None:
+            room = config.LOGIN_BYTES_MAX - self._anonymous_bytes
+            head, data = data[:room], data[room:]
+            self._anonymous_bytes += len(head)
+            super().receive(head)
+        if self.login.identity is not None:
+            self._anonymous_bytes = 0
+            if data:
+                super().receive(data)
+        elif data and not self._closing:
+            self.login.refuse("anonymous", "sent too much without an identity")
+            self._pipeline.add(Known(NO_AUTH), self._packer())
+            self._closing = True
+
+    def _is_known(self) -> bool:
+        return self.login.identity is not None
+
+    def _accept_all(self, commands: list[Command]) -> None:
+        who = self.login.identity
+        if who is not None and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands]):
+            return super()._accept_all(commands)
+        for command in commands:
+            problem = self._refusal(command) if self._deferred is None else None
+            if problem is None:
+                super()._accept_all([command])
+            else:
+                self._spoilt = True
+                self._pipeline.add(Known(problem), self._packer())
+            if self._closing:
+                break
+        return None
+
+    def _refusal(self, command: Command) -> Problem | None:
+        """Why this connection may not send a command; None if it may."""
+        who, word = self.login.identity, command[0].lower()
+        if word in answers.HTTP or (who is None and word in BEFORE_LOGIN):
+            return None
+        spec = look_up(command)
+        if who is not None and not isinstance(spec, Spec):
+            return spec
+        name = spec.name if isinstance(spec, Spec) else ""
+        if self.login.permits(name):
+            return None
+        if who is None:
+            return NO_AUTH
+        return Problem(f"NOPERM User {who.name} has no permissions to run the '{name}' command")
+
+    def _log_in(self, user: bytes | None, password: bytes) -> None:
+        if not self.login.by_password(b"default" if user is None else user, password):
+            self._closing = self.login.failures >= config.LOGIN_TRIES_MAX
+            raise Refused(answers.WRONG_PASSWORD)
+
+    def _state(self) -> list[Any]:
+        return [self.login.identity, *super()._state()]
+
+    def _restore(self, state: list[Any]) -> None:
+        self.login.identity = state[0]
+        self.login.review()  # it may have been revoked while the transaction ran
+        super()._restore(state[1:])
+
+    def _hello(self, args: Sequence[bytes]) -> Request:
+        before = self.version, self.name
+        greeting = super()._hello(args)
+        if self.login.identity is None:
+            self.version, self.name = before
+            return Known(HELLO_NO_AUTH)
+        return greeting
+
+    def _reset(self, args: Sequence[bytes]) -> Request:
+        self.login.identity = None
+        return super()._reset(args)

@@ -1,0 +1,71 @@
+"""MULTI and EXEC: the queued commands as one request.
+
+Promises: all commands of a transaction take effect at one moment, or none does (`core/transactions`).
+Never: contains a command that is about all keys, or about the node: that is refused as a whole.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from kvnode.core.functions import Problem, Reply
+from kvnode.fronts.common.asking import Fan, Known, Request, Run, Then, Together, first_problem
+from kvnode.protocol.types import STRONG
+
+NOT_ON_KEYS = Problem(
+    "EXECABORT Transaction discarded because one of its commands does not name its keys."
+)
+NOT_STRONG = Problem(
+    "EXECABORT Transaction discarded because only mode strong can make it exact. "
+    "Send KV.MODE strong first."
+)
+
+
+def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Request:
+    """The requests of the queued commands as one. `watched` may still be filled by a WATCH that is
+    under way: it is read when this begins.
+    """
+    runs: list[Run] = []
+    for part in parts:
+        match part:
+            case Run():
+                runs.append(part)
+            case Fan(several) | Then(Together(several)):
+                runs += several
+            case Known():
+                continue
+            case _:
+                return Known(NOT_ON_KEYS)
+    if any(run.mode != STRONG for run in runs):
+        return Known(NOT_STRONG)
+    if not runs and not watched:
+        return Known(_apart(parts, ()))
+
+    def begin(_: Reply) -> Request:
+        problem = first_problem(list(watched.values()))
+        if problem is not None:
+            return Known(problem)
+        tokens = {key: token for key, token in watched.items() if isinstance(token, bytes)}
+        return Then(Together(tuple(runs), tokens), lambda replies: Known(_apart(parts, replies)))
+
+    return Then(Known(None), begin)
+
+
+def _apart(parts: Sequence[Request], replies: Reply) -> Reply:
+    """One reply for each command, from one for each run."""
+    if not isinstance(replies, tuple):
+        return replies
+    rest = iter(replies)
+    shown: list[Reply] = []
+    for part in parts:
+        match part:
+            case Known(reply):
+                shown.append(reply)
+            case Fan(runs, join):
+                shown.append(join([next(rest) for _ in runs]))
+            case Then(_, then):  # a script
+                known = then((next(rest),))
+                shown.append(known.reply if isinstance(known, Known) else None)
+            case _:
+                shown.append(next(rest))
+    return tuple(shown)
