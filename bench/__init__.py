@@ -7,7 +7,8 @@
     apps.py      `make bench-apps`: locks and rate limiters that are scripts, beside Redis with WAIT
     costs.py     `make bench-costs`: where the time of a request goes
     counts.py    `make bench-counts`: instructions for a request; `counted.py` has the loads, which
-                 `lockstep.py` runs on nodes in one process, and `marks.c` talks to valgrind
+                 `lockstep.py` runs on nodes in one process, and `marks.c` talks to valgrind;
+                 `series.py` counts the hops and syncs that a request waits for
     rates.py     `make bench-rates`: the Redis doors beside those of another version, in pairs
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
     expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire

@@ -12,6 +12,7 @@ import gc
 import hashlib
 import json
 import random
+import resource
 import selectors
 import sys
 import tempfile
@@ -30,7 +31,7 @@ from kvnode.protocol.types import AUTHOR_BIT, DEFAULT, EVENTUAL, STRONG, NodeId
 from kvnode.shell.serve import tune_interpreter
 
 VALUE = random.Random(1).randbytes(50).hex().encode()
-IN_FLIGHT, PIPELINE = 256, 16
+IN_FLIGHT, FEW, PIPELINE = 256, 8, 16
 STEP_MS, LONE_STEP_MS = 2.0, 0.2
 RELEASE = (
     b"if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])"
@@ -71,6 +72,12 @@ def locks(key: bytes) -> Operation:
     return [*sets(b"lock:" + key, b"NX", b"PX", b"30000"), evalsha(RELEASE, b"lock:" + key, VALUE)]
 
 
+def increments(key: bytes) -> Operation:
+    """A MULTI that increments two keys."""
+    commands = (b"MULTI",), (b"INCR", b"a:" + key), (b"INCR", b"b:" + key), (b"EXEC",)
+    return [(b"".join(map(pack, commands)), 6)]
+
+
 def limits(key: bytes) -> Operation:
     """One call of a rate limiter."""
     return [evalsha(COUNT, key, b"3600")]
@@ -96,7 +103,7 @@ class DoorClients:
 
     def __init__(self, cluster: LockstepCluster, count: int) -> None:
         nodes = list(cluster.nodes.values())
-        self._cluster, self._step_ms = cluster, STEP_MS if count > 1 else LONE_STEP_MS
+        self._cluster, self._step_ms = cluster, STEP_MS if count > FEW else LONE_STEP_MS
         self._sockets = [nodes[n % len(nodes)].connect() for n in range(count)]
         self._selector = selectors.DefaultSelector()
         for number, connection in enumerate(self._sockets):
@@ -149,7 +156,7 @@ def native(mode: int, *, writes: bool) -> Load:
                     room -= 1
                 for owner, requests in frames.items():
                     cluster.send(owner, requests)
-                cluster.step(STEP_MS if in_flight > 1 else LONE_STEP_MS)
+                cluster.step(STEP_MS if in_flight > FEW else LONE_STEP_MS)
                 room += _take_replies(cluster)
 
         return run
@@ -190,6 +197,10 @@ WORKLOADS = {
     "GET, one in flight": Workload(GET, SET, in_flight=1, share=1 / 8),
     "SET": Workload(SET, SET),
     "SET, one in flight": Workload(SET, SET, in_flight=1, share=1 / 16),
+    "SET, 8 in flight": Workload(SET, SET, in_flight=FEW, share=1 / 4),
+    "MULTI of two keys, one in flight": Workload(
+        at_door(increments), SET, in_flight=1, share=1 / 64
+    ),
     "strong put": Workload(native(STRONG, writes=True), SET),
     "SET EX": Workload(at_door(lambda key: sets(key, b"EX", b"3600")), SET),
     "lock and release": Workload(at_door(locks), SET, share=1 / 2),
@@ -201,6 +212,10 @@ WORKLOADS = {
     "eventual put, one in flight": Workload(PUT, PUT, in_flight=1, share=1 / 16),
     "GET, five nodes": Workload(GET, SET, nodes=5),
     "SET, five nodes": Workload(SET, SET, nodes=5),
+    "GET, nine nodes, 768 in flight": Workload(GET, SET, nodes=9, in_flight=768),
+    "SET, nine nodes, 768 in flight": Workload(SET, SET, nodes=9, in_flight=768),
+    "eventual get, nine nodes": Workload(FETCH, PUT, nodes=9),
+    "eventual put, nine nodes": Workload(PUT, PUT, nodes=9, share=1 / 2),
 }
 
 
@@ -219,13 +234,15 @@ class Counter:
         self._marks.end(name.encode())
 
     def without_clients(self, cluster: LockstepCluster, run: Run) -> None:
-        """Run a load, and count only the steps of the nodes."""
+        """Run a load, and count only the turns of the nodes."""
         toggle = self._marks.toggle
-        cluster.around_step = toggle
+        for node in cluster.nodes.values():
+            node.toggle = toggle
         toggle()
         run()
         toggle()
-        cluster.around_step = int
+        for node in cluster.nodes.values():
+            node.toggle = int
 
 
 def measure(name: str, cluster: LockstepCluster, keys: list[bytes], counter: Counter) -> object:
@@ -270,6 +287,8 @@ def main(marks: str, key_count: int, requests: int, rows: Iterable[str]) -> None
     for name in rows:
         groups[WORKLOADS[name].fill, WORKLOADS[name].nodes].append(name)
     tune_interpreter()
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     for (fill, size), names in groups.items():
         with (
             tempfile.TemporaryDirectory() as home,

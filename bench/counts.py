@@ -29,10 +29,10 @@ HERE = Path(__file__).parent
 RECORDS = HERE / "counts.json"
 TOLERANCE = 1.05
 METHOD = """\
-Instructions, log bytes and syncs for one request, of all nodes together: three, with 100,000 keys of 100 bytes
+Instructions, log bytes and syncs for one request, of all nodes together: three, with 20,000 keys of 100 bytes
 and 256 requests in flight. The doors are `strong`; "put" and "get" are the native client's. Valgrind counts real
-nodes that take turns in one process, on a simulated clock, so the figures repeat within 1 %. They include the
-flush, but neither the kernel nor ZeroMQ.
+nodes that take turns in one process, on a simulated clock, so the figures repeat within 1 %. They leave out
+the kernel, ZeroMQ and the harness. The later flush to the table has its own column.
 Counts of different interpreters do not compare. This one is {}."""
 
 
@@ -45,14 +45,17 @@ class Size(NamedTuple):
 
 
 SIZES = {
-    "full": Size(100_000, 8_192, tuple(WORKLOADS)),
+    "full": Size(20_000, 4_096, tuple(WORKLOADS)),
     "small": Size(
         2_000, 1_024, ("GET", "GET, pipelines of 16", "SET", "SET, one in flight", "eventual put")
     ),
 }
 
 Counts = dict[str, list[float]]
-"""Row -> thousand instructions, log bytes and syncs of one request, on all nodes together."""
+"""Row -> the `COLUMNS` of one request, on all nodes together; or its `IN_SERIES`."""
+COLUMNS = {"thousand instructions": 0, "thousand in the flush": 10, "log bytes": 5, "syncs": 0.01}
+IN_SERIES = {"hops in series": 0.0, "syncs in series": 0.0}
+"""Column -> by how much it may exceed the tolerance."""
 
 
 def interpreter() -> str:
@@ -62,8 +65,8 @@ def interpreter() -> str:
     return f"CPython {platform.python_version()} {platform.machine()} {build:08x}"
 
 
-def count(size: Size, source: Path) -> Counts:
-    """Run the rows under valgrind."""
+def count(size: Size, source: Path) -> tuple[Counts, Counts]:
+    """Run the rows under valgrind, and those of `series.py`."""
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory)
         (home / "kvnode").symlink_to(source.resolve() / "kvnode")
@@ -81,7 +84,9 @@ def count(size: Size, source: Path) -> Counts:
             check=True,
         ).stdout.splitlines()
         parts = dict(map(part_in, home.glob("part.*")))
-    return {run["row"]: per_request(run, parts, size.keys) for run in map(json.loads, lines)}
+        series = subprocess.check_output([sys.executable, "-m", "bench.series"], cwd=home)
+    counts = {run["row"]: per_request(run, parts, size.keys) for run in map(json.loads, lines)}
+    return counts, json.loads(series)
 
 
 def part_in(dump: Path) -> tuple[str, int]:
@@ -101,44 +106,34 @@ def per_request(run: dict[str, Any], parts: dict[str, int], keys: int) -> list[f
     requests, flush = run["requests"], parts.get(f"{run['row']}/flush", 0)
     if flush and (cycle := requests / run["fill"]) > requests:
         flush *= math.expm1(-cycle / keys) / cycle / (math.expm1(-requests / keys) / requests)
-    instructions = parts[f"{run['row']}/requests"] + flush
+    instructions = parts[f"{run['row']}/requests"]
     return [
         round(instructions / requests / 1000, 1),
+        round(flush / requests / 1000, 1),
         round(run["log"] / requests),
         round(run["syncs"] / requests, 3),
     ]
 
 
-def regressions(counts: Counts, latest: Counts) -> list[str]:
-    """The rows that need more instructions, log or syncs than the record allows."""
+def regressions(counts: Counts, latest: Counts, columns: dict[str, float]) -> list[str]:
+    """The rows that need more of anything than the record allows."""
     return [
-        f"{row}: {now} {what}, and {then} in the record"
+        f"{row}: {now} {column}, and {then} in the record"
         for row in counts.keys() & latest.keys()
-        for what, now, then, least in zip(
-            ("thousand instructions", "log bytes", "syncs"),
-            counts[row],
-            latest[row],
-            (0, 5, 0.01),
-            strict=True,
-        )
-        if now > then * TOLERANCE + least
+        for column, now, then in zip(columns, counts[row], latest[row], strict=True)
+        if now > then * TOLERANCE + columns[column]
     ]
 
 
-def shown(counts: Counts, baseline: Counts) -> str:
-    """The table of a run, beside the first record."""
-    rows = [
-        [
-            row,
-            f"{kilo:.0f}",
-            f"{kilo / baseline[row][0]:.2f}" if row in baseline else "",
-            log,
-            syncs,
-        ]
-        for row, (kilo, log, syncs) in counts.items()
-    ]
-    head = "request", "thousand instructions", "to 0.2.0", "log bytes", "syncs"
-    return table(head, [list(map(str, row)) for row in rows])
+def shown(counts: Counts, records: dict[str, Counts], columns: dict[str, float]) -> str:
+    """The table of a run. Its first column is compared with the first record."""
+    version, baseline = next(iter(records.items()), ("the record", {}))
+    rows = []
+    for row, (first, *others) in counts.items():
+        ratio = f"{first / baseline[row][0]:.2f}" if row in baseline else ""
+        rows.append([row, f"{first:.0f}", ratio, *map(str, others)])
+    compared, *more = columns
+    return table(("request", compared, f"to {version}", *more), rows)
 
 
 def main() -> None:
@@ -154,21 +149,29 @@ def main() -> None:
         parser.error(f"there is no row {min(unknown)!r}, only {list(WORKLOADS)}")
     name = "small" if options.small else "full"
     size = SIZES[name]._replace(rows=tuple(options.rows) or SIZES[name].rows)
-    counts = count(size, options.source)
+    counts, series = count(size, options.source)
     book = json.loads(RECORDS.read_text())
-    records: dict[str, Counts] = book.setdefault(interpreter(), {}).setdefault(name, {})
-    figures = shown(counts, next(iter(records.values()), {}))
+    tables, worse = [], []
+    for results, records, columns in (
+        (counts, book.setdefault(interpreter(), {}).setdefault(name, {}), COLUMNS),
+        (series, book.setdefault("in series", {}), IN_SERIES),
+    ):
+        tables.append(shown(results, records, columns))
+        if options.record:
+            records.setdefault(options.record, {}).update(results)
+        elif records:
+            worse += regressions(results, next(reversed(records.values())), columns)
+        else:
+            print(f"{interpreter()} has no record to compare with.")
     if options.small or options.rows or options.source != HERE.parent:
-        print(figures)
+        print(*tables, sep="\n\n")
     else:
-        publish("Instructions", "bench-counts", METHOD.format(interpreter()), figures)
+        publish("Instructions", "bench-counts", METHOD.format(interpreter()), *tables)
     if options.record:
-        records.setdefault(options.record, {}).update(counts)
         text = json.dumps(book, indent=1)
-        RECORDS.write_text(re.sub(r"\[\s+(.*)\s+(.*)\s+(.*)\s+\]", r"[\1 \2 \3]", text) + "\n")
-    elif not records:
-        print(f"{interpreter()} has no record to compare with.")
-    elif options.check and (worse := regressions(counts, next(reversed(records.values())))):
+        text = re.sub(r"\[[^]]*\]", lambda row: json.dumps(json.loads(row[0])), text)
+        RECORDS.write_text(text + "\n")
+    if options.check and worse:
         sys.exit("\n".join(worse))
 
 

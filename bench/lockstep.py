@@ -6,12 +6,14 @@ runs in this process. In each step every node has one turn, and its commit retur
 
 from __future__ import annotations
 
+import operator
 import random
 import secrets
 import select
 import socket
 import time
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -69,6 +71,8 @@ class ListTransport(Transport):
         self.inbox: list[tuple[bytes, bytes]] = []
         self.replies: list[Message] = []
         """What the native client has been told."""
+        self.carry: Callable[[Callable[[], object]], object] = operator.call
+        """Is given the delivery of each frame, and may delay it."""
         self._network = network
         network[me] = self
 
@@ -84,8 +88,11 @@ class ListTransport(Transport):
 
     def _send_peer(self, peer: NodeId, messages: list[Message]) -> bool:
         for frame in encode_batches(self._speakers.to(peer), messages):
-            self._network[peer].inbox.append((self._me.encode(), bytes(frame)))
+            self.carry(partial(self._network[peer]._arrive, self._me.encode(), bytes(frame)))
         return True
+
+    def _arrive(self, sender: bytes, frame: bytes) -> None:
+        self.inbox.append((sender, frame))
 
     def _send_client(self, client: bytes, messages: list[Message]) -> None:
         if client != CLIENT_CONNECTION:
@@ -136,6 +143,9 @@ class LockstepNode:
         self.loop = Loop(node, faults, lambda event: None, doors=self.doors)
         self.loop._lua = InlineLua()
         self._connections: list[socket.socket] = []
+        self._wake_ns = 0
+        self.toggle: Callable[[], object] = int
+        """Called before and after the node's own work, to leave the harness out of a count."""
 
     def connect(self) -> socket.socket:
         """A connection to the Redis door, which never blocks."""
@@ -157,23 +167,29 @@ class LockstepNode:
         committed = loop._durable < engine._last_turn
         visited = self.doors.ready or bool(select.select(self._doors, (), (), 0)[0])
         heard = bool(self.transport.inbox)
-        if committed or visited or heard or not loop._patience() or self._is_due():
+        now = time.monotonic_ns()
+        if committed or visited or heard or now >= self._wake_ns:
+            self.toggle()
             loop.turn(listen=heard, visited=visited, engine_ready=committed)
-            self._wait(lambda: engine._log.idle and engine._layers.frozen is EMPTY)
+            patience_ms = loop._patience()
+            self.toggle()
+            self._wake_ns = now + patience_ms * 1_000_000
+            self.wait_for_engine()
 
-    def _is_due(self) -> bool:
-        return time.monotonic_ns() / 1e6 >= self.loop._wake_at
-
-    def _wait(self, done: Callable[[], bool]) -> None:
-        while not done():
-            select.select([self.engine], (), (), 1)
-            self.engine.durable()
+    def wait_for_engine(self) -> None:
+        """Wait until no commit and no flush is under way."""
+        engine = self.engine
+        while not (engine._log.idle and engine._layers.frozen is EMPTY):
+            select.select([engine], (), (), 1)
+            self.toggle()
+            engine.durable()
+            self.toggle()
 
     def flush(self) -> None:
         """Bring all that was written to the table."""
         self.engine._freeze()
         self.engine.durable()
-        self._wait(lambda: self.engine._layers.frozen is EMPTY)
+        self.wait_for_engine()
 
 
 class LockstepCluster:
@@ -185,8 +201,6 @@ class LockstepCluster:
         network: dict[NodeId, ListTransport] = {}
         self.nodes = {member.id: LockstepNode(member, ring, home, network) for member in members}
         self._clock = clock
-        self.around_step: Callable[[], object] = int
-        """Called before and after each step."""
         self._greeting = encode_greeting(Greeting(1, ring.cluster_id, CLIENT, "counts", 1))
         for _ in range(60):
             self.step(50)
@@ -194,10 +208,8 @@ class LockstepCluster:
     def step(self, ms: float) -> None:
         """Let time pass, and give each node its turn."""
         self._clock.ns += int(ms * 1e6)
-        self.around_step()
         for node in self.nodes.values():
             node.turn()
-        self.around_step()
 
     def send(self, node: NodeId, requests: list[Message]) -> None:
         """A frame of the native client."""
