@@ -46,23 +46,12 @@ RIDERS_MAX = 1_024
 RIDING_ARGUMENTS_MAX = 4_096
 """A round takes no more riders once they have so many arguments together: one turn applies them all."""
 
-PREPARED_MAX = 16_384
-"""Keys that a node may write again in one trip, because their owners have promised the next ballot
-already. Writes of further keys take two trips."""
-
-PREPARED_BYTES_MAX = 32 * 1024 * 1024
-"""Bytes of the values that are kept with those ballots. Beyond it the oldest ones are forgotten."""
-
-BUSY_ROUNDS, PREPARED_AGAIN_MS = 8, 2_000
-"""A node with so many rounds under way prepares a ballot for a command of a front door only
-if it has written that key itself, no longer ago than this."""
+CONTENDED_MS = 1_000
+"""How long a node's writes of a key take two trips after one of them has met another node's round."""
 
 GATHER_ROUNDS, GATHER_MS = 16, 40
 """A node with more rounds under way than the first number begins further ones once they are two thirds as
 many, or once the oldest request among them is so old."""
-
-PREPARED_DELETE_MS = 500
-"""Greatest age of a prepared ballot that may delete its key, as the release of a lock does."""
 
 REREADS = 2
 """How often a `strong` read that found owners at different ballots asks again, `HEDGE_MS` apart.
@@ -87,6 +76,10 @@ memory. Further ones are written at once."""
 CEILING_STEP_MS, CEILING_IDLE_MS = 500, 5_000
 """How far above a ballot the ceiling is set once that ballot is within half of this; and how long after
 the last promise it is removed, so that a start has nothing to verify."""
+
+CEILING_WAIT_MS = 25
+"""How long writes wait for the sync of a new ceiling. Then they take two trips, which need no vote of this
+node."""
 
 CEILING_AHEAD_MS_MAX = 2_000
 """The promise of a ballot that is further ahead of the clock is written to its row."""

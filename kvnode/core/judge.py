@@ -21,7 +21,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sized
 from typing import Any, TypeVar
-from zlib import crc32
 
 import msgspec
 
@@ -32,6 +31,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.topology.speakers import name_of
 from kvnode.core.values.consensus import highest_promise
 from kvnode.protocol import messages as m
+from kvnode.protocol.consensus import checksum_of
 from kvnode.protocol.names import dialable, valid_name
 from kvnode.protocol.reports import Nonsense
 from kvnode.protocol.ring import Ring
@@ -64,16 +64,11 @@ class Judge:
                 rule(m.DecreeOutbid, self._promised),
                 rule(m.PrepareRegisters, self._prepare_registers),
                 rule(m.AcceptRegisters, self._accept_registers),
+                rule(m.ProposeRegisters, self._propose_registers),
                 rule(m.Votes, self._votes),
-                rule(m.Prepare, self._ballot),
-                rule(m.Accept, self._accept),
-                rule(m.Promised, self._accepted),
-                rule(m.Outbid, self._promised),
                 rule(m.RegisterRead, self._register_read),
                 rule(m.Glance, self._glance),
                 rule(m.WriteBatch, self._write_batch),
-                rule(m.PrepareBatch, self._prepare_batch),
-                rule(m.AcceptBatch, self._accept_batch),
                 rule(m.SpanFile, self._span_file),
                 rule(m.VotesKnown, self._votes_known),
             ]
@@ -133,7 +128,7 @@ class Judge:
             f"a ballot is dated more than {config.TIME_AHEAD_MAX_MS // 31_536_000_000} years ahead"
         )
 
-    def _ballot(self, _: Address, ask: m.Prepare | m.DecreePrepare) -> str:
+    def _ballot(self, _: Address, ask: m.DecreePrepare) -> str:
         return self._dated(ask.ballot)
 
     def _prepare_registers(self, sender: Address, request: m.PrepareRegisters) -> str:
@@ -143,10 +138,18 @@ class Judge:
         return unfit_columns(request.keys, *columns) or self._dated(request.ballot)
 
     def _accept_registers(self, sender: Address, request: m.AcceptRegisters) -> str:
+        return "" if sender == self._local.me else self._registers(request, [])
+
+    def _propose_registers(self, _: Address, request: m.ProposeRegisters) -> str:
+        if len(request.bases) != len(request.keys):
+            return "not every key has one base"
+        return self._registers(request, request.bases)
+
+    def _registers(
+        self, request: m.AcceptRegisters | m.ProposeRegisters, bases: list[bytes]
+    ) -> str:
         keys, registers = request.keys, request.registers
-        if sender == self._local.me:
-            return ""
-        if crc32(b"".join(keys + registers)) != request.checksum:
+        if checksum_of(keys + registers + bases) != request.checksum:
             return "it fails its checksum"
         if problem := unfit_columns(keys, request.epochs, registers):
             return problem
@@ -160,18 +163,8 @@ class Judge:
                 return problem
         return ""
 
-    def _accept(self, _: Address, ask: m.Accept) -> str:
-        if ask.ballot.time < ask.next.time <= self._local.clock.latest:
-            return ""  # as nearly always
-        if NO_BALLOT < ask.next <= ask.ballot:
-            return "its next ballot is not above this one"
-        return self._dated(ask.ballot, ask.next)
-
-    def _promised(self, _: Address, told: m.Outbid | m.DecreeOutbid) -> str:
+    def _promised(self, _: Address, told: m.DecreeOutbid) -> str:
         return self._dated(told.promised)
-
-    def _accepted(self, _: Address, told: m.Promised) -> str:
-        return self._dated(told.accepted) or half_a_value(told.accepted, told.record)
 
     def _register_read(self, _: Address, told: m.RegisterRead) -> str:
         return self._dated(told.promised, told.accepted) or half_a_value(told.accepted, told.record)
@@ -182,20 +175,10 @@ class Judge:
     def _glance(self, _: Address, ask: m.Glance) -> str:
         return "" if len(ask.keys) == len(ask.digests) else "not every key has one digest"
 
-    def _write_batch(self, _: Address, ask: m.WriteBatch | m.AcceptBatch) -> str:
-        if type(ask) is m.WriteBatch and len(ask.epochs) not in (0, len(ask.keys)):
+    def _write_batch(self, _: Address, ask: m.WriteBatch) -> str:
+        if len(ask.epochs) != len(ask.keys):
             return "not every key has one epoch"
         return "" if len(ask.keys) == len(ask.records) else "not every key has one record"
-
-    def _prepare_batch(self, _: Address, ask: m.PrepareBatch) -> str:
-        if len(set(ask.keys)) != len(ask.accepted) or len(ask.keys) != len(ask.accepted):
-            return "its columns do not fit its keys"
-        return self._dated(ask.ballot)
-
-    def _accept_batch(self, sender: Address, ask: m.AcceptBatch) -> str:
-        if len(set(ask.keys)) != len(ask.ballots) or len(ask.keys) != len(ask.ballots):
-            return "not every key is there once, with one ballot"
-        return self._write_batch(sender, ask) or self._dated(ask.next, *ask.ballots)
 
     # ---- members and staged changes --------------------------------------------------------
 

@@ -13,7 +13,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence, Sized
 from functools import partial
 from typing import Any
 
@@ -59,9 +59,15 @@ class Reception:
         )
         ledgers = self._writer.ledger, self._reader.ledger
         proposer = registering.proposer
-        batching = self.glances, self._writer.batches, proposer, proposer.batches
-        self._sealing = [(each.filling, each) for each in batching]
-        self._filling = [each.filling for each in batching]
+        self._sealing: list[tuple[Sized, Callable[[], None]]] = [
+            (proposer.batches.confirming, proposer.batches.accept_confirmed),
+            (self.glances.filling, self.glances.seal),
+            (self._writer.batches.filling, self._writer.batches.seal),
+            (proposer.filling, proposer.seal),
+            (proposer.batches.filling, proposer.batches.seal),
+        ]
+        """What a turn gathers, and what acts on it. The next write of a key builds on the first step."""
+        self._filling = [filling for filling, _ in self._sealing]
         awaited = (
             *ledgers,
             self._writer.batches,
@@ -143,9 +149,9 @@ class Reception:
     def seal(self) -> None:
         """The turn ends, and what its requests ask together leaves."""
         while any(self._filling):
-            for filling, batches in self._sealing:
+            for filling, seal in self._sealing:
                 if filling:
-                    batches.seal()
+                    seal()
 
     def _on_own(self, ask: Get | Put | Transact) -> None:
         """A request of one of this node's tasks."""

@@ -6,8 +6,8 @@ Never: are accepted from a client.
 
     PrepareRegisters ─► Votes          no lower ballot will be accepted; here is what was accepted last
     AcceptRegisters ─► Votes           these values are accepted under their ballots, durably
+    ProposeRegisters ─► Votes          both at once, if nothing later was accepted than the sender has
     WantRegister                       a round waits its turn; it is not answered
-    Prepare ─► Promised, Accept ─► Accepted, either ─► Outbid      the same for one key, in protocol 2
     ReadRegister ─► RegisterRead       what was promised and accepted: a majority that agrees needs no ballot
     ReapRegister ─► RegisterReapAnswer a deleted register goes once all owners hold just its tombstone
 """
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 from typing import Annotated, TypeAlias
+from zlib import crc32
 
 from msgspec import Meta, Struct
 
@@ -59,9 +60,32 @@ class AcceptRegisters(Wire, frozen=True, tag=141):
     keys: Keys
     epochs: Counts
     registers: Annotated[list[Blob], COLUMN]
-    """Encoded as a store keeps them. One may promise a ballot for the sender's next write."""
+    """Encoded as a store keeps them. In protocol 3 one may also promise a later ballot."""
     checksum: Count
     """CRC-32 of the keys and then the registers."""
+
+
+class ProposeRegisters(Wire, frozen=True, tag=144):
+    """An `AcceptRegisters` whose ballot only the sender has promised. Since protocol 4.
+
+    It has a tag of its own, because a receiver that overlooked `bases` would lose writes.
+    """
+
+    rid: Rid
+    epoch: Count
+    deadline: Count
+    keys: Keys
+    epochs: Counts
+    registers: Annotated[list[Blob], COLUMN]
+    checksum: Count
+    """CRC-32 of the keys, the registers and the bases."""
+    bases: Annotated[list[Digest], COLUMN]
+    """For each key the packed ballot of the value from which the new one was made."""
+
+
+def checksum_of(parts: list[bytes]) -> int:
+    """The checksum of a batch of registers."""
+    return crc32(b"".join(parts))
 
 
 class Verdict(IntEnum):
@@ -69,6 +93,7 @@ class Verdict(IntEnum):
 
     YES = 0
     OUTBID = 1
+    """The round needs a Prepare under a higher ballot."""
     REFUSED = 2
     STALE = 3
     """The key's owners have changed in a ring that the sender lacks."""
@@ -103,57 +128,6 @@ class WantRegister(Wire, frozen=True, tag=143):
     rank: Count
 
 
-class Prepare(Wire, frozen=True, tag=66):
-    """Asks to accept no ballot below this one, and for what was accepted last."""
-
-    rid: Rid
-    epoch: Count
-    key: WireKey
-    ballot: Ballot
-    deadline: Count
-    """Wall ms of the receiver's steady clock, after which it must not act on this."""
-    began: Count = 0
-    """When the request began. The receiver's own later requests let this round go first."""
-
-
-class Promised(Wire, frozen=True, tag=67):
-    """The promise is made and durable. Tells what was accepted last, and under which ballot."""
-
-    rid: Rid
-    accepted: Ballot
-    record: Blob
-    earlier: Time = 0
-    """If nothing was accepted: the time of the ballot that was promised before, or 0."""
-    newest: Time = 0
-    """If the register has no value: the time of the key's newest live version here, or 0."""
-
-
-class Accept(Wire, frozen=True, tag=68):
-    """Asks to accept this value, unless a higher ballot was promised."""
-
-    rid: Rid
-    epoch: Count
-    key: WireKey
-    ballot: Ballot
-    record: Blob
-    deadline: Count
-    next: Ballot = NO_BALLOT
-    """Who accepts the value also promises this ballot, for the sender's next write of the key."""
-
-
-class Accepted(Wire, frozen=True, tag=69):
-    """The value is accepted and durable."""
-
-    rid: Rid
-
-
-class Outbid(Wire, frozen=True, tag=70):
-    """The request was refused, because this higher ballot was promised."""
-
-    rid: Rid
-    promised: Ballot
-
-
 class ReadRegister(Wire, frozen=True, tag=71):
     """Asks what was promised and accepted for a key."""
 
@@ -172,7 +146,7 @@ class RegisterRead(Wire, frozen=True, tag=72):
     accepted: Ballot
     record: Blob
     newest: Time = 0
-    """As in `Promised`."""
+    """As in `KeyVote`."""
 
 
 class RegisterRow(Struct, frozen=True, array_like=True, gc=False):

@@ -18,13 +18,9 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from kvnode.protocol.consensus import (
-    Accept,
-    Accepted,
     AcceptRegisters,
-    Outbid,
-    Prepare,
     PrepareRegisters,
-    Promised,
+    ProposeRegisters,
     ReadRegister,
     ReapRegister,
     RegisterRead,
@@ -53,12 +49,10 @@ from kvnode.protocol.repair import (
     TreeCompared,
 )
 from kvnode.protocol.replication import (
-    AcceptBatch,
     BatchAnswer,
     ExplainReplica,
     Glance,
     Glanced,
-    PrepareBatch,
     ReadReplica,
     ReplicaExplained,
     ReplicaRead,
@@ -161,11 +155,10 @@ Message: TypeAlias = (
     | Glanced
     | WriteBatch
     | PrepareRegisters
+    | ProposeRegisters
     | AcceptRegisters
     | Votes
     | WantRegister
-    | PrepareBatch
-    | AcceptBatch
     | BatchAnswer
     | ReadReplica
     | ReplicaSame
@@ -194,11 +187,6 @@ Message: TypeAlias = (
     | RootsTold
     | Reap
     | ReapAnswer
-    | Prepare
-    | Promised
-    | Accept
-    | Accepted
-    | Outbid
     | ReadRegister
     | RegisterRead
     | ReapRegister
@@ -234,10 +222,7 @@ CONTROL = frozenset(
 
 __all__ = [
     "CONTROL",
-    "Accept",
-    "AcceptBatch",
     "AcceptRegisters",
-    "Accepted",
     "Accepting",
     "Alive",
     "Answer",
@@ -308,16 +293,13 @@ __all__ = [
     "MovesReady",
     "MovesView",
     "NodeReport",
-    "Outbid",
     "Outsider",
     "PauseRepair",
     "PeerView",
     "Plan",
     "Planned",
-    "Prepare",
-    "PrepareBatch",
     "PrepareRegisters",
-    "Promised",
+    "ProposeRegisters",
     "Put",
     "ReadHint",
     "ReadRegister",

@@ -14,7 +14,7 @@ from kvnode import config
 from kvnode.protocol.consensus import COLUMN, Keys, Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
-from kvnode.protocol.types import Ballot, WireKey
+from kvnode.protocol.types import WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 UNREADABLE = "unreadable"
@@ -29,9 +29,6 @@ BUSY = "busy"
 """Reason of a refusal: another exchange of the partition is under way here. It may be asked again
 in a moment."""
 
-DIGEST_BYTES_MAX = 39
-"""Release 0.2.0 names a register by so many of its first bytes, which no register of today has."""
-
 
 class Glance(Wire, frozen=True, tag=101):
     """Asks whether the receiver holds the same of these keys as the sender."""
@@ -41,10 +38,7 @@ class Glance(Wire, frozen=True, tag=101):
     """Of the whole ring. A node that holds another one confirms nothing."""
     mode: Annotated[int, Meta(ge=0, le=2)]
     keys: Annotated[list[WireKey], Meta(max_length=config.GLANCE_KEYS_MAX)]
-    digests: Annotated[
-        list[Annotated[bytes, Meta(max_length=DIGEST_BYTES_MAX)]],
-        Meta(max_length=config.GLANCE_KEYS_MAX),
-    ]
+    digests: Annotated[list[Digest], Meta(max_length=config.GLANCE_KEYS_MAX)]
     """For each key the digest of its record, or in mode `strong` the ballot that it has accepted."""
     vacant: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)] = field(
         default_factory=list
@@ -115,9 +109,6 @@ class ReplicaRefused(Wire, frozen=True, tag=45):
     reason: Text
 
 
-# A batch carries the writes of one turn as columns. Each key is treated as in its single message
-# (`WriteReplica`, `Prepare`, `Accept`), or skipped. Only release 0.2.0 sends the two about registers.
-
 Records: TypeAlias = Annotated[list[Blob], COLUMN]
 Places: TypeAlias = Annotated[list[Count], COLUMN]
 """Indexes into the keys of a batch."""
@@ -128,43 +119,15 @@ class WriteBatch(Wire, frozen=True, tag=103):
 
     rid: Rid
     epoch: Count
-    """The latest of `epochs`; without those that of the whole ring, as in the two messages below."""
+    """The latest of `epochs`."""
     deadline: Count
     """Wall ms of the receiver's steady clock, after which it must not act on this."""
     keys: Keys
     records: Records
     epochs: Places = field(default_factory=list)
-    """For each key the epoch in which its owners changed last. Protocol 2 has none."""
+    """For each key the epoch in which its owners changed last."""
     follow: Places = field(default_factory=list)
     """The keys that are to be refused if they are strong there."""
-
-
-class PrepareBatch(Wire, frozen=True, tag=104):
-    """Asks to promise a ballot for each key whose value is the one that the sender has."""
-
-    rid: Rid
-    epoch: Count
-    deadline: Count
-    ballot: Ballot
-    keys: Keys
-    accepted: Annotated[list[Ballot], COLUMN]
-    """For each key the ballot under which the sender has accepted its value."""
-    vacant: Places
-    """Registers without a value or an intent. They are skipped where the key has a live version."""
-
-
-class AcceptBatch(Wire, frozen=True, tag=105):
-    """Asks to accept each record under its ballot."""
-
-    rid: Rid
-    epoch: Count
-    deadline: Count
-    keys: Keys
-    ballots: Annotated[list[Ballot], COLUMN]
-    records: Records
-    next: Ballot
-    ahead: Places
-    """Who accepts the record of one of these keys promises `next` for it, too."""
 
 
 class BatchAnswer(Wire, frozen=True, tag=106):

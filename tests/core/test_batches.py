@@ -6,11 +6,10 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kvnode import config
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.state.floors import FLOOR
-from kvnode.core.state.modes import has_stray, strong_here
+from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL
 from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import (
@@ -25,7 +24,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import KeyVote, Verdict
 from kvnode.protocol.replication import STALE_EPOCH
 from kvnode.protocol.ring import Move, Partition
-from kvnode.protocol.types import AUTHOR_BIT, EVENTUAL, NO_BALLOT, STRONG, Ballot
+from kvnode.protocol.types import EVENTUAL, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (
     CLIENT,
     N1,
@@ -60,7 +59,7 @@ def accept_is_outbid(cluster, *names):
     """Another node is promised `b` between the two phases."""
 
     def meddle(message):
-        if isinstance(message, m.Accept | m.AcceptRegisters):
+        if isinstance(message, m.AcceptRegisters):
             cluster.meddle = lambda message: None
             for name in names:
                 keep_register(cluster.hands[name], b"b", promised=LATE)
@@ -88,7 +87,7 @@ TROUBLES = {
 }
 
 
-WAYS = [(2, False), (2, True), (3, False), (3, True)]
+WAYS = [(3, False), (3, True), (4, False), (4, True)]
 """The member protocol, and whether the requests come in one turn."""
 BATCHES = {m.WriteBatch, m.BatchAnswer, m.PrepareRegisters, m.AcceptRegisters, m.Votes}
 
@@ -107,8 +106,6 @@ def test_a_batch_ends_as_its_writes_would_one_by_one(trouble, mode):
                 keep_register(hand, key)
         TROUBLES[trouble](cluster)
         outcomes.append(cluster.outcome(requests, together=together))
-        if protocol == 2:
-            assert not cluster.kinds & BATCHES
     assert outcomes == outcomes[:1] * len(WAYS)
     failed = [reply for reply in outcomes[0][0].values() if isinstance(reply, tuple)]
     refused = trouble == "the others have a version" and mode == STRONG
@@ -134,7 +131,7 @@ del SECOND_TROUBLES["one Accept is outbid"], SECOND_TROUBLES["two Accepts are ou
 
 
 @pytest.mark.parametrize("trouble", SECOND_TROUBLES)
-def test_a_batch_under_prepared_ballots_ends_as_its_writes_would_one_by_one(trouble):
+def test_a_batch_in_one_trip_ends_as_its_writes_would_one_by_one(trouble):
     """Three new keys with a time to live, and then an INCR of each."""
     write = put(value=None, mode=STRONG, function=b"INCR")
     outcomes = []
@@ -145,15 +142,19 @@ def test_a_batch_under_prepared_ballots_ends_as_its_writes_would_one_by_one(trou
         SECOND_TROUBLES[trouble](cluster)
         requests = [replace(write, rid=n, key=k) for n, k in enumerate(KEYS)]
         outcomes.append(cluster.outcome(requests, together=together))
-        assert cluster.hands[N1].counters["strong_prepared"] == 3
-    assert outcomes == outcomes[:1] * len(WAYS)
+        assert cluster.hands[N1].local.counters["strong_one_trip_writes"] == 3 * (protocol > 3)
+    assert outcomes[0] == outcomes[1] and outcomes[2] == outcomes[3]
+    if trouble.startswith("two owners"):
+        assert set(outcomes[2][0].values()) == {(m.Error.INDETERMINATE, True)}
+    else:
+        assert outcomes[0][0] == outcomes[2][0]
     if trouble == "none":
-        assert cluster.kinds == {m.AcceptRegisters, m.Votes}
+        assert cluster.kinds == {m.ProposeRegisters, m.Votes}
 
 
 def test_a_batch_that_one_owner_refuses_does_not_wait_for_a_mute_one():
     outcomes = []
-    for protocol in (2, 3):
+    for protocol in (3, 4):
         cluster = Cluster(protocol)
         cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"b")))
         cluster.replies = []
@@ -162,77 +163,6 @@ def test_a_batch_that_one_owner_refuses_does_not_wait_for_a_mute_one():
         outcomes.append(cluster.outcome([put(b"b", None, mode=STRONG, function=b"INCR")]))
     assert outcomes[1] == outcomes[0]
     assert unpack_reply(outcomes[1][0][1]) == 41
-
-
-DELETES = {
-    "a delete": put(b"a", None, mode=STRONG),
-    "DEL": put(b"a", None, mode=STRONG, function=b"DEL"),
-    "GETDEL": put(b"a", None, mode=STRONG, function=b"GETDEL"),
-}
-
-
-def written_then(ms):
-    """`a` is written, which prepares a ballot, and so much time passes."""
-    cluster = Cluster()
-    cluster.carry(N1, cluster.hands[N1].hear(CLIENT, acquire(7, b"a")))
-    for _ in range(ms // 20):
-        for name, hand in cluster.hands.items():
-            cluster.carry(name, hand.wait(20))
-    cluster.replies, cluster.kinds = [], set()
-    return cluster
-
-
-@pytest.mark.parametrize("delete", DELETES)
-def test_a_delete_hides_a_stray_that_is_newer_than_the_prepared_ballot(delete):
-    cluster = written_then(config.PREPARED_DELETE_MS + 40)
-    cluster.carry(N1, cluster.hands[N1].hear(CLIENT, DELETES[delete]))
-    assert [type(reply) for reply in cluster.replies] == [m.Written]
-    assert m.PrepareRegisters in cluster.kinds
-    for hand in cluster.hands.values():
-        hand.keep(b"a", (version(7, config.PREPARED_DELETE_MS),))
-        assert has_stray(hand.local, b"a")
-        assert values(decode_register(hand.store.register(b"a")).value) == [None]
-
-
-@pytest.mark.parametrize(
-    ("function", "ms"), [(b"DEL", 100), (b"INCR", config.PREPARED_DELETE_MS + 40)]
-)
-def test_a_prompt_delete_and_any_other_write_take_one_trip(function, ms):
-    cluster = written_then(ms)
-    cluster.carry(
-        N1, cluster.hands[N1].hear(CLIENT, put(b"a", None, mode=STRONG, function=function))
-    )
-    assert [type(reply) for reply in cluster.replies] == [m.Written]
-    assert m.PrepareRegisters not in cluster.kinds
-
-
-def test_an_owner_promises_the_next_ballot_for_the_keys_that_an_old_batch_names():
-    hand = Hand()
-    order = replace(ORDERS["accept"], keys=KEYS[:2], ballots=[NOW] * 2, records=[blob(OLD)] * 2)
-    hand.say(N2, replace(order, ahead=[1]))
-    assert [decode_register(hand.store.register(key)).promised for key in KEYS[:2]] == [NOW, LATE]
-
-
-def prepared_after(hand, keys, **options):
-    """Write these keys in one turn. For each, whether its Accept promises a next ballot."""
-    writes = [replace(put(key, mode=STRONG, **options), rid=n) for n, key in enumerate(keys)]
-    asked = one(N2, hand.say(CLIENT, *writes), m.PrepareRegisters)
-    order = one(N2, hand.say(N2, m.Votes(asked.rid, [])), m.AcceptRegisters)
-    assert len(to(CLIENT, hand.say(N2, m.Votes(order.rid, [])))) == len(keys)
-    return {kept.promised > kept.accepted for kept in map(decode_register, order.registers)}
-
-
-MANY = [b"%d" % n for n in range(config.BUSY_ROUNDS)]
-
-
-def test_an_accept_carries_the_promise_of_the_prepared_ballot():
-    hand = newest()
-    asked = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.PrepareRegisters)
-    order = one(N2, hand.say(N2, m.Votes(asked.rid, [])), m.AcceptRegisters)
-    hand.say(N2, m.Votes(order.rid, []))
-    second = one(N2, hand.say(CLIENT, put(b"a", mode=STRONG)), m.AcceptRegisters)
-    promised = decode_register(order.registers[0]).promised
-    assert asked.ballot < promised == decode_register(second.registers[0]).accepted
 
 
 def test_an_owner_tells_its_value_unless_the_prepare_has_named_it():
@@ -290,16 +220,6 @@ def test_a_get_sees_a_register_that_is_not_durable_yet():
     hand.hear(N2, accept())
     assert strong_here(hand.local, b"a") and not strong_here(hand.local, b"b")
     assert not hand.store.register(b"a")
-
-
-def test_a_busy_node_prepares_a_ballot_only_for_keys_that_it_has_just_written():
-    hand = newest()
-    assert [prepared_after(hand, MANY) for _ in range(2)] == [{False}, {True}]
-    assert prepared_after(hand, [b"alone"]) == {True}
-
-
-def test_a_busy_node_prepares_a_ballot_for_a_new_key_if_a_native_client_writes_it():
-    assert prepared_after(newest(), MANY, author=AUTHOR_BIT | 5, number=NOW.time) == {True}
 
 
 def test_a_value_whose_owners_change_before_it_leaves_needs_new_promises():
@@ -403,18 +323,12 @@ def test_an_answer_that_comes_after_a_split_counts_for_each_put_that_it_does_not
     assert [type(reply) for reply in told] == [m.Written] + [m.Failed] * (reason == DISK_FULL)
 
 
-ORDERS = {
-    "write": m.WriteBatch(5, 1, WALL + 900, [b"a"], [blob(OLD)]),
-    "prepare": m.PrepareBatch(5, 1, WALL + 900, NOW, [b"a"], [NO_BALLOT], [0]),
-    "accept": m.AcceptBatch(5, 1, WALL + 900, [b"a"], [NOW], [blob(OLD)], LATE, []),
-}
-"""As release 0.2.0 sends them."""
+WRITE = m.WriteBatch(5, 1, WALL + 900, [b"a"], [blob(OLD)], [1])
 
 
-@pytest.mark.parametrize("kind", ORDERS)
-def test_an_owner_answers_after_its_commit_and_only_in_time_under_the_same_ring(kind):
-    hand, order = Hand(), ORDERS[kind]
-    for wrong in (replace(order, epoch=0), replace(order, deadline=WALL - 1)):
+def test_an_owner_answers_after_its_commit_and_only_in_time_under_the_same_ring():
+    hand, order = Hand(), WRITE
+    for wrong in (replace(order, epochs=[0]), replace(order, deadline=WALL - 1)):
         assert one(N2, hand.say(N2, wrong), m.BatchAnswer).skipped == [0]
     assert Cluster.held(hand, b"a") == ([], []) and not hand.store.register(b"a")
     assert hand.hear(N2, order) == []
@@ -474,13 +388,8 @@ END = Ballot(1 << 62, 1)
 @pytest.mark.parametrize(
     "order",
     [
-        replace(ORDERS["write"], records=[]),
-        replace(ORDERS["write"], epochs=[1, 1]),
-        replace(ORDERS["accept"], keys=[]),
-        replace(ORDERS["accept"], keys=[b"a"] * 2, ballots=[LATE, NOW], records=[blob(OLD)] * 2),
-        replace(ORDERS["accept"], next=END),
-        replace(ORDERS["prepare"], accepted=[]),
-        replace(ORDERS["prepare"], ballot=END),
+        replace(WRITE, records=[]),
+        replace(WRITE, epochs=[1, 1]),
         prepare(END),
         prepare(keys=[b"a", b"a"]),
         prepare(keys=[]),

@@ -31,6 +31,9 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 from tests.harness.sim.stories import FIVE, keys_of
 
 LAST_LIFE = 1 << 62
@@ -309,13 +312,13 @@ def test_a_vote_that_is_repeated_counts_once_however_it_is_dressed() -> None:
     key = keys_of(N1, N5, N2)[0]
     sent = hand.say(CLIENT, put(key, w=3))
     lost = hand.lose(N5)
-    rid = one(N2, sent, m.WriteReplica).rid
+    rid = one(N2, sent, m.WriteBatch).rid
     fallback = next(node for node, message in lost if isinstance(message, m.KeepHint))
-    replies = hand.say(N2, *[m.ReplicaWritten([rid])] * 3, m.HintKept(rid))
+    replies = hand.say(N2, *[put_stored(rid)] * 3, m.HintKept(rid))
     assert not to(CLIENT, replies)
 
-    replies = hand.say(N3 if fallback == N4 else N4, m.HintKept(rid), m.ReplicaWritten([rid]))
+    replies = hand.say(N3 if fallback == N4 else N4, m.HintKept(rid), put_stored(rid))
     assert not to(CLIENT, replies), "nobody asked that one"
     assert isinstance(fallback, str)
-    replies = hand.say(fallback, m.HintKept(rid), m.HintKept(rid), m.ReplicaWritten([rid]))
+    replies = hand.say(fallback, m.HintKept(rid), m.HintKept(rid), put_stored(rid))
     assert one(CLIENT, replies, m.Written).acked == 3

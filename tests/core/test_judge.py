@@ -16,7 +16,15 @@ from kvnode.core.placement.soundness import ring_problem, successor_problem
 from kvnode.core.placement.transitions import cancelled, departed, flipped
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import Member, Ring
-from kvnode.protocol.types import NO_BALLOT, TIME_MAX, Ballot, NodeId, Version, encode_record
+from kvnode.protocol.types import (
+    NO_BALLOT,
+    STRONG,
+    TIME_MAX,
+    Ballot,
+    NodeId,
+    Version,
+    encode_record,
+)
 from kvnode.sim.world.world import World
 from tests.harness.core.hand import (
     CLIENT,
@@ -34,6 +42,13 @@ from tests.harness.core.hand import (
     to,
     values,
     version,
+)
+from tests.harness.core.voting import (
+    accept_of,
+    prepare_of,
+    vote_outbid,
+    vote_promised,
+    vote_yes,
 )
 from tests.harness.sim.babble import broken_rings
 from tests.harness.sim.stories import FIVE, keys_of
@@ -162,10 +177,10 @@ def test_who_was_not_leaving_cannot_have_been_removed() -> None:
 @pytest.mark.parametrize(
     "message",
     [
-        m.Prepare(rid=5, epoch=1, key=b"k", ballot=END, deadline=WALL + 5_000),
-        m.Accept(rid=5, epoch=1, key=b"k", ballot=END, record=VALUE, deadline=WALL + 5_000),
+        prepare_of(rid=5, epoch=1, key=b"k", ballot=END, deadline=WALL + 5_000),
+        accept_of(rid=5, epoch=1, key=b"k", ballot=END, record=VALUE, deadline=WALL + 5_000),
         m.DecreePrepare(5, 0, 1, END),
-        m.Outbid(5, END),
+        vote_outbid(5, END),
         m.DecreeOutbid(5, END),
         m.RegisterRead(5, END, NO_BALLOT, b""),
         m.SpanFile(rid=5, data=b"", rows=0, leaf=1, after=b"", runs=[], floor=END),
@@ -186,31 +201,26 @@ def test_a_value_from_the_end_of_time_closes_no_register() -> None:
     """
     hand, ballot = Hand(), Ballot(WALL << 16, 1)
     late = encode_record((Version(actor=1, time=END.time, past={}, value=b"v"),))
-    ask = m.Accept(rid=5, epoch=1, key=b"k", ballot=ballot, record=late, deadline=WALL + 5_000)
-    assert one(N2, hand.say(N2, ask), m.ReplicaRefused).reason == "malformed record"
-    true = encode_record((Version(actor=1, time=ballot.time, past={}, value=b"v"),))
-    assert one(N2, hand.say(N2, replace(ask, record=true)), m.Accepted)
+    asked = one(N2, hand.say(CLIENT, put(mode=STRONG)), m.PrepareRegisters)
+    assert hand.say(N2, vote_promised(asked.rid, ballot, late)) == []
+    assert hand.counters["malformed_records"] == 1
+    assert one(N3, hand.say(N3, vote_yes(asked.rid)), m.AcceptRegisters)
 
 
 def test_a_value_without_a_ballot_is_not_accepted() -> None:
     """The register would hold a value that it has never accepted."""
     record = encode_record((Version(actor=1, time=0, past={}, value=None),))
-    ask = m.Accept(rid=5, epoch=1, key=b"k", ballot=NO_BALLOT, record=record, deadline=WALL + 5_000)
-    assert one(N2, Hand().say(N2, ask), m.ReplicaRefused).reason == "malformed record"
+    ask = accept_of(
+        rid=5, epoch=1, key=b"k", ballot=NO_BALLOT, record=record, deadline=WALL + 5_000
+    )
+    assert "malformed" in dropped(Hand(), N2, ask)
 
 
 def test_a_ballot_of_a_clock_that_was_a_year_ahead_counts() -> None:
     """It was an honest one, and may have been chosen."""
     ahead = Ballot((WALL + 365 * 86_400_000) << 16, 1)
-    hand = Hand()
-    assert isinstance(
-        one(
-            N2,
-            hand.say(N2, m.Prepare(rid=5, epoch=1, key=b"k", ballot=ahead, deadline=WALL + 5_000)),
-            m.Promised,
-        ),
-        m.Promised,
-    )
+    request = prepare_of(5, 1, b"k", ahead, WALL + 5_000)
+    assert to(N2, Hand().say(N2, request)) == [vote_yes(5)]
 
 
 def test_a_clock_that_jumps_a_year_dates_nothing(world: World) -> None:
@@ -267,7 +277,7 @@ def test_half_a_register_is_dropped() -> None:
     """A ballot without a value was taken for "nothing there", and a chosen value was written
     over.
     """
-    assert "no value" in dropped(Hand(), N2, m.Promised(5, Ballot(9, 1), b""))
+    assert "no value" in dropped(Hand(), N2, vote_promised(5, Ballot(9, 1), b""))
     assert "no value" in dropped(Hand(), N2, m.RegisterRead(5, Ballot(9, 1), NO_BALLOT, VALUE))
 
 
@@ -377,8 +387,8 @@ def test_nonsense_is_told_of_once_and_counted_and_forgotten_in_time() -> None:
     """A thousand a second fill no list of events."""
     hand = Hand()
     for _ in range(1_000):
-        hand.say(N2, m.Outbid(5, END))
-    hand.say(N3, m.Outbid(5, END))
+        hand.say(N2, vote_outbid(5, END))
+    hand.say(N3, vote_outbid(5, END))
     assert sorted((n.sender, n.count) for n in report_of(hand).nonsense) == [
         ("n2", 1_000),
         ("n3", 1),

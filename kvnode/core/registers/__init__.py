@@ -9,10 +9,9 @@ writeids.py     the list of its latest writes that a register keeps for that
 effect.py       what a write makes of a register, by its value or by a function
 acceptor.py     the owner's side: promises and accepts
 batches.py      sends Prepare and Accept for the rounds of one turn, and counts the votes
-protocol2.py    the same messages for members of release 0.2.0, key by key
 reads.py        asks all owners of one key what they hold
 round.py        one operation under way
-prepared.py     ballots that are promised in advance, so that a write takes one trip
+onetrip.py      which writes need no Prepare
 lanes.py        lets this node write one key only once at a time
 waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition

@@ -3,7 +3,8 @@
 Promises: no acceptance leaves before it is durable, and no promise before it or a ceiling above it is
 (`state/promises.py`). None is ever taken back; no ballot is acted on after its deadline. Never: votes while
 this node may have lost a vote, or with a damaged register; decodes a value: its proposer has made it, and
-a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ReadRegister.
+a checksum covers its way here. Input: PrepareRegisters, AcceptRegisters, ProposeRegisters,
+ReadRegister.
 
 A register is kept apart from the key's versions. A proposer asks the acceptor of its own node like
 any other: its vote, too, counts only after its commit (docs/internals/requests.md "Unique numbers").
@@ -38,6 +39,7 @@ from kvnode.protocol.consensus import (
     AcceptRegisters,
     KeyVote,
     PrepareRegisters,
+    ProposeRegisters,
     ReadRegister,
     RegisterRead,
     Verdict,
@@ -45,6 +47,8 @@ from kvnode.protocol.consensus import (
 )
 from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
 from kvnode.protocol.types import NO_BALLOT, NodeId, Time
+
+Proposal = AcceptRegisters | ProposeRegisters
 
 
 class Acceptor:
@@ -67,7 +71,7 @@ class Acceptor:
         votes, durable = self.promise(sender, request)
         self._outbox.reply(sender, Votes(request.rid, votes), volatile=not durable)
 
-    def on_accept(self, sender: NodeId, request: AcceptRegisters) -> None:
+    def on_accept(self, sender: NodeId, request: Proposal) -> None:
         """Answer an Accept, after its commit."""
         self._outbox.ack(sender, Votes(request.rid, self.accept(sender, request)))
 
@@ -75,26 +79,22 @@ class Acceptor:
         """Promise a ballot for each key that has promised no higher one. Returns the votes, and whether
         they may be told before the next commit.
         """
-        local, keys, ballot = self._local, request.keys, pack_ballot(request.ballot)
+        local = self._local
+        keys = request.keys
         kept, promised, votes = self._registers(request)
-        named, vacant, odd = request.accepted, [], DELETED if self._outbox.any_records else 0
         granted = {}
-        for place, register in enumerate(kept):
-            granted[keys[place]], promise = register, promised[place]
-            if register < VALUED:
-                vacant.append(keys[place])
-                if promise == named[place] == NOT_ACCEPTED and not odd:
-                    continue
-            elif ballot >= promise and register[ACCEPTED] == named[place] and not register[0] & odd:
+        for place, key in enumerate(keys):
+            if place in votes:
                 continue
-            if place not in votes and (vote := self._promise(request, place, register, promise)):
+            vote = self._promise(request, place, kept[place], promised[place])
+            if vote is not None:
                 votes[place] = vote
+            if vote is None or vote.verdict == Verdict.YES:
+                granted[key] = kept[place]
         if sender != local.me:
             self._prepares.note(sender, keys, request.ranks)
+            vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
-        for place, vote in votes.items():
-            if vote.verdict != Verdict.YES:
-                del granted[keys[place]]
         durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
         return list(votes.values()), durable and not self._outbox.changes_registers(keys)
 
@@ -102,32 +102,47 @@ class Acceptor:
         self, request: PrepareRegisters, place: int, kept: bytes, promised: PackedBallot
     ) -> KeyVote | None:
         """The vote for one key; None for a yes that tells the proposer nothing new."""
-        earlier = unpack_ballot(promised)
-        if request.ballot < earlier:
-            return KeyVote(place, Verdict.OUTBID, earlier)
+        ballot = pack_ballot(request.ballot)
+        if ballot < promised:
+            return _outbid(place, promised)
+        earlier = NO_BALLOT
         # Without a value another round may be half done, which the proposer has to end.
-        if kept >= VALUED or earlier == request.ballot or not is_recent(earlier, request.ballot):
-            earlier = NO_BALLOT
-        newest = self._newest(request.keys[place], kept)
+        follows_another = kept < VALUED and NOT_ACCEPTED < promised < ballot
+        if follows_another and is_recent(unpack_ballot(promised), request.ballot):
+            earlier = unpack_ballot(promised)
+        newest = self.newest_beside(request.keys[place], kept)
         if kept[ACCEPTED] == request.accepted[place] and earlier is NO_BALLOT and not newest:
             return None
         accepted = unpack_ballot(kept[ACCEPTED])
         return KeyVote(place, Verdict.YES, earlier, accepted, kept[HEAD_BYTES:], newest)
 
-    def accept(self, sender: NodeId, request: AcceptRegisters) -> list[KeyVote]:
-        """Keep each register as it came, unless its key has promised a higher ballot."""
-        local, keys, registers = self._local, request.keys, request.registers
+    def accept(self, sender: NodeId, request: Proposal) -> list[KeyVote]:
+        """Keep each register as it came, unless its key has promised a higher ballot, or a Prepare that
+        was skipped would have told the proposer something new.
+        """
+        local = self._local
+        keys = request.keys
         kept, promised, votes = self._registers(request)
+        bases = request.bases if type(request) is ProposeRegisters else None
+        may_hide_versions = bases and self._outbox.any_records
+        short_of_room = local.store.fullness
         accepted = {}
-        for place, register in enumerate(registers):
-            accepted[keys[place]], promise = register, promised[place]
-            if register[ACCEPTED] < promise:
-                votes.setdefault(place, KeyVote(place, Verdict.OUTBID, unpack_ballot(promise)))
-        for place, register in enumerate(registers) if local.store.fullness else ():
-            if not register_fits(local, kept[place][HEAD_BYTES:], register[HEAD_BYTES:]):
-                votes.setdefault(place, KeyVote(place, Verdict.REFUSED, reason=DISK_FULL))
-        for place in votes:
-            del accepted[keys[place]]
+        for place, register in enumerate(request.registers):
+            if place in votes:
+                continue
+            own = kept[place]
+            if (
+                register[ACCEPTED] < promised[place]
+                or (bases and own[ACCEPTED] > bases[place])
+                or (may_hide_versions and self.newest_beside(keys[place], own))
+            ):
+                votes[place] = _outbid(place, promised[place])
+            elif short_of_room and not register_fits(
+                local, own[HEAD_BYTES:], register[HEAD_BYTES:]
+            ):
+                votes[place] = KeyVote(place, Verdict.REFUSED, reason=DISK_FULL)
+            else:
+                accepted[keys[place]] = register
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
         self._prepares.close(sender, accepted)
@@ -136,7 +151,7 @@ class Acceptor:
         return list(votes.values())
 
     def _registers(
-        self, request: PrepareRegisters | AcceptRegisters
+        self, request: PrepareRegisters | Proposal
     ) -> tuple[list[bytes], list[PackedBallot], dict[int, KeyVote]]:
         """The registers of a batch, the lowest ballot that each takes, and by their places the votes
         for the keys on which this node may not act.
@@ -151,12 +166,12 @@ class Acceptor:
                 if epochs[place] != request.epochs[place]:
                     local.counters["stale_messages"] += 1
                     votes[place] = KeyVote(place, Verdict.STALE)
-                elif why := refusal or self._abstains(partition, damaged=found[place] is None):
+                elif why := refusal or self.abstains(partition, damaged=found[place] is None):
                     votes[place] = KeyVote(place, Verdict.REFUSED, reason=why)
         kept: list[Any] = found if whole else [register or NO_REGISTER for register in found]
         return kept, local.promises.of(keys, kept, routes), votes
 
-    def _refusal(self, request: PrepareRegisters | AcceptRegisters) -> str:
+    def _refusal(self, request: PrepareRegisters | Proposal) -> str:
         """Why no key of a batch is acted on; empty if they may be."""
         left = request.deadline - self._local.steady
         if not 0 <= left <= config.BALLOT_LIFE_MS + config.SKEW_MS:
@@ -166,7 +181,7 @@ class Acceptor:
             return "its deadline has passed" if left < 0 else "its deadline is too far ahead"
         return DISK_FULL if self._local.store.fullness == EXHAUSTED else ""
 
-    def _abstains(self, partition: int, *, damaged: bool) -> str:
+    def abstains(self, partition: int, *, damaged: bool) -> str:
         """Why this node tells nothing of a register; empty if it does."""
         local = self._local
         if not local.routes.holds(partition):
@@ -175,23 +190,29 @@ class Acceptor:
             return RECOVERING
         if partition in local.routes.taking and partition in local.standing.maybe_flipped:
             return "it may have lost a later ring"
-        local.counters["unreadable"] += damaged
-        return UNREADABLE if damaged else ""
+        if damaged:
+            local.counters["unreadable"] += 1
+            return UNREADABLE
+        return ""
 
     def on_read_register(self, sender: NodeId, ask: ReadRegister) -> None:
         """Say what was promised and accepted, once that is durable."""
         local, partition = self._local, self._local.routes.partition(ask.key)
         (kept,) = self._outbox.registers_of((ask.key,))
-        if (why := self._abstains(partition, damaged=kept is None)) or kept is None:
+        if (why := self.abstains(partition, damaged=kept is None)) or kept is None:
             return self._outbox.send(sender, ReplicaRefused(ask.rid, why))
         register = local.promises.register(ask.key, partition, kept)
         if ask.floor and not register.value:
             register = with_floor(self._outbox, partition, register)
-        newest = self._newest(ask.key, kept)
+        newest = self.newest_beside(ask.key, kept)
         told = RegisterRead(ask.rid, register.promised, register.accepted, register.value, newest)
         return self._outbox.ack(sender, told)
 
-    def _newest(self, key: bytes, kept: bytes) -> Time:
+    def newest_beside(self, key: bytes, kept: bytes) -> Time:
         """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
         vacant = kept < VALUED or kept[0] & (DELETED | LOCKED) == DELETED
         return newest_version(self._local, key) if vacant and self._outbox.any_records else 0
+
+
+def _outbid(place: int, promised: PackedBallot) -> KeyVote:
+    return KeyVote(place, Verdict.OUTBID, unpack_ballot(promised))

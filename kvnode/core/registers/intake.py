@@ -35,7 +35,7 @@ class Intake:
         local, proposer = self._local, self._proposer
         refusal = self._problem(ask)
         if refusal is not None:
-            return refuse(local, client, ask, *refusal)
+            return refuse(local, client, ask, refusal.error, refusal.text, refusal.hint)
         poll = local.routes.poll(partition)
         if local.peers.avoided or local.standing.voteless:
             out = [node for node in poll.members if node in local.peers.avoided]
@@ -70,14 +70,14 @@ class Intake:
         local = self._local
         problem = strong_problem(ask, local.settings.max_pair_bytes)
         if problem:
-            return Error.INVALID, problem, ""
+            return Refusal(Error.INVALID, problem, "")
         named = isinstance(ask, Put) and (ask.deadline or ask.author)
         if named and isinstance(ask, Put) and 0 < ask.deadline < local.steady:
-            return Error.REFUSED, "it came after its deadline, by this node's clock", ""
+            return Refusal(Error.REFUSED, "it came after its deadline, by this node's clock", "")
         if local.standing.refusal:
-            return Error.REFUSED, local.standing.refusal, "kvctl check"
+            return Refusal(Error.REFUSED, local.standing.refusal, "kvctl check")
         if named and (problem := name_problem(ask, local.wall, self._named_ms_max)):
-            return Error.REFUSED, problem, "try again: the client learns the time anew"
+            return Refusal(Error.REFUSED, problem, "try again: the client learns the time anew")
         return None
 
     def _overload(self, one: Round) -> str:

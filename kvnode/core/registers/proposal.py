@@ -4,6 +4,7 @@ Promises: a client is told only what rests on a chosen value: whatever was looke
 Never: sends anything.
 
     made already        carry the value on, and answer as then       `choice.py`
+    an eventual key     carry it on, and follow that mode            `state/modes.py`
     locked              carry it on, and wait                        `intents.py`
     condition fails     carry it on, and refuse                      `rules.py`
     changes nothing     carry it on, and answer
@@ -12,6 +13,7 @@ Never: sends anything.
 
 from __future__ import annotations
 
+from msgspec import Struct
 from msgspec.structs import force_setattr
 
 from kvnode.core.registers import writeids
@@ -22,34 +24,51 @@ from kvnode.core.registers.round import Round
 from kvnode.core.registers.rules import strong_condition_problem, young
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
+from kvnode.core.state.modes import is_eventual
 from kvnode.protocol.messages import Error, Put
-from kvnode.protocol.transactions import INTENT_WRITES
+from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
-Refusal = tuple[Error, str, str]
-"""What kind of error, what is wrong, and what to do next."""
+
+class Refusal(Struct, frozen=True, gc=False):
+    """Why a request ends with an error, and what to do next."""
+
+    error: Error
+    text: str
+    hint: str = "kvctl status"
 
 
 def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     """What the owners are to accept; empty if nothing need be. Notes in the round what follows."""
     ask = one.ask
     assert isinstance(ask, Put)
-    one.made, one.blocked, one.problem = False, None, ""
+    one.made = one.redirects = False
+    one.blocked = None
+    one.problem = ""
     writes = writeids.listed(current)
     if ask.author or one.proposals:
         reaped = 0 if current else reaped_until(local.outbox, local.routes.partition(ask.key))
         choice = choose(ask, writes, one.proposals, first=young(ask, local.steady), reaped=reaped)
         if choice.unknown:
-            return Error.INDETERMINATE, choice.unknown, "kvctl status"
+            return Refusal(Error.INDETERMINATE, choice.unknown)
         if choice.made:
             return _made(one, ask, current, choice)
+    if one.newest and meets_eventual_key(one, current):
+        one.redirects = True
+        return current or (MISSING,)  # once this is chosen, no earlier proposal can be
     if current and current[0].intent is not None and blocks(current[0].intent, ask):
         one.blocked = current[0].intent
         return current
     if ask.condition and (problem := strong_condition_problem(ask, current)):
         one.problem = problem
-        return current or (Error.CONFLICT, problem, "kvctl status")
+        return current or Refusal(Error.CONFLICT, problem)
     return _next(local, one, ask, current, writes)
+
+
+def meets_eventual_key(one: Round, current: Record) -> bool:
+    """Whether a write has to leave its key to mode `eventual`."""
+    ask = one.writes[0]
+    return is_eventual(current, one.newest) and not (ask.force or ask.function in ENDINGS)
 
 
 def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Refusal:
@@ -57,7 +76,7 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
         one.reply = one.proposals[choice.under]
     elif ask.function:
         text = "another attempt has carried this out, and only that one had the answer"
-        return Error.INDETERMINATE, text, "kvctl status"
+        return Refusal(Error.INDETERMINATE, text)
     found, entries = current[0], [writeids.of_name(ask.author, ask.number)]
     entries += [writeids.of_ballot(choice.under)] if choice.under else []
     one.made = found.writes.endswith(tuple(entries)) or choice.under == (found.time, found.actor)
@@ -76,7 +95,7 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
         if ask.retry:
             # Its id stays nowhere, so an earlier attempt may still come and find another value.
             text = "this changes nothing now, but an earlier attempt may yet be carried out"
-            return Error.INDETERMINATE, text, "kvctl status"
+            return Refusal(Error.INDETERMINATE, text)
         # What one owner alone has accepted could be chosen after this answer. This ends it.
         return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
     if ask.function or not ask.author:

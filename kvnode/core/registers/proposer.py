@@ -7,7 +7,7 @@ before that is durable; proposes a value over one that it has not seen. Input: G
 
     put   Prepare ─► owners    a majority promises to take no lower ballot, and says what it accepted
           Accept  ─► owners    the new value, made from the latest of those; a majority accepts: done
-          The next put of the key from here needs no Prepare (`prepared.py`)
+          Where this node and one peer are a majority, both are one trip (`onetrip.py`)
     get   ReadRegister ─► owners    a majority agrees, and has promised nothing higher, or all agree:
                                     done in one trip. Otherwise like a put that carries on the value
 
@@ -36,18 +36,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from functools import partial
-from itertools import chain, filterfalse, groupby
+from itertools import chain, groupby
 
 from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
-from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots, prepared_by, unused_by
-from kvnode.core.registers.proposal import proposal_for
+from kvnode.core.registers.onetrip import OneTripWrites
+from kvnode.core.registers.proposal import Refusal, meets_eventual_key, proposal_for
 from kvnode.core.registers.reads import RegisterReads
 from kvnode.core.registers.round import ITSELF, Round, Silent, no_majority, own_read, refuse
 from kvnode.core.registers.stragglers import Missed, Stragglers
@@ -62,15 +63,13 @@ from kvnode.core.values.consensus import (
     HEAD_BYTES,
     LOCKED,
     NO_REGISTER,
-    PREPARE,
     VALUED,
-    PackedBallot,
-    Poll,
     pack_ballot,
     unpack_ballot,
 )
+from kvnode.protocol.consensus import ProposeRegisters
 from kvnode.protocol.messages import Error, Get, Got, Put
-from kvnode.protocol.transactions import ENDINGS, SWAP
+from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import (
     NO_BALLOT,
     Address,
@@ -107,22 +106,20 @@ class Proposer:
         self._to_eventual = to_eventual
         self._repair_later = repair_later
         self._local = local
-        self._silent = silent
         self._outbox = local.outbox
         self.lanes = Lanes(local.functions.steps)
         self.filling: list[Round] = []
         """Rounds that need a ballot, until this turn ends. Invariant: none between turns."""
         self._gathered: list[Round] = []
-        """Rounds that wait for more, until a batch has been chosen or the next tick."""
-        self._heard: Poll | None = None
-        """Owners of whom this turn has found enough to be there."""
-        self.prepared = PreparedBallots()
+        """Rounds that wait for more, or for the ceiling: until the next tick at most."""
         self.waiters = Waiters()
         self.open_prepares = OpenPrepares(local)
         self.stragglers = Stragglers(local, missed)
         """Owners that may lack a value. Registers have no hints, so repair must find them."""
         self.reads = RegisterReads(local, self, silent)
-        self.batches = RoundBatches(local, ballots, self, self.stragglers, silent)
+        self.acceptor = Acceptor(local, self.open_prepares, self.waiters, self.wake)
+        self.batches = RoundBatches(local, ballots, self, self.acceptor, self.stragglers, silent)
+        self._one_trip = OneTripWrites(local, self.acceptor, self.batches.voters, silent)
 
     # ---- the beginning ---------------------------------------------------------------------
 
@@ -146,7 +143,10 @@ class Proposer:
         if self.load < config.STRONG_MAX:
             one, (kept,) = own_read(self._local, key), self._outbox.registers_of((key,))
             unlocked = kept is not None and kept >= VALUED and not kept[0] & LOCKED
-            self.prepare(one) if unlocked else self.reads.read(one)
+            if unlocked:
+                self.prepare(one)
+            else:
+                self.reads.read(one)
 
     def prepare(self, one: Round) -> None:
         """Go on with a Prepare, under a higher ballot than any that this round has met."""
@@ -158,118 +158,163 @@ class Proposer:
         """The same for a round that has not got through. A repair leaves the key to its writer."""
         if one.thorough:
             return self._repair_later(one.ask.key, unpack_ballot(one.highest))
+        if one.poll.outbid:
+            self._one_trip.note_contention(one.ask.key)
         return self.prepare(one)
 
     def seal(self) -> None:
         """The turn ends: look at this node's own registers, all at once, and send the batches."""
-        self._heard = None
-        while self.filling or self.batches.filling:
-            rounds, self._gathered = self._gathered + self.filling, []
+        while self.filling:
+            rounds = self._gathered + self.filling
+            self._gathered = []
             self.filling.clear()
             if self._gathers(rounds):
                 self._gathered = rounds
-            elif keys := [one.ask.key for one in rounds]:
-                kept = [register or NO_REGISTER for register in self._outbox.registers_of(keys)]
-                promised = self._local.promises.of(keys, kept, self._local.routes)
-                for place, one in enumerate(rounds):
-                    self._start(one, kept[place], promised[place])
+            else:
+                self._start(rounds)
             self.batches.seal()
 
     def _gathers(self, rounds: list[Round]) -> bool:
         """Whether these are too few beside those under way. A batch costs as much as ten rounds in it."""
-        now, sent = self._local.now, self.batches.sent_rounds if rounds else 0
-        few = sent > config.GATHER_ROUNDS and 2 * sent > 3 * len(rounds)
-        young = few and now < min([one.started for one in rounds]) + config.GATHER_MS
+        sent = self.batches.sent_rounds
+        if sent <= config.GATHER_ROUNDS or 2 * sent <= 3 * len(rounds):
+            return False
+        now = self._local.now
+        young = now < min([one.started for one in rounds]) + config.GATHER_MS
         return young and min([one.deadline for one in rounds]) > now + config.HURRIED_MS
 
     def _release(self) -> None:
-        self.filling[:0], self._gathered = self._gathered, []
+        self.filling[:0] = self._gathered
+        self._gathered = []
 
-    def _start(self, one: Round, own: bytes, promised: PackedBallot) -> None:
-        """Take the first step of a ballot. own, promised: what this node's acceptor has."""
-        key = one.ask.key
+    def _start(self, rounds: list[Round]) -> None:
+        """Take the first step of a ballot for each of these."""
+        local = self._local
+        keys = [one.ask.key for one in rounds]
+        found = self._outbox.registers_of(keys)
+        kept = [register or NO_REGISTER for register in found]
+        promised = local.promises.of(keys, kept, local.routes)
+        first_attempts = []
+        for one, own, promise in zip(rounds, kept, promised, strict=True):
+            one.accepted = own[ACCEPTED]
+            one.record = decode_stored_record(own[HEAD_BYTES:]) if own >= VALUED else ()
+            if self._holds_back(one):
+                continue
+            if one.after:
+                local.clock.mint({}, above=one.after)  # so that the ballot is later, too
+            if promise > one.highest:
+                one.highest = promise
+            if one.needs_prepare:
+                self.batches.prepare(one)
+            else:
+                first_attempts.append(one)
+        selected, others = self._one_trip.select(
+            first_attempts, dict(zip(keys, found, strict=True))
+        )
+        if selected:
+            others += self._propose_in_one_trip(selected)
+        for one in others:
+            self.batches.prepare(one)
+
+    def _holds_back(self, one: Round) -> bool:
+        """End a round that is overdue, or park one that must wait for others. False if it goes on."""
+        intent = one.record[0].intent if one.record else None
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
-            return self.fail(one, *one.overdue(self._local))
-        yields = self.open_prepares.older(key, one.began)
-        if not one.needs_prepare:
-            intent = own[0] & LOCKED and decode_stored_record(own[HEAD_BYTES:])[0].intent
-            if intent and blocks(intent, one.writes[0]):
-                return self._wait(one, intent)
-            prepared = self.prepared.take(key, one.deadline)
-            if prepared is not None and prepared.ballot.time <= one.after:
-                prepared = None
-            # If this node has promised a higher ballot itself, the others will have, too.
-            usable = prepared and not yields and promised <= pack_ballot(prepared.ballot)
-            if prepared and usable and self._can_skip_prepare(one):
-                return self._use(one, prepared)
-        if yields and one.yields < config.YIELDS_MAX:
-            return self.open_prepares.park(one)
-        record = decode_stored_record(own[HEAD_BYTES:]) if own >= VALUED else ()
-        one.accepted, one.record, one.tries = own[ACCEPTED], record, one.tries + 1
-        if after := one.after:
-            self._local.clock.mint({}, above=after)  # so that the ballot is later, too
-        if promised > one.highest:
-            one.highest = promised
-        return self.batches.prepare(one)
+            self.fail(one, *one.overdue(self._local))
+        elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
+            self._wait(one, intent)
+        elif self.open_prepares.older(one.ask.key, one.began) and one.yields < config.YIELDS_MAX:
+            self._one_trip.note_contention(one.ask.key)
+            self.open_prepares.park(one)
+        else:
+            return False
+        return True
 
-    def _can_skip_prepare(self, one: Round) -> bool:
-        """If the owners seem to be away, a Prepare is better: unanswered, it has left no trace."""
-        poll = self._local.routes.poll(one.partition)
-        if poll is not self._heard and poll.suffice(list(filterfalse(self._silent, poll.members))):
-            self._heard = poll
-        return poll is self._heard
+    # ---- proposing -------------------------------------------------------------------------
 
-    def _use(self, one: Round, prepared: PreparedBallot) -> None:
-        """Propose under a ballot that the owners have promised already."""
-        one.ballot, one.accepted, one.record = prepared.ballot, prepared.accepted, prepared.record
-        one.phase, one.poll = PREPARE, self._local.routes.poll(one.partition)
-        self._local.counters["strong_prepared"] += 1
-        self._propose(one, prepared)
-
-    # ---- the two phases --------------------------------------------------------------------
+    def _propose_in_one_trip(self, rounds: list[Round]) -> list[Round]:
+        """Promise a ballot here, and propose from this node's copies. Returns those that need a Prepare."""
+        local = self._local
+        ballot = self._one_trip.ballot_for(rounds)
+        if local.standing.refusal or not local.promises.fits_in_memory(
+            ballot, local.confirmed_wall
+        ):
+            return rounds
+        if not local.promises.cover(ballot):
+            if not self._one_trip.waits_for_ceiling(self._release):
+                return rounds
+            self._gathered += rounds
+            return []
+        proposed = []
+        others = []
+        for one in rounds:
+            assert not one.maybe_applied, "only a majority can tell what became of a proposal"
+            one.ballot = ballot
+            current = self._current_value(one)
+            proposal = () if current is None else self._proposal(one, current)
+            if isinstance(proposal, Refusal) or not proposal:
+                others.append(one)  # an answer without an Accept needs the promises of a majority
+            elif proposal is one.record and _has_not_swapped(one):
+                others.append(one)  # its Prepare makes other nodes wait for the next swap
+            else:
+                proposed.append(one.ask.key)
+                self.batches.accept(one, proposal, ProposeRegisters)
+        local.promises.remember(proposed, ballot)
+        local.counters["strong_one_trip_writes"] += len(proposed)
+        return others
 
     def promised(self, rounds: list[Round]) -> None:
         """A majority has promised for each of these."""
         for one in rounds:
+            if one.promises:
+                one.learn()
             self._propose(one)
 
-    def _propose(self, one: Round, prepared: PreparedBallot | None = None) -> None:
+    def _propose(self, one: Round) -> None:
         """Carry on the value accepted last, or propose a new one."""
-        local, ask, current = self._local, one.ask, one.record
+        local = self._local
         if local.standing.refusal:
             return self.fail(one, Error.REFUSED, local.standing.refusal, "kvctl check")
+        current = self._current_value(one)
+        if current is None:
+            return self.prepare(one)
+        if type(one.ask) is Get:
+            # Without a value this majority accepted nothing, and no lower ballot can succeed any more.
+            return self.batches.accept(one, current) if current else self.got(one, ())
+        if one.newest and not one.maybe_applied and meets_eventual_key(one, current):
+            return self._redirect(one)
+        proposal = self._proposal(one, current)
+        if isinstance(proposal, Refusal):
+            return self.fail(one, proposal.error, proposal.text, proposal.hint)
+        if not proposal:
+            return self._written([one])
+        if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
+            # Nothing was written, and its scripts run again on this value: they need no Accept of it.
+            return self._written([one])
+        return self.batches.accept(one, proposal)
+
+    def _current_value(self, one: Round) -> Record | None:
+        """What a round builds on, with its expiry applied. None if it needs a later ballot."""
+        current = one.record
         if current and current[0].time >= one.ballot.time:
             # Two nodes may draw ballots of one time. But who compares the times of a key's versions,
             # such as a memcached client with its `cas`, must find a later one later.
             one.highest = max(one.highest, pack_ballot(Ballot(current[0].time, one.ballot.by)))
-            return self.prepare(one)
+            return None
         if current and current[0].expires_at:
-            current = as_of(local.expires_by, current, one.ballot)
-        if not isinstance(ask, Put):
-            # This majority accepted nothing, and no lower ballot can succeed any more.
-            return self.batches.accept(one, current) if current else self.got(one, ())
-        eventual = one.newest and is_eventual(current, one.newest)
-        if eventual and not (one.maybe_applied or ask.force or ask.function in ENDINGS):
-            return self._redirect(one)
+            return as_of(self._local.expires_by, current, one.ballot)
+        return current
+
+    def _proposal(self, one: Round, current: Record) -> Record | Refusal:
         try:
-            proposal = proposal_for(local, one, current)
+            return proposal_for(self._local, one, current)
         except AssertionError:
             raise
         except Exception as bug:  # noqa: BLE001 -- the other rounds of its batch are not to suffer
-            self._outbox.soon(partial(_raise, bug), ask)
-            text = f"{local.me} could not serve this, for a bug in kvnode"
-            return self.fail(one, Error.INDETERMINATE, text, "kvctl check")
-        if len(proposal) != 1:
-            return self.fail(one, *proposal) if proposal else self._written([one])
-        if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
-            # Nothing was written, and its scripts run again on this value: they need no Accept of it.
-            self.prepared.keep(ask.key, prepared or unused_by(one))
-            return self._written([one])
-        if prepared and vacant(proposal) and prepared.is_old(local.now):  # see `prepared.py`
-            one.maybe_applied, one.proposals = False, {}
-            return self.prepare(one)
-        return self.batches.accept(one, proposal)
+            self._outbox.soon(partial(_raise, bug), one.ask)
+            text = f"{self._local.me} could not serve this, for a bug in kvnode"
+            return Refusal(Error.INDETERMINATE, text, "kvctl check")
 
     def _holds_the_same(self, one: Round) -> bool:
         """Whether this node's own register has the value that a round has found."""
@@ -282,8 +327,6 @@ class Proposer:
         self._release()
         for one in rounds:
             key = one.ask.key
-            if one.next is not NO_BALLOT:
-                self.prepared.keep(key, prepared_by(one))
             if type(one.ask) is Get:
                 self.got(one, one.proposed, one.ballot)
                 continue
@@ -291,6 +334,8 @@ class Proposer:
                 self.reads.tell_readers(one)
             if one.blocked is not None:
                 self._wait(one, one.blocked, one.ballot)
+            elif one.redirects:
+                self._redirect(one)
             elif one.problem:
                 one.maybe_applied = False  # the old value was chosen, over anything of ours
                 self.fail(one, Error.CONFLICT, one.problem)
@@ -377,8 +422,6 @@ class Proposer:
 
     def on_ring(self, changed: Collection[int]) -> None:
         """Some partitions have other owners, or are to: what is under way there begins anew."""
-        routes = self._local.routes
-        self.prepared.forget(lambda key: routes.partition(key) in changed)
         self.reads.on_ring(changed)
         self.batches.on_ring(changed)
 
@@ -394,7 +437,7 @@ class Proposer:
         """
         local = self._local
         self.stragglers.on_tick(now)
-        self.batches.protocol2.on_tick(now)
+        self._one_trip.on_tick(now)
         if not self.busy:
             return
         for one in self.lanes.overdue(now):
@@ -439,7 +482,7 @@ class Proposer:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a round has not begun"
         self.stragglers.check_invariants()
-        self.prepared.check_invariants()
+        self._one_trip.check_invariants()
         self.waiters.check_invariants()
         self.batches.check_invariants()
         self.lanes.check_invariants([one for one in self.rounds if not isinstance(one.ask, Get)])

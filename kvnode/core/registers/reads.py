@@ -128,7 +128,10 @@ class RegisterReads:
                 again = one.reads <= most
                 if again and one.reads > config.REREADS:
                     self.in_vain.add(one.ask.key)
-                self.read(one) if again else self._proposer.prepare(one)
+                if again:
+                    self.read(one)
+                else:
+                    self._proposer.prepare(one)
             elif local.peers.suspected or now - one.asked > config.SILENT_AGAIN_MS:
                 for node in one.poll.waiting:
                     if why := gives_up(local, one, node, self._silent):

@@ -5,7 +5,7 @@ Promises: a write that may have left a trace says so. Never: decides what is pro
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Protocol
 
 from msgspec import MsgspecError, Struct
@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.registers.effect import Replies
 from kvnode.core.state.local import Local
-from kvnode.core.state.modes import vacant
 from kvnode.core.values.consensus import (
     ACCEPT,
     NOT_ACCEPTED,
@@ -57,7 +56,7 @@ class Round(Struct, gc=False):
     """Invariant: it is to come."""
     partition: int
     poll: Poll
-    """Of its last phase, and mostly shared with others. Invariant: once it is `enough` or `hopeless`,
+    """Of its last phase. Invariant: once it is `enough` or `hopeless`,
     the round goes on, or has `again_at`."""
     answers: list[Answer] | None = None
     """The story so far; None when nobody asked for it."""
@@ -77,14 +76,14 @@ class Round(Struct, gc=False):
     yields: int = 0
     """How often it has let rounds of other nodes finish."""
     ballot: Ballot = NO_BALLOT
-    next: Ballot = NO_BALLOT
-    """The ballot for this node's next write of the key, which the owners promise with this one."""
     highest: PackedBallot = NOT_ACCEPTED
     """The highest ballot that any owner has told of. The next one must be above it."""
     accepted: PackedBallot = NOT_ACCEPTED
     """The latest ballot under which a promising owner had accepted a value."""
     record: Record = ()
     """That value. A new one is made from it."""
+    promises: tuple[tuple[KeyVote, Record], ...] = ()
+    """What promising owners have accepted, where that is not what this node named."""
     newest: Time = 0
     """The time of the newest live version that an owner has told of (`state/modes.py`)."""
     told: dict[NodeId, RegisterRead] | None = None
@@ -109,20 +108,22 @@ class Round(Struct, gc=False):
     chosen."""
     blocked: Intent | None = None
     """The intent for which the write will wait, once the locked value is chosen."""
+    redirects: bool = False
+    """Whether its key has mode `eventual`. It goes there once the empty register is chosen."""
     met: Intent | None = None
     """The intent for which it has waited last."""
     settles_at: Millis = 0
     """When it has waited long enough for that one."""
     needs_prepare: bool = False
-    """Whether its next step is a Prepare, whatever this node's own register and prepared ballots say."""
+    """Whether its next step is a Prepare, whatever this node's own register says."""
 
-    def learn(self, promises: Sequence[tuple[KeyVote, Record]]) -> None:
+    def learn(self) -> None:
         """Take the latest value of the owners that have promised. Those without a vote here have the
         one that this node named.
         """
-        if len(promises) == len(self.poll.agreed):
+        if len(self.promises) == len(self.poll.agreed):
             self.accepted, self.record = NOT_ACCEPTED, ()
-        for vote, record in promises:
+        for vote, record in self.promises:
             self.newest = max(self.newest, vote.newest)
             self.follows_another |= is_recent(vote.promised, self.ballot)
             if pack_ballot(vote.accepted) > self.accepted:
@@ -133,28 +134,12 @@ class Round(Struct, gc=False):
         """The time after which its write must be dated (`transactions/scriptclock.py`); mostly 0."""
         return self.ask.after if type(self.ask) is Put else 0
 
-    def prepares_next(self, *, busy: bool) -> bool:
-        """Whether a ballot is to be prepared for the next write of the key. One that is not used makes
-        reads wait for all owners. So a busy node does that only if the write is likely to be its own.
-        """
-        made, ask = self.proposed[0], self.ask
-        # Who is outbid has others beside him, who would only outbid a prepared ballot.
-        if not isinstance(ask, Put) or self.tries > 1 or self.blocked is not None:
-            return False
-        if made.intent is not None or made.value is None:
-            return made.intent is not None
-        if ask.author or not busy:  # who names its writes asks the first owner
-            return True
-        if vacant(self.record):  # a new key with a time to live may be a lock, soon to be released
-            return made.expires_at != 0
-        last, (time, by) = self.record[0], self.ballot
-        return last.actor == by and time_to_wall(time - last.time) < config.PREPARED_AGAIN_MS
-
     def lose(self, now: Millis, node: NodeId, why: str) -> None:
-        """An owner will not answer this phase."""
+        """An owner will not answer this phase. why: for the story; empty if it was not asked."""
         if node in self.poll.waiting:
             self.poll.lost.add(node)
-            self.tell(now, node, why, ok=False)
+            if why:
+                self.tell(now, node, why, ok=False)
 
     def back_off(self, local: Local) -> None:
         """Wait a random while, longer each time: two proposers could outbid each other for ever."""

@@ -6,25 +6,14 @@ missed it, so that a repair finds it. Never: keeps a client waiting, or sends an
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-
-from msgspec import Struct
+from collections.abc import Callable, Container, Sequence
 
 from kvnode.core.state.deadlines import Deadlines
 from kvnode.core.state.local import Local
-from kvnode.core.values.consensus import Poll
 from kvnode.protocol.types import Millis, NodeId
 
 Missed = Callable[[int, NodeId], None]
 """Told of each owner of a partition that may lack a value that was chosen."""
-
-
-class Late(Struct, gc=False):
-    """The stragglers of one batch."""
-
-    keys: Sequence[bytes]
-    nodes: set[NodeId]
-    """Invariant: not empty."""
 
 
 class Stragglers:
@@ -33,8 +22,8 @@ class Stragglers:
     def __init__(self, local: Local, missed: Missed) -> None:
         self._local = local
         self._missed = missed
-        self._late: dict[int, Late] = {}
-        """Request id -> its stragglers. Invariant: each has a deadline to come."""
+        self._late: dict[int, dict[NodeId, list[bytes]]] = {}
+        """Request id -> straggler -> its keys. Invariant: each id has a straggler, and a deadline to come."""
         self._deadlines = Deadlines()
 
     def miss(self, keys: Sequence[bytes], node: NodeId) -> None:
@@ -42,24 +31,32 @@ class Stragglers:
         for partition in dict.fromkeys(map(self._local.routes.partition, keys)):
             self._missed(partition, node)
 
-    def wait(self, rid: int, keys: Sequence[bytes], poll: Poll, deadline: Millis) -> None:
-        """A majority has accepted these keys. The other owners are lost, or may answer yet."""
-        for node in sorted(poll.lost - poll.agreed):
-            self.miss(keys, node)
-        if waiting := poll.waiting:
-            self._late[rid] = Late(keys, set(waiting))
+    def wait(
+        self,
+        rid: int,
+        unanswered: dict[NodeId, list[bytes]],
+        lost: Container[NodeId],
+        deadline: Millis,
+    ) -> None:
+        """A batch has ended without these owners' votes. Those that are not lost may answer yet."""
+        for node, keys in unanswered.items():
+            if node in lost:
+                self.miss(keys, node)
+            else:
+                self._late.setdefault(rid, {})[node] = keys
+        if rid in self._late:
             self._deadlines.add(rid, deadline)
 
     def heard(self, rid: int, node: NodeId, *, missed: bool = False) -> bool:
         """An owner answered, or will not (`missed`). False if it is no straggler of this round."""
         late = self._late.get(rid)
-        if late is None or node not in late.nodes:
+        if late is None or node not in late:
             return False
-        late.nodes.discard(node)
-        if not late.nodes:
+        keys = late.pop(node)
+        if not late:
             del self._late[rid]
         if missed:
-            self.miss(late.keys, node)
+            self.miss(keys, node)
         return True
 
     def on_peer_lost(self, peer: NodeId) -> None:
@@ -70,15 +67,12 @@ class Stragglers:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         if self._late:
-            assert all(late.nodes for late in self._late.values()), (
-                "nobody is late, and is waited for"
-            )
+            assert all(self._late.values()), "nobody is late, and is waited for"
             endless = self._deadlines.lacking(self._late)
             assert not endless, f"no repair hears of those that missed the values of {endless}"
 
     def on_tick(self, now: Millis) -> None:
         """An owner accepts nothing after the deadline: report those that have not answered."""
         for rid in self._deadlines.due(now):
-            late = self._late.pop(rid, None)
-            for node in sorted(late.nodes) if late is not None else ():
-                self.miss(late.keys, node)  # type: ignore[union-attr]
+            for node, keys in self._late.pop(rid, {}).items():
+                self.miss(keys, node)

@@ -125,7 +125,7 @@ class OpenPrepares:
     def park(self, one: Round) -> None:
         """Let a round wait."""
         local = self._local
-        if one.yields % config.YIELDS_UNTOLD == 0 and local.protocol > 2:
+        if one.yields % config.YIELDS_UNTOLD == 0:
             for node in local.routes.other_owners(one.partition):
                 local.outbox.send(node, WantRegister(one.ask.key, one.began))
         one.yields, one.needs_prepare = one.yields + 1, True

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from kvnode.core.registers.acceptor import Acceptor
 from kvnode.core.registers.intake import Intake
 from kvnode.core.registers.proposer import Proposer
-from kvnode.core.registers.protocol2 import Protocol2Acceptor
 from kvnode.core.registers.reaper import RegisterReaper
 from kvnode.core.registers.recovery.holes import Holes
 from kvnode.core.registers.recovery.rejoin import Rejoin
@@ -65,7 +63,7 @@ class Registering:
             repair_later=lambda key, above: self.repair.want(key, above),
         )
         proposer = self.proposer
-        self.acceptor = Acceptor(local, proposer.open_prepares, proposer.waiters, proposer.wake)
+        self.acceptor = proposer.acceptor
         self.intake = Intake(local, self.proposer, to_eventual)
         self.reaper = RegisterReaper(
             local,
@@ -81,9 +79,9 @@ class Registering:
         return (
             from_node(m.PrepareRegisters, self.acceptor.on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
+            from_node(m.ProposeRegisters, self.acceptor.on_accept),
             from_node(m.WantRegister, self.proposer.open_prepares.on_want),
             from_node(m.Votes, questions.route(m.Votes)),
-            *Protocol2Acceptor(self._local, self.acceptor).rows(),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),
             from_node(m.ReapRegister, self.reaper.on_reap_register),

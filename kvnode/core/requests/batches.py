@@ -10,7 +10,7 @@ Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
 consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
 partition moves, an owner is out or has refused a key, or a client wants the story. An answer that comes
-after that counts for each of them. In member protocol 2 a batch leaves as one `WriteReplica` for each key.
+after that counts for each of them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kvnode.core.requests.quorum import PutQuorum, put_quorum
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.versions import Mint
-from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, WriteReplica, Written
+from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, Written
 from kvnode.protocol.replication import STALE_EPOCH
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -112,7 +112,7 @@ class PutBatches:
         self.send(rid, reached, [p[1].key for p in puts], [p[2].held.blob for p in puts], follow)
         if batch.owned:
             self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(puts), []))
-        if batch.apart or local.protocol < 3 or (out and any(map(self._is_out, batch.peers))):
+        if batch.apart or (out and any(map(self._is_out, batch.peers))):
             for each, quorum, put in self._split(rid):
                 self._writer.on_split(each, quorum, put, batch)
 
@@ -132,17 +132,8 @@ class PutBatches:
         epochs = local.routes.epochs_of(keys)
         for peer in peers:
             until = local.until(peer)
-            if local.protocol > 2:
-                order = WriteBatch(
-                    rid, max(epochs), until, keys, records, epochs=epochs, follow=follow
-                )
-                self._outbox.send(peer, order)
-                continue
-            for place, each in enumerate(self._ledger.rids.taken(rid, len(keys))):
-                single = WriteReplica(
-                    each, epochs[place], keys[place], records[place], until, follow=place in follow
-                )
-                self._outbox.send(peer, single)
+            order = WriteBatch(rid, max(epochs), until, keys, records, epochs=epochs, follow=follow)
+            self._outbox.send(peer, order)
 
     # ---- votes -----------------------------------------------------------------------------
 

@@ -185,7 +185,7 @@ class Glances:
         if not 0 < need <= len(there) or hurried or not self._holds(read):
             return False
         read.need, read.asked, read.spare = need, there[:need], there[need:]
-        return mode != STRONG or local.protocol > 2
+        return True
 
     def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies, *, everyone: bool) -> None:
         local, gets = self._local, read.gets

@@ -84,9 +84,6 @@ class Replica:
         local, keys, late = self._local, order.keys, self._late(order)
         partitions, since = local.routes.partitions(keys), local.routes.since
         epochs, follow = order.epochs, set(order.follow)
-        if not epochs:  # release 0.2.0 names its ring, and sends a skipped key again by itself
-            epochs = [since[p] if order.epoch == local.routes.epoch else -1 for p in partitions]
-            follow = set(range(len(keys)))
         if len(keys) > 1:
             local.store.prefetch(keys)
         refusals, merge = {}, self._merge

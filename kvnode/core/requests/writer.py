@@ -4,7 +4,7 @@ Promises: a put is acknowledged only when W nodes hold the version on disk. They
 `eventual` fallbacks with a hint count as well. The whole merged record is replicated, never a lone
 version. If the deadline passes with fewer than W, the outcome is *indeterminate*.
 Never: mints over a copy that it cannot read; counts a node twice.
-Input: Put, finished reads, votes (`batches.py`), ReplicaWritten, HintKept, ReplicaRefused, lost peers, ticks.
+Input: Put, finished reads, votes (`batches.py`), HintKept, ReplicaRefused, lost peers, ticks.
 
     client ─ Put ─► owner ─ mint, merge ─┬─ WriteBatch (the whole merged record) ───► other owners
                                          └─ own commit ─► own vote
@@ -102,7 +102,6 @@ class Writer:
             local.questions.asker(
                 from_node(ReplicaRefused, self._on_refused),
                 from_node(BatchAnswer, lambda owner, answer: self.batches.on_answer(owner, answer)),
-                written=self._on_written,
             ),
         )
         self._quorums = self.ledger.quorums

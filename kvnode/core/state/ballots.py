@@ -33,3 +33,7 @@ class Ballots:
         assert time > highest.time, f"{time} does not outbid {highest}"
         self._last = time
         return Ballot(time, self._by)
+
+    def drew(self, ballot: Ballot) -> bool:
+        """True only for a ballot that was drawn here."""
+        return ballot.by == self._by != 0

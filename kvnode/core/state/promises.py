@@ -68,9 +68,10 @@ class Promises:
             for place, ballot in enumerate(map(self.ballots.get, keys)):
                 if ballot and ballot > promised[place]:
                     promised[place] = ballot
-        for place, partition in enumerate(routes.partitions(keys)) if self.unverified else ():
-            if partition in self.unverified:
-                promised[place] = max(promised[place], self._at_start)
+        if self.unverified:
+            for place, partition in enumerate(routes.partitions(keys)):
+                if partition in self.unverified:
+                    promised[place] = max(promised[place], self._at_start)
         if min(registers) < VALUED:
             floor = highest = highest_floor(self._outbox, routes.ring.q)
             for place in [place for place, register in enumerate(registers) if register < VALUED]:
@@ -108,14 +109,28 @@ class Promises:
 
         wall: a time that this node's clock is sure to have reached.
         """
-        outbox, packed = self._outbox, pack_ballot(ballot)
-        far_ahead = ballot.time > _time(wall + config.CEILING_AHEAD_MS_MAX)
-        if far_ahead or len(self.ballots) >= config.PROMISES_MAX:
-            outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
+        if not self.fits_in_memory(ballot, wall):
+            packed = pack_ballot(ballot)
+            self._outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
             return False
-        self.ballots |= dict.fromkeys(registers, packed)
+        durable = self.cover(ballot)
+        self.remember(registers, ballot)
+        return durable
+
+    def fits_in_memory(self, ballot: Ballot, wall: WallMillis) -> bool:
+        """Whether a promise of this ballot need not be written to its row."""
+        far_ahead = ballot.time > _time(wall + config.CEILING_AHEAD_MS_MAX)
+        return not far_ahead and len(self.ballots) < config.PROMISES_MAX
+
+    def remember(self, keys: Iterable[bytes], ballot: Ballot) -> None:
+        """Promise a ballot in memory, after `cover`."""
+        assert ballot.time < self._noted, "a start would lose this promise"
+        self.ballots |= dict.fromkeys(keys, pack_ballot(ballot))
         self.batches += 1
-        if outbox.durable >= self._noted_in:
+
+    def cover(self, ballot: Ballot) -> bool:
+        """Keep the ceiling ahead of a ballot. True if a ceiling above it is durable already."""
+        if self._outbox.durable >= self._noted_in:
             self._durable = self._noted
         if ballot.time + _time(config.CEILING_STEP_MS // 2) >= self._noted:
             self._note(ballot.time + _time(config.CEILING_STEP_MS))

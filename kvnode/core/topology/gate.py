@@ -46,15 +46,13 @@ OfKey = (
     | m.KeepHint
     | m.ReadHint
     | m.Reap
-    | m.Prepare
-    | m.Accept
     | m.ReadRegister
     | m.ReapRegister
     | m.Get
     | m.Put
 )
 OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskFile
-OfKeys = m.PrepareRegisters | m.AcceptRegisters | m.WriteBatch
+OfKeys = m.PrepareRegisters | m.AcceptRegisters | m.ProposeRegisters | m.WriteBatch
 Gated = OfKey | OfKeys | OfPartition | m.ScanReplica
 GATED = frozenset(Gated.__args__)
 """Types of messages that act across a change of owners."""

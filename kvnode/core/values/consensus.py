@@ -4,7 +4,7 @@ Promises: a later ballot sees what an earlier one chose, because their majoritie
 counts once, however often it answers. Never: knows the time, a key, or what the value means.
 
     promise   ballot above all promised ─► promised
-    accept    ballot not below it       ─► promised, accepted, value; maybe the next ballot promised
+    accept    ballot not below it       ─► promised, accepted, value
     chosen    = accepted under one ballot by a majority; every later ballot finds and keeps it
 
 See Lamport, "Paxos Made Simple" (2001) §2, and Rystsov, "CASPaxos" (2018): a register is changed by
@@ -186,15 +186,11 @@ def promise(register: Register, ballot: Ballot) -> Register | None:
     return Register(ballot, register.accepted, register.value)
 
 
-def accept(
-    register: Register, ballot: Ballot, value: bytes, following: Ballot = NO_BALLOT
-) -> Register | None:
-    """The register after accepting this value, and promising the following ballot, if there is one.
-    None if a higher ballot was promised.
-    """
+def accept(register: Register, ballot: Ballot, value: bytes) -> Register | None:
+    """The register after accepting this value; None if a higher ballot was promised."""
     if ballot < register.promised:
         return None
-    return Register(max(ballot, following), ballot, value)
+    return Register(ballot, ballot, value)
 
 
 def adopt(mine: Register, accepted: Ballot, value: bytes) -> Register:

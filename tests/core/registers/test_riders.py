@@ -8,7 +8,6 @@ from kvnode import config
 from kvnode.core.functions import Reply, Simple, pack_step
 from kvnode.core.functions.content import NOT_AN_INTEGER, too_large
 from kvnode.core.functions.packing import unpack_reply
-from kvnode.core.registers.prepared import PreparedBallot, PreparedBallots
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import AUTHOR_BIT, NO_BALLOT, STRONG, Ballot
 from tests.harness.core.hand import (
@@ -26,6 +25,13 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    accept_of,
+    register_in,
+    vote_outbid,
+    vote_promised,
+    vote_yes,
+)
 
 
 def command(function: bytes, *args: bytes) -> m.Put:
@@ -36,16 +42,17 @@ def command(function: bytes, *args: bytes) -> m.Put:
 INCR = command(b"INCR")
 
 
-def counting(hand: Hand) -> m.Accept:
+def counting(hand: Hand) -> m.AcceptRegisters:
     """The first INCR of a key is under way."""
-    prepare = one(N2, hand.say(CLIENT, replace(INCR, rid=0)), m.Prepare)
-    return one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
+    prepare = one(N2, hand.say(CLIENT, replace(INCR, rid=0)), m.PrepareRegisters)
+    return one(N2, hand.say(N2, vote_promised(prepare.rid, NO_BALLOT, b"")), m.AcceptRegisters)
 
 
-def behind(hand: Hand, first: m.Accept, *asks: m.Put) -> m.Accept:
+def behind(hand: Hand, first: m.AcceptRegisters, *asks: m.Put) -> m.AcceptRegisters:
     """These wait until the first round is over. What is proposed then."""
     assert not hand.say(CLIENT, *(replace(ask, rid=rid) for rid, ask in enumerate(asks, 1)))
-    return one(N2, hand.say(N2, m.Accepted(first.rid)), m.Accept)
+    prepare = one(N2, hand.say(N2, vote_yes(first.rid)), m.PrepareRegisters)
+    return one(N2, hand.say(N2, vote_yes(prepare.rid)), m.AcceptRegisters)
 
 
 def replies(sent: Sent) -> list[Reply]:
@@ -59,25 +66,27 @@ def test_three_hundred_increments_take_one_round_and_each_gets_its_own_number() 
     """More than 64 were refused, and `redis-benchmark -c 256` ended with that error."""
     hand = Hand()
     second = behind(hand, counting(hand), *[INCR] * 300)
-    assert values(second.record) == [b"301"]
-    assert replies(hand.say(N2, m.Accepted(second.rid))) == list(range(2, 302))
+    assert values(register_in(second).value) == [b"301"]
+    assert replies(hand.say(N2, vote_yes(second.rid))) == list(range(2, 302))
 
 
 def test_a_command_that_fails_costs_its_neighbours_nothing() -> None:
     """Its value would be too large."""
     hand = Hand()
     second = behind(hand, counting(hand), INCR, command(b"APPEND", bytes(10_000)), INCR)
-    assert replies(hand.say(N2, m.Accepted(second.rid))) == [2, too_large(10_000), 3]
+    assert replies(hand.say(N2, vote_yes(second.rid))) == [2, too_large(10_000), 3]
 
 
 def test_of_those_that_name_one_version_only_the_first_finds_it() -> None:
     """Two `cas` of memcached, and a transaction that has watched the key."""
     hand = Hand()
     first = counting(hand)
-    cas = command(b"mc:cas", b"7", b"0", b"0", b"%d" % first.ballot.time)
-    watched = command(b"kv:exec", b"%d 1" % first.ballot.time, pack_step(b"INCR", ()))
+    cas = command(b"mc:cas", b"7", b"0", b"0", b"%d" % register_in(first).accepted.time)
+    watched = command(
+        b"kv:exec", b"%d 1" % register_in(first).accepted.time, pack_step(b"INCR", ())
+    )
     second = behind(hand, first, cas, cas, watched)
-    told = replies(hand.say(N2, m.Accepted(second.rid)))
+    told = replies(hand.say(N2, vote_yes(second.rid)))
     assert told == [Simple("STORED"), Simple("EXISTS"), None]
 
 
@@ -85,18 +94,18 @@ def test_a_write_that_its_client_has_named_takes_a_round_of_its_own() -> None:
     """The register must remember that name: the client may send the write again."""
     hand = Hand()
     named = replace(INCR, author=AUTHOR_BIT | 8, number=WALL << 16)
-    assert values(behind(hand, counting(hand), INCR, named, INCR).record) == [b"2"]
+    assert values(register_in(behind(hand, counting(hand), INCR, named, INCR)).value) == [b"2"]
 
 
 def test_riders_that_were_outbid_are_made_once() -> None:
     """Their value was accepted here, and is carried on under a higher ballot."""
     hand = Hand()
     second = behind(hand, counting(hand), INCR, INCR)
-    hand.say(N2, m.Outbid(second.rid, Ballot(second.next.time + 1, 9)))
-    prepare = one(N2, hand.wait(200) + hand.commit(), m.Prepare)
-    third = one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
-    assert third.record == second.record
-    assert replies(hand.say(N2, m.Accepted(third.rid))) == [2, 3]
+    hand.say(N2, vote_outbid(second.rid, Ballot(register_in(second).accepted.time + 1, 9)))
+    prepare = one(N2, hand.wait(200) + hand.commit(), m.PrepareRegisters)
+    third = one(N2, hand.say(N2, vote_promised(prepare.rid, NO_BALLOT, b"")), m.AcceptRegisters)
+    assert register_in(third).value == register_in(second).value
+    assert replies(hand.say(N2, vote_yes(third.rid))) == [2, 3]
 
 
 def test_riders_share_an_unknown_outcome() -> None:
@@ -107,41 +116,20 @@ def test_riders_share_an_unknown_outcome() -> None:
     assert [(failed.rid, failed.maybe_applied) for failed in told] == [(1, True), (2, True)]
 
 
-def test_a_prepared_ballot_does_not_outlive_a_higher_promise() -> None:
-    """An owner refuses it. Its proposer does not even try, if it has made that promise itself."""
-    hand = Hand()
-    first = counting(hand)
-    hand.say(N2, m.Accepted(first.rid))
-    higher = Ballot(first.next.time + 5, 9)
-    hand.say(N3, m.Prepare(7, 1, b"k", higher, WALL + 1_000))
-    prepared = replace(first, ballot=first.next, next=Ballot(first.next.time + 1, first.next.by))
-    assert one(N2, hand.say(N2, prepared), m.Outbid).promised == higher
-    assert not to(N2, hand.say(CLIENT, INCR)), "it lets the other round finish"
-    assert one(N2, hand.wait(config.YIELD_MS + 2 * config.TICK_MS), m.Prepare).ballot > higher
-
-
-def test_an_owner_that_accepts_a_value_promises_the_next_ballot() -> None:
-    """Its proposer will use that ballot without asking, so nothing may get in below it."""
-    first, owner = counting(Hand()), Hand()
-    owner.say(N2, first)
-    between = m.Prepare(7, 1, b"k", Ballot(first.next.time, 0), WALL + 1_000)
-    assert one(N3, owner.say(N3, between), m.Outbid).promised == first.next
-
-
 def test_a_command_that_says_it_did_nothing_does_not_come_true_later() -> None:
     """SET XX finds a value that only this owner accepted, and so is its own. Its second try hears the
     other two, which have nothing. Unless that is chosen, the next read carries its value on.
     """
     hand, half = Hand(), version(9, -5)
-    hand.say(N3, m.Accept(7, 1, b"k", Ballot(half.time, 9), blob(half), WALL + 1_000))
-    prepare = one(N2, hand.say(CLIENT, command(b"SET", b"mine", b"XX")), m.Prepare)
-    first = one(N2, hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b"")), m.Accept)
-    hand.say(N2, m.Outbid(first.rid, Ballot(first.next.time + 1, 9)))
+    hand.say(N3, accept_of(7, 1, b"k", Ballot(half.time, 9), blob(half), WALL + 1_000))
+    prepare = one(N2, hand.say(CLIENT, command(b"SET", b"mine", b"XX")), m.PrepareRegisters)
+    first = one(N2, hand.say(N2, vote_promised(prepare.rid, NO_BALLOT, b"")), m.AcceptRegisters)
+    hand.say(N2, vote_outbid(first.rid, Ballot(register_in(first).accepted.time + 1, 9)))
 
-    nothing = m.Promised(one(N2, hand.wait(200), m.Prepare).rid, NO_BALLOT, b"")
-    second = one(N2, hand.hear(N2, nothing) + hand.hear(N3, nothing), m.Accept)
-    assert values(second.record) == [None]
-    assert replies(hand.say(N2, m.Accepted(second.rid))) == [None]
+    nothing = vote_promised(one(N2, hand.wait(200), m.PrepareRegisters).rid, NO_BALLOT, b"")
+    second = one(N2, hand.hear(N2, nothing) + hand.hear(N3, nothing), m.AcceptRegisters)
+    assert values(register_in(second).value) == [None]
+    assert replies(hand.say(N2, vote_yes(second.rid))) == [None]
 
 
 def test_a_long_line_that_finds_no_majority_is_answered() -> None:
@@ -158,25 +146,15 @@ def test_flags_that_cannot_be_stored_do_not_close_the_key() -> None:
     hand = Hand()
     giant = command(b"kv:write", b"v", b"0", b"%d" % (1 << 62), b"0")
     second = behind(hand, counting(hand), giant)
-    assert replies(hand.say(N2, m.Accepted(second.rid))) == [NOT_AN_INTEGER]
-
-
-def test_prepared_ballots_do_not_keep_all_large_values() -> None:
-    """Each keeps its value. They were bounded by number alone: 16 GB with the largest pairs."""
-    ballots = PreparedBallots()
-    large = PreparedBallot(Ballot(2, 1), Ballot(1, 1), (version(1, 0, value=bytes(10**6)),), 1)
-    for i in range(100):
-        ballots.keep(b"%d" % i, large)
-    assert (ballots.take(b"0", 0) is None, ballots.take(b"99", 0) is None) == (True, False)
-    ballots.check_invariants()
+    assert replies(hand.say(N2, vote_yes(second.rid))) == [NOT_AN_INTEGER]
 
 
 def test_a_node_that_refuses_requests_by_now_proposes_nothing():
     """Its clock has jumped while it waited for promises, so it cannot tell what has expired."""
     hand = Hand()
-    prepare = one(N2, hand.say(CLIENT, INCR), m.Prepare)
+    prepare = one(N2, hand.say(CLIENT, INCR), m.PrepareRegisters)
     hand.local.standing.refuse("a test", "the clock is wrong")
-    sent = hand.say(N2, m.Promised(prepare.rid, NO_BALLOT, b""))
+    sent = hand.say(N2, vote_promised(prepare.rid, NO_BALLOT, b""))
     failed = one(CLIENT, sent, m.Failed)
     assert (failed.error, failed.maybe_applied, to(N2, sent)) == (m.Error.REFUSED, False, [])
 
@@ -185,16 +163,16 @@ def test_a_ballot_dies_at_the_deadline_of_its_request_if_that_is_before_its_time
     hand = Hand()
     hand.wait(0)
     late = replace(INCR, deadline=hand.local.steady + 100)
-    assert one(N2, hand.say(CLIENT, late), m.Prepare).deadline == late.deadline
+    assert one(N2, hand.say(CLIENT, late), m.PrepareRegisters).deadline == late.deadline
 
 
 def test_a_read_behind_a_write_that_does_not_end_takes_a_ballot_of_its_own():
     """The two owners that answer have promised more than they accepted, each time it asks."""
     hand = Hand()
-    one(N2, hand.say(CLIENT, INCR), m.Prepare)
+    one(N2, hand.say(CLIENT, INCR), m.PrepareRegisters)
     sent = hand.say(CLIENT, replace(get(mode=STRONG), rid=2))
     for _ in range(config.REREADS_MAX + 1):
         asked = one(N2, sent, m.ReadRegister)
         hand.say(N2, m.RegisterRead(asked.rid, Ballot(WALL << 16, 9), NO_BALLOT, b""))
         sent = hand.wait(config.HEDGE_MS + config.TICK_MS)
-    assert one(N2, sent, m.Prepare).key == b"k"
+    assert one(N2, sent, m.PrepareRegisters).keys[0] == b"k"

@@ -9,6 +9,9 @@ from unittest.mock import patch
 from kvnode import config
 from kvnode.protocol import messages as m
 from tests.harness.core.hand import CLIENT, N2, N3, Hand, get, put, to
+from tests.harness.core.voting import (
+    put_stored,
+)
 
 
 def taken(hand: Hand, *asks: m.Message, by: bytes = CLIENT) -> int:
@@ -44,9 +47,7 @@ def test_a_node_that_is_late_takes_on_less_but_always_something() -> None:
     hand.commit()
     hand.node._writer.batches.split()
     for peer in (N2, N3):
-        hand.hear(
-            peer, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums))
-        )
+        hand.hear(peer, *(put_stored(rid) for rid in list(hand.node._writer.ledger.quorums)))
     late(hand, 2 * config.INBOX_MS)
     assert taken(hand, *puts(10_000)) > config.PENDING_MIN - 1
     assert [event.kind for event in hand.local.events.after(0)].count("overloaded") == 1
@@ -90,9 +91,7 @@ def test_writes_that_hold_too_much_keep_no_read_out() -> None:
         hand.commit()
         hand.node._writer.batches.split()
         for peer in (N2, N3):
-            hand.hear(
-                peer, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums))
-            )
+            hand.hear(peer, *(put_stored(rid) for rid in list(hand.node._writer.ledger.quorums)))
         hand.wait(config.TICK_MS)
         assert taken(hand, put(b"one more")) == 1
 
@@ -103,6 +102,6 @@ def test_what_is_answered_takes_up_no_room() -> None:
     assert taken(hand, *puts(500)) == 500
     hand.commit()
     hand.node._writer.batches.split()
-    hand.hear(N2, *(m.ReplicaWritten([rid]) for rid in list(hand.node._writer.ledger.quorums)))
+    hand.hear(N2, *(put_stored(rid) for rid in list(hand.node._writer.ledger.quorums)))
     late(hand, 2 * config.INBOX_MS)
     assert taken(hand, *(put(b"n%d" % i) for i in range(500))) == config.PENDING_MIN

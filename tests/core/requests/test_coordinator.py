@@ -33,6 +33,9 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 
 # ---- puts --------------------------------------------------------------------------------------
 
@@ -42,22 +45,22 @@ def test_a_put_is_acknowledged_when_w_owners_hold_it_durably() -> None:
     hand = Hand()
 
     orders = hand.hear(CLIENT, put(value=b"milk"))
-    assert values(one(N2, orders, m.WriteReplica).record) == [b"milk"]
-    assert one(N2, orders, m.WriteReplica) == one(N3, orders, m.WriteReplica)
+    assert values(one(N2, orders, m.WriteBatch).records[0]) == [b"milk"]
+    assert one(N2, orders, m.WriteBatch) == one(N3, orders, m.WriteBatch)
     assert hand.holds(KEY) == ()
 
     assert to(CLIENT, hand.commit()) == []
-    rid = one(N2, orders, m.WriteReplica).rid
-    written = one(CLIENT, hand.say(N2, m.ReplicaWritten([rid])), m.Written)
+    rid = one(N2, orders, m.WriteBatch).rid
+    written = one(CLIENT, hand.say(N2, put_stored(rid)), m.Written)
 
     assert (written.rid, written.acked, written.w) == (1, 2, 2)
     assert values(hand.holds(KEY)) == [b"milk"]
-    assert hand.say(N3, m.ReplicaWritten([rid])) == []
+    assert hand.say(N3, put_stored(rid)) == []
 
 
-def write(hand: Hand, ask: m.Put) -> tuple[int, m.WriteReplica]:
+def write(hand: Hand, ask: m.Put) -> tuple[int, m.WriteBatch]:
     """Start a put; its rid among nodes, and the order to the peers."""
-    order = one(N2, hand.hear(CLIENT, ask), m.WriteReplica)
+    order = one(N2, hand.hear(CLIENT, ask), m.WriteBatch)
     return order.rid, order
 
 
@@ -65,8 +68,8 @@ def test_two_peers_may_make_w_before_this_nodes_own_commit() -> None:
     """A slow disk here does not hold up a write that is safe elsewhere."""
     hand = Hand()
     rid, _ = write(hand, put())
-    hand.hear(N2, m.ReplicaWritten([rid]))
-    written = one(CLIENT, hand.hear(N3, m.ReplicaWritten([rid])), m.Written)
+    hand.hear(N2, put_stored(rid))
+    written = one(CLIENT, hand.hear(N3, put_stored(rid)), m.Written)
     assert written.acked == 2
 
 
@@ -75,9 +78,9 @@ def test_a_node_counts_once_whatever_it_repeats() -> None:
     hand = Hand()
     rid, _ = write(hand, put(w=ALL))
     hand.commit()
-    assert hand.hear(N2, *[m.ReplicaWritten([rid])] * 5) == []
-    assert hand.counters["ignored_replica_written"] == 4
-    assert one(CLIENT, hand.hear(N3, m.ReplicaWritten([rid])), m.Written).acked == 3
+    assert hand.hear(N2, *[put_stored(rid)] * 5) == []
+    assert hand.counters["ignored_batch_answer"] == 4
+    assert one(CLIENT, hand.hear(N3, put_stored(rid)), m.Written).acked == 3
 
 
 def test_strangers_and_unknown_requests_count_for_nothing() -> None:
@@ -89,12 +92,7 @@ def test_strangers_and_unknown_requests_count_for_nothing() -> None:
         if set(hand.local.routes.owners[hand.local.routes.partition(k)]) == {N1, N2, N3}
     )
     rid, _ = write(hand, put(key, w=1))
-    assert (
-        hand.hear(
-            NodeId("n4"), m.ReplicaWritten([rid]), m.ReplicaWritten([rid + 1]), m.ReplicaSame(77)
-        )
-        == []
-    )
+    assert hand.hear(NodeId("n4"), put_stored(rid), put_stored(rid + 1), m.ReplicaSame(77)) == []
     assert one(CLIENT, hand.commit(), m.Written).acked == 1
     assert hand.hear(N2, m.ReplicaRefused(95, "what?"), m.ReplicaRead(95, b"")) == []
     assert hand.counters["ignored_replica_refused"] == hand.counters["ignored_replica_read"] == 1
@@ -114,7 +112,7 @@ def test_w_that_can_no_longer_be_met_is_told_at_once_as_maybe_applied() -> None:
     rid, _ = write(hand, put())
     hand.commit()
     assert hand.hear(N2, m.ReplicaRefused(rid, "its deadline has passed")) == []
-    failed = one(CLIENT, hand.hear(N3, m.ReplicaRefused(rid, "disk full")), m.Failed)
+    failed = one(CLIENT, hand.hear(N3, m.BatchAnswer(rid, 1, [0], ["disk full"])), m.Failed)
     assert (failed.error, failed.maybe_applied, failed.acked, failed.need) == (
         m.Error.UNAVAILABLE,
         True,
@@ -123,7 +121,7 @@ def test_w_that_can_no_longer_be_met_is_told_at_once_as_maybe_applied() -> None:
     )
     assert "w=2" in failed.message and "disk full" in failed.message
     rid, _ = write(hand, put(w=ALL))
-    assert one(CLIENT, hand.hear(N2, m.ReplicaRefused(rid, "disk full")), m.Failed).need == 3
+    assert one(CLIENT, hand.hear(N2, m.BatchAnswer(rid, 1, [0], ["disk full"])), m.Failed).need == 3
     assert hand.hear(N3, m.ReplicaRefused(rid, "disk full too")) == [], "a client hears once"
 
 
@@ -147,7 +145,7 @@ def test_a_deadline_with_fewer_than_w_acks_is_indeterminate_and_names_the_acks()
     assert (failed.error, failed.maybe_applied) == (m.Error.INDETERMINATE, True)
     assert (failed.acked, failed.need) == (1, 2)
     assert set(hand.local.peers.avoided) == {N2, N3}
-    assert hand.hear(N2, m.ReplicaWritten([rid])) == []
+    assert hand.hear(N2, put_stored(rid)) == []
     assert set(hand.local.peers.avoided) == {N3}
 
 
@@ -174,9 +172,9 @@ def test_an_avoided_owner_is_still_sent_the_write_and_counts_if_it_answers() -> 
     hand = Hand()
     hand.lose(N2)
     orders = hand.hear(CLIENT, put(w=1))
-    rid = one(N2, orders, m.WriteReplica).rid
+    rid = one(N2, orders, m.WriteBatch).rid
     hand.commit()
-    hand.hear(N2, m.ReplicaWritten([rid]))
+    hand.hear(N2, put_stored(rid))
     assert N2 not in hand.local.peers.avoided
     assert "heard" in {e.kind for e in hand.local.events.after(0)}
 
@@ -197,14 +195,14 @@ def test_a_put_with_a_context_covers_what_that_context_saw_and_no_more() -> None
     hand = Hand()
     hand.keep(KEY, (OLD, OTHER))
     _, order = write(hand, put(value=b"new", context=context(KEY, OLD)))
-    assert values(order.record) == [b"other", b"new"]
+    assert values(order.records[0]) == [b"other", b"new"]
 
 
 def test_a_blind_put_covers_what_its_coordinator_holds() -> None:
     """The whole merged record goes out, never a lone version (docs/internals/requests.md "Actors")."""
     hand = Hand()
     hand.keep(KEY, (OLD, OTHER))
-    assert values(write(hand, put(value=b"new"))[1].record) == [b"new"]
+    assert values(write(hand, put(value=b"new"))[1].records[0]) == [b"new"]
 
 
 @pytest.mark.parametrize("flag", ["retry", "siblings"])
@@ -215,7 +213,7 @@ def test_a_retry_and_a_put_with_siblings_cover_nothing(flag: str) -> None:
     hand = Hand()
     hand.keep(KEY, (OLD,))
     asked = replace(put(value=b"new"), **{flag: True})
-    assert values(write(hand, asked)[1].record) == [b"old", b"new"]
+    assert values(write(hand, asked)[1].records[0]) == [b"old", b"new"]
 
 
 def test_a_retry_with_a_context_covers_that_context() -> None:
@@ -223,16 +221,14 @@ def test_a_retry_with_a_context_covers_that_context() -> None:
     hand = Hand()
     hand.keep(KEY, (OLD, OTHER))
     _, order = write(hand, put(value=b"new", retry=True, context=context(KEY, OLD)))
-    assert values(order.record) == [b"other", b"new"]
+    assert values(order.records[0]) == [b"other", b"new"]
 
 
 def test_two_puts_of_one_turn_see_one_another() -> None:
     """The second reads through the outbox; its record holds the first or covers it."""
     hand = Hand()
     sent = hand.hear(CLIENT, put(value=b"1"), put(value=b"2"))
-    first, second = (
-        decode_record(order.record) for order in to(N2, sent) if isinstance(order, m.WriteReplica)
-    )
+    first, second = map(decode_record, one(N2, sent, m.WriteBatch).records)
     assert second[0].past == {first[0].actor: first[0].time}
     assert second[0].actor == first[0].actor
     hand.commit()
@@ -244,9 +240,9 @@ def test_the_reply_gives_the_context_that_covers_the_write() -> None:
     hand = Hand()
     rid, _ = write(hand, put(value=b"1"))
     hand.commit()
-    written = one(CLIENT, hand.hear(N2, m.ReplicaWritten([rid])), m.Written)
+    written = one(CLIENT, hand.hear(N2, put_stored(rid)), m.Written)
     token = encode_context(KEY, written.past | {written.actor: written.time}).encode()
-    assert values(write(hand, put(value=b"2", context=token))[1].record) == [b"2"]
+    assert values(write(hand, put(value=b"2", context=token))[1].records[0]) == [b"2"]
 
 
 def test_a_context_that_is_none_is_invalid_and_nothing_is_stored() -> None:
@@ -268,7 +264,7 @@ def test_a_put_that_would_leave_too_many_siblings_is_refused_and_one_with_their_
     assert (failed.error, failed.maybe_applied) == (m.Error.CONFLICT, False)
     assert f"{config.SIBLINGS_MAX} siblings" in failed.message
     assert hand.holds(KEY) == record
-    assert values(write(hand, put(value=b"one", context=context(KEY, *record)))[1].record) == [
+    assert values(write(hand, put(value=b"one", context=context(KEY, *record)))[1].records[0]) == [
         b"one"
     ]
 
@@ -307,8 +303,8 @@ def test_a_delete_whose_owner_goes_while_it_reads_is_told_so() -> None:
     (asked,) = (message for _, message in hand.hear(CLIENT, put(value=None, w=ALL)))
     assert isinstance(asked, m.ReadReplica)
     hand.lose(N3)
-    order = one(N2, hand.hear(N2, m.ReplicaSame(asked.rid)), m.WriteReplica)
-    told = one(CLIENT, [*hand.commit(), *hand.hear(N2, m.ReplicaWritten([order.rid]))], m.Failed)
+    order = one(N2, hand.hear(N2, m.ReplicaSame(asked.rid)), m.WriteBatch)
+    told = one(CLIENT, [*hand.commit(), *hand.hear(N2, put_stored(order.rid))], m.Failed)
     assert (told.error, told.maybe_applied, told.need) == (m.Error.UNAVAILABLE, True, 3)
 
 

@@ -26,6 +26,9 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 
 ABSENT, MATCH = m.Condition.ABSENT, m.Condition.MATCH
 
@@ -43,11 +46,11 @@ def test_a_blind_delete_first_reads_r_owners_and_covers_what_they_hold() -> None
 
     sent = hand.hear(peers(hand)[0], m.ReplicaRead(rid, blob(OLD)))
 
-    order = one(N2, sent, m.WriteReplica)
-    assert values(order.record) == [None]
+    order = one(N2, sent, m.WriteBatch)
+    assert values(order.records[0]) == [None]
     hand.commit()
     assert values(hand.holds(KEY)) == [None]
-    assert one(CLIENT, hand.hear(N3, m.ReplicaWritten([order.rid])), m.Written).past == {
+    assert one(CLIENT, hand.hear(N3, put_stored(order.rid)), m.Written).past == {
         OLD.actor: OLD.time
     }
 
@@ -71,24 +74,26 @@ def test_a_blind_delete_first_reads_r_owners_and_covers_what_they_hold() -> None
 def test_which_puts_read_first(question: m.Put, reads: bool) -> None:
     """Blind deletes, blind quorum writes and conditional ones; no others."""
     kinds = {type(message) for _, message in Hand().hear(CLIENT, question)}
-    assert kinds == ({m.ReadReplica} if reads else {m.WriteReplica})
+    assert kinds == ({m.ReadReplica} if reads else {m.WriteBatch})
 
 
 def test_a_quorum_write_reads_a_majority_whatever_its_w() -> None:
     """Its context must name every write acknowledged before it."""
     hand = Hand()
     rid, _ = ask(hand, put(mode=QUORUM, w=ALL))
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaRead(rid, blob(OLD))), m.WriteReplica)
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaRead(rid, blob(OLD))), m.WriteBatch)
     hand.commit()
-    hand.hear(N2, m.ReplicaWritten([order.rid]))
-    assert one(CLIENT, hand.hear(N3, m.ReplicaWritten([order.rid])), m.Written).acked == 3
+    hand.hear(N2, put_stored(order.rid))
+    assert one(CLIENT, hand.hear(N3, put_stored(order.rid)), m.Written).acked == 3
 
 
 def test_a_delete_with_w_one_reads_the_own_copy_alone() -> None:
     """Always writeable: nobody else has to be there."""
     hand = Hand()
     hand.keep(KEY, (OLD,))
-    assert values(one(N2, hand.hear(CLIENT, put(value=None, w=1)), m.WriteReplica).record) == [None]
+    assert values(one(N2, hand.hear(CLIENT, put(value=None, w=1)), m.WriteBatch).records[0]) == [
+        None
+    ]
 
 
 def test_what_is_written_while_a_put_reads_stays_beside_it() -> None:
@@ -97,8 +102,8 @@ def test_what_is_written_while_a_put_reads_stays_beside_it() -> None:
     hand.keep(KEY, (OLD,))
     rid, _ = ask(hand, put(value=None))
     hand.say(CLIENT, put(value=b"meanwhile"))
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteReplica)
-    assert values(order.record) == [b"meanwhile", None]
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteBatch)
+    assert values(order.records[0]) == [b"meanwhile", None]
 
 
 def test_a_put_that_reads_and_writes_has_one_deadline_for_both() -> None:
@@ -106,7 +111,7 @@ def test_a_put_that_reads_and_writes_has_one_deadline_for_both() -> None:
     hand = Hand()
     rid, _ = ask(hand, put(value=None))
     hand.wait(900)
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteReplica)
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteBatch)
     assert order.deadline > WALL
     hand.commit()
     failed = one(CLIENT, hand.wait(160), m.Failed)
@@ -128,9 +133,9 @@ def test_if_absent_is_judged_after_a_read_and_the_reply_says_that_it_is_best_eff
     """Only `strong` mode could promise more."""
     hand = Hand()
     rid, _ = ask(hand, put(condition=ABSENT, story=True))
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteReplica)
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteBatch)
     hand.commit()
-    written = one(CLIENT, hand.hear(N2, m.ReplicaWritten([order.rid])), m.Written)
+    written = one(CLIENT, hand.hear(N2, put_stored(order.rid)), m.Written)
     assert written.story is not None and written.story.condition == "best_effort"
 
 
@@ -152,8 +157,8 @@ def test_if_absent_passes_over_tombstones_and_expired_values_and_covers_them(gon
     """Deleted is absent."""
     hand = Hand()
     hand.keep(KEY, (gone,))
-    order = one(N2, hand.hear(CLIENT, put(condition=ABSENT, w=1)), m.WriteReplica)
-    assert values(order.record) == [b"v"]
+    order = one(N2, hand.hear(CLIENT, put(condition=ABSENT, w=1)), m.WriteBatch)
+    assert values(order.records[0]) == [b"v"]
 
 
 def test_if_match_passes_where_the_context_covers_all_there_is() -> None:
@@ -161,8 +166,8 @@ def test_if_match_passes_where_the_context_covers_all_there_is() -> None:
     hand = Hand()
     hand.keep(KEY, (OLD,))
     rid, _ = ask(hand, put(value=b"new", condition=MATCH, context=context(KEY, OLD)))
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteReplica)
-    assert values(order.record) == [b"new"]
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteBatch)
+    assert values(order.records[0]) == [b"new"]
 
 
 @pytest.mark.parametrize("token", [context(KEY, OTHER), b""])
@@ -195,8 +200,8 @@ def test_a_wall_clock_set_back_while_a_put_reads_does_not_matter() -> None:
     hand.keep(KEY, (near,))
     rid, _ = ask(hand, put(value=b"new", condition=MATCH, context=context(KEY, near)))
     hand.wall -= 5_000
-    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteReplica)
-    assert values(order.record) == [b"new"]
+    order = one(N2, hand.hear(peers(hand)[0], m.ReplicaSame(rid)), m.WriteBatch)
+    assert values(order.records[0]) == [b"new"]
 
 
 # ---- time to live ------------------------------------------------------------------------------
@@ -320,8 +325,8 @@ def test_a_put_over_a_damaged_copy_first_fetches_the_record_from_all_other_owner
     first, second = peers(hand)
     (rid,) = questions(hand.hear(CLIENT, put(value=b"new")), first)
     assert hand.hear(first, m.ReplicaRead(rid, blob(OLD))) == []
-    order = one(N2, hand.hear(second, m.ReplicaRead(rid, blob(OTHER))), m.WriteReplica)
-    assert values(order.record) == [b"new"]
+    order = one(N2, hand.hear(second, m.ReplicaRead(rid, blob(OTHER))), m.WriteBatch)
+    assert values(order.records[0]) == [b"new"]
     hand.commit()
     assert values(hand.holds(KEY)) == [b"new"]
     assert set(hand.holds(KEY)[0].past) == {OLD.actor, OTHER.actor}
@@ -356,8 +361,8 @@ def test_a_copy_damaged_while_a_put_reads_is_mended_before_the_put_goes_on() -> 
     hand.store.damaged.add(KEY)
     (heal,) = questions(hand.hear(first, m.ReplicaRead(rid, blob(OTHER))), second)
     hand.hear(first, m.ReplicaRead(heal, blob(OTHER)))
-    order = one(N2, hand.hear(second, m.ReplicaRead(heal, blob(OLD))), m.WriteReplica)
-    (tombstone,) = decode_record(order.record)
+    order = one(N2, hand.hear(second, m.ReplicaRead(heal, blob(OLD))), m.WriteBatch)
+    (tombstone,) = decode_record(order.records[0])
     assert tombstone.value is None
     assert set(tombstone.past) == {OLD.actor, OTHER.actor}
 
@@ -392,7 +397,7 @@ def test_a_story_tells_who_was_asked_and_who_answered_what() -> None:
 def test_the_story_of_a_failure_tells_who_did_not_answer() -> None:
     """Refusals and the unreachable, by name."""
     hand = Hand()
-    order = one(N2, hand.hear(CLIENT, put(story=True)), m.WriteReplica)
+    order = one(N2, hand.hear(CLIENT, put(story=True)), m.WriteBatch)
     hand.hear(N2, m.ReplicaRefused(order.rid, "disk full"))
     failed = one(CLIENT, hand.lose(N3), m.Failed)
     assert failed.story is not None
@@ -408,10 +413,10 @@ def test_the_story_of_a_put_names_the_acknowledgements() -> None:
     order = one(
         N2,
         hand.hear(CLIENT, put(story=True, mode=QUORUM, context=context(KEY, OLD))),
-        m.WriteReplica,
+        m.WriteBatch,
     )
     hand.commit()
-    written = one(CLIENT, hand.hear(N3, m.ReplicaWritten([order.rid])), m.Written)
+    written = one(CLIENT, hand.hear(N3, put_stored(order.rid)), m.Written)
     assert written.story is not None and written.story.strict
     assert [(a.node, a.told) for a in written.story.answers] == [
         (NodeId("n1"), "written"),
@@ -433,9 +438,9 @@ def test_a_context_of_a_clock_that_jumped_is_taken_where_the_copy_here_names_its
     hand.keep(KEY, (ahead,))
     token = encode_context(KEY, {ahead.actor: ahead.time}).encode()
 
-    order = one(N2, hand.hear(CLIENT, put(value=b"now", context=token)), m.WriteReplica)
+    order = one(N2, hand.hear(CLIENT, put(value=b"now", context=token)), m.WriteBatch)
 
-    assert values(order.record) == [b"now"]
+    assert values(order.records[0]) == [b"now"]
     forged = encode_context(KEY, {ahead.actor: ahead.time + 1}).encode()
     assert one(CLIENT, hand.hear(CLIENT, put(context=forged)), m.Failed).error == m.Error.INVALID
 

@@ -26,6 +26,9 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 
 # ---- gets --------------------------------------------------------------------------------------
 
@@ -300,8 +303,8 @@ def test_a_deadline_passes_silently_over_what_was_answered() -> None:
 def test_an_owner_still_silent_when_the_client_has_its_answer_is_avoided_at_the_deadline() -> None:
     """W was met without it; the next request need not wait for it."""
     hand = Hand()
-    order = one(N2, hand.hear(CLIENT, put()), m.WriteReplica)
+    order = one(N2, hand.hear(CLIENT, put()), m.WriteBatch)
     hand.commit()
-    assert one(CLIENT, hand.hear(N2, m.ReplicaWritten([order.rid])), m.Written)
+    assert one(CLIENT, hand.hear(N2, put_stored(order.rid)), m.Written)
     assert hand.wait(1_100) == []
     assert set(hand.local.peers.avoided) == {N3}

@@ -18,6 +18,9 @@ from kvnode.protocol.types import ALL, EVENTUAL, QUORUM, STRONG, TIME_MAX, Ballo
 from tests.harness.core.coordinating import NEW, OLD
 from tests.harness.core.hand import CLIENT, N2, N3, WALL, Hand, blob, get, one, ring_of, to, values
 from tests.harness.core.trio import accept, newest, prepare
+from tests.harness.core.voting import (
+    accept_of,
+)
 
 BALLOT = Ballot(OLD.time, OLD.actor)
 LATER = Ballot(OLD.time + 1, OLD.actor)
@@ -79,7 +82,7 @@ def test_what_is_not_durable_is_neither_shown_nor_confirmed(mode: int) -> None:
     asked, hand = glance(holding(mode), mode), newest()
     write: m.Message = m.WriteReplica(5, 1, b"k", blob(OLD), WALL + 1_000)
     if mode == STRONG:
-        write = m.Accept(5, 1, b"k", BALLOT, blob(OLD), WALL + 1_000)
+        write = accept_of(5, 1, b"k", BALLOT, blob(OLD), WALL + 1_000)
     assert one(N2, hand.hear(N2, write, asked), m.Glanced).differing == [0]
     assert one(N2, hand.hear(N2, asked), m.Glanced).differing == [0]
     assert not isinstance(to(N2, hand.hear(CLIENT, patient(mode=mode)))[0], m.Glance)
@@ -184,11 +187,6 @@ def test_after_such_an_answer_all_owners_are_asked_for_a_while() -> None:
     hand.hear(N2, m.Glanced(glance(hand, STRONG).rid, [0], ahead=True))
     asked = one(N3, hand.hear(CLIENT, patient(mode=STRONG)), m.Glance)
     assert one(N2, holding(STRONG, LATER).hear(N2, asked), m.Glanced).differing == []
-
-
-def test_in_protocol_2_a_register_is_read_in_full() -> None:
-    """Release 0.2.0 would confirm an absent key to a question that it does not understand."""
-    assert one(N2, Hand().hear(CLIENT, patient(mode=STRONG)), m.ReadRegister)
 
 
 def mget(hand: Hand) -> m.Glance:

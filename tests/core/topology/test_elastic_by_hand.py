@@ -34,6 +34,9 @@ from tests.harness.core.hand import (
     values,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 
 KEY = b"k"
 
@@ -61,12 +64,12 @@ def test_a_vote_of_its_own_does_not_count_once_it_is_no_owner() -> None:
     hand = Hand(three_of_four())
     hand.hear(N2, m.RingTold(without(N1, hand.ring)))
     sent = hand.hear(CLIENT, put(w=2))
-    order = next(x for x in to(N2, sent) if isinstance(x, m.WriteReplica))
+    order = next(x for x in to(N2, sent) if isinstance(x, m.WriteBatch))
     sent = hand.commit()
-    assert [x.epoch for x in to(N4, sent) if isinstance(x, m.WriteReplica)] == [3]
+    assert [x.epoch for x in to(N4, sent) if isinstance(x, m.WriteBatch)] == [3]
 
-    assert not to(CLIENT, hand.say(N4, m.ReplicaWritten([order.rid])))
-    told = to(CLIENT, hand.say(N3, m.ReplicaWritten([order.rid])))
+    assert not to(CLIENT, hand.say(N4, put_stored(order.rid)))
+    told = to(CLIENT, hand.say(N3, put_stored(order.rid)))
     assert len(told) == 1 and isinstance(told[0], m.Written) and told[0].acked == 2
 
 
@@ -84,7 +87,7 @@ def test_what_is_overdue_when_the_ring_comes_is_not_begun_anew(late: bool) -> No
     hand.now += 5_000 * late
 
     sent = hand.commit()
-    begun = [x for _, x in sent if isinstance(x, m.Put | m.WriteReplica)]
+    begun = [x for _, x in sent if isinstance(x, m.Put | m.WriteBatch)]
     failed = [x for x in to(CLIENT, sent) if isinstance(x, m.Failed)]
     if late:
         assert not begun

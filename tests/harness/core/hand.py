@@ -30,6 +30,7 @@ from kvnode.core.values.store import Aside, Hint, HintKey
 from kvnode.core.values.versions import Held, held_of
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.protocol import messages as m
+from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.context import encode_context, join
 from kvnode.protocol.liveness import AskDisk, DiskRemembered, Suspicion
 from kvnode.protocol.ring import Member, Ring
@@ -112,11 +113,8 @@ class Hand:
         founded: bool = True,
         breakable: Breakable | None = None,
         on_bug: OnBug = raise_bug,
-        protocol: int = 2,
+        protocol: int = MEMBER_PROTOCOL,
     ) -> None:
-        """In the oldest protocol a batch leaves as one message for each key, which a test answers
-        more easily. `trio.py` speaks the newest.
-        """
         self.store = store if store is not None else DictStore()
         self.ring = ring if ring is not None else ring_of()
         self.now = 1_000.0

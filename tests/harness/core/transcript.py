@@ -26,7 +26,7 @@ import msgspec
 
 from kvnode.config import Settings
 from kvnode.core.state.outbox import Sends
-from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.consensus import decode_register, unpack_ballot
 from kvnode.core.values.store import GONE, Aside
 from kvnode.core.values.versions import Held
 from kvnode.protocol import messages as m
@@ -43,14 +43,18 @@ from kvnode.protocol.types import (
     encode_record,
 )
 from tests.harness.core.hand import BACKGROUND, CLIENT, N1, Hand, Sent, context, ring_of
+from tests.harness.core.voting import (
+    vote_outbid,
+    vote_yes,
+)
 
 DULL = {
     "rid", "rids", "epoch", "step", "deadline", "digest", "digests", "timeout_ms",
     "actor", "past", "author", "number",
-    "full", "strict", "forwarded", "mode", "context", "partition",
+    "full", "strict", "forwarded", "mode", "context", "partition", "epochs", "ranks", "checksum",
 }  # fmt: skip
 """Fields that a reader can do without."""
-USUAL = {"epoch": 1, "timeout_ms": 5_000, "r": 0, "w": 0, "mode": 0}
+USUAL = {"epoch": 1, "timeout_ms": 5_000, "r": 0, "w": 0, "mode": 0, "count": 1, "skipped": []}
 MODES = {"eventual": 0, "quorum": 1, "strong": 2}
 VERSION = re.compile(r"(?P<value>[^:]*):(?P<name>v\d+)(?:>(?P<seen>[v\d+]+))?")
 DELETED = "(deleted)"
@@ -231,6 +235,11 @@ class Play:
         if kind == "RingTold":
             comes, _, goes = rest.split()
             return m.RingTold(replaced(self.ring, NodeId(comes), NodeId(goes)))
+        if kind == "Votes":
+            verdict, _, ballot = rest.partition("=")
+            if verdict == "outbid":
+                return vote_outbid(self.asked[sender].rid, self.names.parse_ballot(ballot))
+            return vote_yes(self.asked[sender].rid)
         message = getattr(m, kind)
         given = dict(word.split("=", 1) for word in rest.split())
         unknown = given.keys() - {field.name for field in msgspec.structs.fields(message)}
@@ -333,7 +342,14 @@ class Play:
 
     def _plain(self, name: str, value: object) -> str:
         match value:
-            case bytes() if name == "record":
+            case list() if name in ("keys", "records", "registers", "accepted", "bases"):
+                return " ".join(self._plain(name, each) for each in value)
+            case bytes() if name in ("accepted", "bases"):
+                return self.names.ballot(unpack_ballot(value))
+            case bytes() if name == "registers":
+                register = decode_register(value)
+                return f"{self._plain('record', register.value)}@{self.names.ballot(register.accepted)}"
+            case bytes() if name in ("record", "records"):
                 return self.names.record(decode_record(value) if value else ())
             case bytes():
                 return value.decode()

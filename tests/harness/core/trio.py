@@ -36,8 +36,8 @@ def keep_register(hand, key, promised=EARLY, accepted=EARLY, value=OLD):
 
 
 def newest(**options):
-    """A node that speaks the newest protocol, and knows that its clock is right."""
-    hand = Hand(protocol=MEMBER_PROTOCOL, **options)
+    """A node that knows that its clock is right."""
+    hand = Hand(**options)
     hand.wait(0)
     hand.commit()
     hand.local.majority_ahead = 0
@@ -71,6 +71,7 @@ class Cluster:
         self.hands = {name: Hand(me=name, seed=seed, protocol=protocol) for seed, name in names}
         for hand in self.hands.values():
             hand.wait(0)
+            hand.local.majority_ahead = 0
         self.mute, self.gone = set(), set()
         self.meddle = lambda message: None
         self.replies, self.kinds = [], set()

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from kvnode import config
-from kvnode.protocol.consensus import Prepare
+from kvnode.protocol import messages as m
 from kvnode.protocol.messages import Error, Put
 from kvnode.protocol.transactions import KeyStep, Transact
 from kvnode.protocol.types import STRONG
@@ -170,4 +170,4 @@ def test_a_write_beside_many_that_are_stuck_waits_for_a_moment_only(under_way, w
     at_once = hand.hear(CLIENT, Put(99, b"last", b"v", 0, STRONG, 2_000))
     later = hand.wait(config.GATHER_MS + config.TICK_MS)
 
-    assert one(N2, later if waits else at_once, Prepare).key == b"last"
+    assert one(N2, later if waits else at_once, m.PrepareRegisters).keys[0] == b"last"

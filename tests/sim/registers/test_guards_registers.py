@@ -10,7 +10,6 @@ import pytest
 
 from kvnode import config
 from kvnode.protocol import messages as m
-from kvnode.protocol.consensus import Accept, Accepted, Outbid, Prepare, Promised
 from kvnode.protocol.types import STRONG, Ballot
 from kvnode.sim.world.clock import WALL
 from kvnode.sim.world.world import World
@@ -20,10 +19,15 @@ from tests.harness.core.hand import (
     DictStore,
     Hand,
     blob,
-    one,
     put,
     to,
     version,
+)
+from tests.harness.core.voting import (
+    accept_of,
+    prepare_of,
+    vote_outbid,
+    vote_yes,
 )
 from tests.harness.sim.guarding import HOUR_MS
 
@@ -38,7 +42,7 @@ def prepare(hand: Hand, time: int, until: int | None = None) -> list[m.Message]:
     """What n2 is told at once, before anything is durable."""
     until = hand.local.steady + 5_000 if until is None else until
     return to(
-        N2, hand.hear(N2, Prepare(rid=1, epoch=1, key=b"k", ballot=ballot(time), deadline=until))
+        N2, hand.hear(N2, prepare_of(rid=1, epoch=1, key=b"k", ballot=ballot(time), deadline=until))
     )
 
 
@@ -48,7 +52,7 @@ def accept(hand: Hand, time: int, until: int | None = None) -> list[m.Message]:
         N2,
         hand.hear(
             N2,
-            Accept(
+            accept_of(
                 rid=2,
                 epoch=1,
                 key=b"k",
@@ -70,14 +74,13 @@ def test_no_vote_leaves_before_it_would_outlive_a_crash() -> None:
     """A promise and an acceptance, each told after its commit, and then kept."""
     hand = voter()
     assert prepare(hand, 1) == []
-    assert isinstance(one(N2, hand.commit(), Promised), Promised)
+    assert to(N2, hand.commit()) == [vote_yes(1)]
     assert accept(hand, 1) == []
-    assert isinstance(one(N2, hand.commit(), Accepted), Accepted)
+    assert to(N2, hand.commit()) == [vote_yes(2)]
 
     again = Hand(store=hand.store, seed=2)
     again.wait(1)
-    prepare(again, 0)
-    assert one(N2, again.commit(), Outbid).promised == ballot(1)
+    assert prepare(again, 0) == [vote_outbid(1, ballot(1))]
 
 
 def test_an_acceptor_takes_nothing_below_its_promise() -> None:
@@ -86,13 +89,12 @@ def test_an_acceptor_takes_nothing_below_its_promise() -> None:
     prepare(hand, 5)
     hand.commit()
     accept(hand, 3)
-    assert one(N2, hand.commit(), Outbid).promised == ballot(5)
-    prepare(hand, 3)
-    assert one(N2, hand.commit(), Outbid).promised == ballot(5)
+    assert to(N2, hand.commit()) == [vote_outbid(2, ballot(5))]
+    assert prepare(hand, 3) == [vote_outbid(1, ballot(5))]
     prepare(hand, 5)
-    assert one(N2, hand.commit(), Promised).record == b""
+    assert to(N2, hand.commit()) == [vote_yes(1)]
     accept(hand, 5)
-    assert isinstance(one(N2, hand.commit(), Accepted), Accepted)
+    assert to(N2, hand.commit()) == [vote_yes(2)]
 
 
 @pytest.mark.parametrize("ask", [prepare, accept])
@@ -102,8 +104,8 @@ def test_a_ballot_past_its_deadline_or_far_ahead_of_it_is_refused(ask: object) -
     now = hand.local.steady
     for until in (now - 1, now + config.BALLOT_LIFE_MS + config.SKEW_MS + 1):
         assert callable(ask)
-        (told,) = ask(hand, 1, until)
-        assert isinstance(told, m.ReplicaRefused)
+        (told,) = ask(hand, 1, until) + to(N2, hand.commit())
+        assert "deadline" in told.votes[0].reason
         assert hand.store.kept_registers == {}
 
 
@@ -116,7 +118,9 @@ def test_no_two_boots_share_a_ballot() -> None:
     for seed in (1, 2):
         hand = Hand(seed=seed, store=DictStore())
         sent = hand.hear(CLIENT, put(mode=STRONG))
-        ballots |= {message.ballot for _, message in sent if isinstance(message, Prepare)}
+        ballots |= {
+            message.ballot for _, message in sent if isinstance(message, m.PrepareRegisters)
+        }
     assert len(ballots) == 2
 
 
@@ -131,15 +135,15 @@ def test_two_rounds_of_a_node_whose_clock_does_not_follow_never_share_a_ballot()
         message
         for ask in two
         for _, message in hand.hear(CLIENT, ask)
-        if isinstance(message, Prepare)
+        if isinstance(message, m.PrepareRegisters)
     ]
     far = Ballot((hand.wall + HOUR_MS) << 16, 9)
     for rid in {message.rid for message in asked}:
-        hand.hear(N2, Outbid(rid, far))
+        hand.hear(N2, vote_outbid(rid, far))
     again = [
         message
         for _, message in hand.wait(config.REGISTER_BACKOFF_MS_MAX)
-        if isinstance(message, Prepare)
+        if isinstance(message, m.PrepareRegisters)
     ]
     assert len({message.rid for message in again}) == 2
     assert len({message.ballot for message in again}) == 2

@@ -14,11 +14,8 @@ from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, decode_register, encode_register
 from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
+from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import (
-    Accept,
-    Accepted,
-    Prepare,
-    Promised,
     ReapRegister,
 )
 from kvnode.protocol.messages import (
@@ -34,6 +31,11 @@ from kvnode.protocol.types import Address, Ballot, NodeId
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
 from tests.harness.core.hand import N2, N3, WALL, Hand, Sent, ask_file, blob, one, ring_of, version
+from tests.harness.core.voting import (
+    accept_of,
+    prepare_of,
+    vote_yes,
+)
 from tests.harness.sim.guarding import HOUR_MS
 from tests.harness.sim.registers import get, put
 from tests.harness.sim.reshaping import LEAVE, committed
@@ -328,14 +330,16 @@ def test_a_register_is_not_forgotten_in_the_turn_in_which_it_accepts_a_value() -
     hand = Hand()
     hand.wait(1)
     old, new = Ballot(WALL << 16, 5), Ballot((WALL + 1) << 16, 5)
-    assert one(N2, hand.say(N2, Prepare(1, 1, b"k", old, hand.wall + 5_000)), Promised)
+    assert one(
+        N2, hand.say(N2, prepare_of(1, 1, b"k", old, hand.wall + 5_000)), m.Votes
+    ) == vote_yes(1)
     hand.now += config.BALLOTS_DEAD_MS + 1_000
     hand.wall += config.BALLOTS_DEAD_MS + 1_000
     scrubs_now(hand)
 
-    told = hand.say(N2, Accept(2, 1, b"k", new, blob(version(5, 1)), hand.wall + 5_000))
+    told = hand.say(N2, accept_of(2, 1, b"k", new, blob(version(5, 1)), hand.wall + 5_000))
 
-    assert one(N2, told, Accepted)
+    assert one(N2, told, m.Votes) == vote_yes(2)
     assert decode_register(hand.store.register(b"k")).accepted == new
 
 

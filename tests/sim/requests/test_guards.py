@@ -23,6 +23,9 @@ from tests.harness.core.hand import (
     put,
     version,
 )
+from tests.harness.core.voting import (
+    put_stored,
+)
 from tests.harness.sim.guarding import HOUR_MS, down, world_of
 from tests.harness.sim.stories import read_all, values
 
@@ -201,8 +204,8 @@ def test_a_delete_whose_owner_goes_while_it_reads_is_told_so() -> None:
     (asked,) = (message for _, message in hand.hear(CLIENT, put(value=None, w=ALL)))
     assert isinstance(asked, m.ReadReplica)
     hand.lose(N3)
-    order = one(N2, hand.hear(N2, m.ReplicaSame(asked.rid)), m.WriteReplica)
-    told = one(CLIENT, [*hand.commit(), *hand.hear(N2, m.ReplicaWritten([order.rid]))], m.Failed)
+    order = one(N2, hand.hear(N2, m.ReplicaSame(asked.rid)), m.WriteBatch)
+    told = one(CLIENT, [*hand.commit(), *hand.hear(N2, put_stored(order.rid))], m.Failed)
     assert (told.error, told.maybe_applied, told.need) == (Error.UNAVAILABLE, True, 3)
 
 

@@ -12,13 +12,15 @@ from msgspec.structs import replace
 
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted
-from kvnode.protocol.consensus import Accept
 from kvnode.protocol.types import Ballot
 from kvnode.sim.cases.campaign import run
 from kvnode.sim.judge.redis import NO_REPLY, Told
 from kvnode.sim.world.world import World
 from tests.harness.cases import later
 from tests.harness.core.hand import N1, blob, version
+from tests.harness.core.voting import (
+    accept_of,
+)
 from tests.harness.sim.guarding import world_of
 from tests.harness.sim.registers import accepted
 
@@ -83,7 +85,7 @@ def test_a_first_write_that_is_half_done_is_no_value_of_another_mode(
 ) -> None:
     """Only n1 has accepted it, and its disk is slow, so the other two say that there is nothing."""
     world = world_of(3)
-    half = Accept(
+    half = accept_of(
         rid=0,
         epoch=1,
         key=b"k",

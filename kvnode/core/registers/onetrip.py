@@ -1,0 +1,126 @@
+"""Writes in one round trip: which rounds may skip their Prepare, and under which ballot.
+
+Promises: a round passes only if this node's acceptor could have answered its Prepare, durably, and any one
+peer completes a majority. Never: computes or sends a proposal.
+
+    proposer   promises ballot b, and computes the new value from its own copy, the base
+    peer       accepts, unless it has promised more than b or accepted more than the base    `acceptor.py`
+    proposer   accepts after the first peer has                                              `batches.py`
+
+Such a peer would have answered a Prepare with nothing later than the base. So whatever is accepted anywhere
+is what two phases would have proposed. docs/internals/strong.md "Writes in one round trip" has the rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+
+from kvnode import config
+from kvnode.core.registers.acceptor import Acceptor
+from kvnode.core.registers.round import Round, Silent
+from kvnode.core.state.ballots import Ballots
+from kvnode.core.state.local import Local
+from kvnode.core.values.consensus import pack_ballot, unpack_ballot
+from kvnode.protocol.types import Ballot, Millis, NodeId
+
+ONE_TRIP_PROTOCOL = 4
+
+
+class OneTripWrites:
+    """The conditions under which this node proposes without a Prepare."""
+
+    def __init__(
+        self, local: Local, acceptor: Acceptor, voters: Container[NodeId], silent: Silent
+    ) -> None:
+        """voters: the peers that have voted since they last refused or were lost."""
+        self._local = local
+        self._acceptor = acceptor
+        self._voters = voters
+        self._silent = silent
+        self._ballots = Ballots(local)
+        """Used for nothing else, so that `by` marks a value that a peer accepted before this node."""
+        self._contended: dict[bytes, Millis] = {}
+        """Key -> until when its writes take two trips, in which proposers take turns."""
+        self._ceiling_due: Millis | None = None
+        """While a new ceiling is being synced: until when writes wait for it."""
+
+    def select(
+        self, rounds: list[Round], registers: dict[bytes, bytes | None]
+    ) -> tuple[list[Round], list[Round]]:
+        """Split first attempts into those that may take one trip, and the others.
+
+        registers: this node's copies; None for a damaged one.
+        """
+        local = self._local
+        if local.protocol < ONE_TRIP_PROTOCOL or local.store.fullness:
+            return [], rounds
+        far_ahead = pack_ballot(Ballot((local.wall + config.CEILING_AHEAD_MS_MAX) << 16, 0))
+        unsynced = local.outbox.changes_registers(list(registers))
+        any_records = local.outbox.any_records
+        healthy = {local.me}
+        selected: list[Round] = []
+        others: list[Round] = []
+        for one in rounds:
+            key = one.ask.key
+            poll = local.routes.poll(one.partition)
+            register = registers[key]
+            if not healthy.issuperset(poll.members):
+                healthy.update(filter(self._is_healthy, poll.members))
+            safe = (
+                poll.need == 2
+                and not poll.sides
+                and not self._acceptor.abstains(one.partition, damaged=register is None)
+                and (key not in unsynced or self._ballots.drew(unpack_ballot(one.accepted)))
+                and not (any_records and self._acceptor.newest_beside(key, register or b""))
+            )
+            likely_to_succeed = (
+                healthy.issuperset(poll.members)
+                and key not in self._contended
+                and one.highest < far_ahead
+            )
+            if safe and likely_to_succeed:
+                selected.append(one)
+            else:
+                others.append(one)
+        return selected, others
+
+    def _is_healthy(self, peer: NodeId) -> bool:
+        """If a peer may not vote, a Prepare is better: unanswered, it has left no trace."""
+        peers = self._local.peers
+        if peer in peers.avoided or peer in peers.full:
+            return False
+        return peer in self._voters and not self._silent(peer)
+
+    def ballot_for(self, rounds: list[Round]) -> Ballot:
+        """A ballot above all that this node has promised for these keys."""
+        return self._ballots.above(unpack_ballot(max([one.highest for one in rounds])))
+
+    def waits_for_ceiling(self, resume: Callable[[], None]) -> bool:
+        """Whether writes should wait for the commit that raises the ceiling, which calls `resume`."""
+        local = self._local
+        if self._ceiling_due is None:
+            self._ceiling_due = local.now + config.CEILING_WAIT_MS
+            local.outbox.when_durable(self._on_ceiling_synced, resume)
+        return local.now < self._ceiling_due
+
+    def _on_ceiling_synced(self, resume: Callable[[], None]) -> None:
+        self._ceiling_due = None
+        resume()
+
+    def note_contention(self, key: bytes) -> None:
+        """A round of this key has met one of another node."""
+        self._contended.pop(key, None)  # the oldest stay first
+        self._contended[key] = self._local.now + config.CONTENDED_MS
+
+    def on_tick(self, now: Millis) -> None:
+        """Forget contention that is over."""
+        while self._contended:
+            key, until = next(iter(self._contended.items()))
+            if until > now:
+                break
+            del self._contended[key]
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        times = list(self._contended.values())
+        assert times == sorted(times), "a key would stay contended for too long"
