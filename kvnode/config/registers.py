@@ -46,9 +46,6 @@ RIDERS_MAX = 1_024
 RIDING_ARGUMENTS_MAX = 4_096
 """A round takes no more riders once they have so many arguments together: one turn applies them all."""
 
-CONTENDED_MS = 1_000
-"""How long a node's writes of a key take two trips after one of them has met another node's round."""
-
 GATHER_ROUNDS, GATHER_MS = 16, 40
 """A node with more rounds under way than the first number begins further ones once they are two thirds as
 many, or once the oldest request among them is so old."""
@@ -99,6 +96,9 @@ TRANSACTION_KEYS_MAX, TRANSACTION_KEY_BYTES_MAX = 16_384, 1024 * 1024
 
 TRANSACTION_STEPS_MAX = 32_768
 """Commands on single keys in one transaction. More are refused."""
+
+HOLD_COMMANDS_MAX, HOLD_COMMAND_BYTES_MAX = 16, 16_384
+"""Commands that go with the first hold of a key, and their bytes. A key with more is held twice."""
 
 TRANSACTIONS_TOGETHER_MAX = 64
 """Transactions that have waited for one key at a node, and run as one."""

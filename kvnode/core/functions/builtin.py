@@ -26,6 +26,8 @@ from kvnode.core.functions.together import pack_step
 from kvnode.protocol.limits import meta_problem
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS, LEASE_BITS, pack_meta
 
+READ_STEP = pack_step(b"kv:read", ())
+
 
 def get(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`GET`: the value, unless it is a collection."""
@@ -58,7 +60,7 @@ def content_held(replies: Sequence[Reply]) -> Content:
     tombstone has too.
     """
     match replies[1:]:
-        case [(int(expires_at), int(lease))]:
+        case [*_, (int(expires_at), int(lease))]:
             return content_in(replies[0])._replace(expires_at=expires_at, lease=lease)
         case _:
             return content_in(replies[0])

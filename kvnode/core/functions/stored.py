@@ -6,8 +6,15 @@ except in `newest_of`.
 
 from __future__ import annotations
 
+from hashlib import blake2b
+
+import msgspec
+
 from kvnode.core.functions.content import Content
 from kvnode.protocol.types import STRING, Record, Version, pack_meta, unpack_meta
+
+Write = tuple[bytes | None, int, int]
+"""Value, expiry and `meta` of a version."""
 
 
 def content_of(version: Version) -> Content:
@@ -38,3 +45,13 @@ def meta_of(content: Content) -> int:
     """What a version keeps of a content beside value and expiry."""
     flagged = content.flags or content.lease
     return pack_meta(content.kind, content.flags, content.lease) if flagged else content.kind
+
+
+def stored(content: Content) -> Write:
+    """What the version has that holds this content."""
+    return content.value, content.expires_at, meta_of(content)
+
+
+def digest_of_write(write: Write | None) -> bytes:
+    """A hash by which two nodes find that they have computed the same write, or both none."""
+    return blake2b(msgspec.msgpack.encode(write), digest_size=16).digest()

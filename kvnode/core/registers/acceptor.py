@@ -146,9 +146,17 @@ class Acceptor:
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
         self._prepares.close(sender, accepted)
-        for key in accepted if self._waiters.count else self._prepares.waited_for(accepted):
-            self._wake(key)
+        awaited = list(accepted) if self._waiters.count else self._prepares.waited_for(accepted)
+        if awaited and bases:
+            # A round that overtook this vote would keep the proposer from accepting its own value.
+            self._outbox.when_durable(self._wake_all, awaited)
+        elif awaited:
+            self._wake_all(awaited)
         return list(votes.values())
+
+    def _wake_all(self, keys: list[bytes]) -> None:
+        for key in keys:
+            self._wake(key)
 
     def _registers(
         self, request: PrepareRegisters | Proposal

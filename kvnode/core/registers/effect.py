@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions import GONE, Content, Outcome, size_problem
+from kvnode.core.functions import GONE, Outcome, size_problem
 from kvnode.core.functions.content import TOO_LARGE, too_large
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.registry import Functions
-from kvnode.core.functions.stored import content_of, meta_of
+from kvnode.core.functions.stored import Write, content_of, stored
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.protocol.requests import Put
 from kvnode.protocol.types import Ballot, Record, Version, WallMillis
@@ -73,12 +73,7 @@ def within(limit: int, key: bytes, outcome: Outcome) -> Outcome:
     return outcome if problem is None else Outcome(problem)
 
 
-def stored(content: Content) -> tuple[bytes | None, int, int]:
-    """Value, expiry and `meta` of the version that holds this content."""
-    return content.value, content.expires_at, meta_of(content)
-
-
-def version_of(ballot: Ballot, write: tuple[bytes | None, int, int]) -> Version:
+def version_of(ballot: Ballot, write: Write) -> Version:
     """The version that a write makes under a ballot."""
     value, expires_at, meta = write
     return Version(ballot.by, ballot.time, {}, value, expires_at, 0, 0, meta)

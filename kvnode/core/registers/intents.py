@@ -25,11 +25,12 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Outcome, Reply
+from kvnode.core.functions.builtin import READ_STEP
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.registry import Functions
-from kvnode.core.functions.stored import content_of
+from kvnode.core.functions.stored import Write, content_of, digest_of_write, stored
 from kvnode.core.functions.together import UNREADABLE, names_in
-from kvnode.core.registers.effect import Effect, stored, version_of, within
+from kvnode.core.registers.effect import Effect, version_of, within
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
     ABORT,
@@ -80,7 +81,7 @@ def intent_effect(
     if own is None:
         reply = UNREADABLE
     elif ask.function == HOLD:
-        reply, write = _run(ask, old, wall, limit, functions)
+        reply, write = _hold(ask, old, wall, limit, functions)
         if isinstance(reply, tuple):
             new = replace(old, intent=Intent(own.id, own.began, own.first, wall + own.until, write))
             reply = (*reply, (old.expires_at, content_of(old).lease))
@@ -93,26 +94,51 @@ def intent_effect(
     elif ask.function == ABORT:
         new = replace(old, intent=None)
     else:
-        reply, write = _run(ask, old, wall, limit, functions) if ask.args[1:] else ((), held.write)
+        reply, write = (
+            _run(ask.key, ask.args[1:], old, wall, limit, functions)
+            if ask.args[1:]
+            else ((), held.write)
+        )
         if isinstance(reply, tuple):
             record = replace(own, until=wall + own.until, write=None, committed=True)
             new, reply = replace(_applied(old, write, ballot), intent=record), DONE
     return new, (pack_reply(reply),)
 
 
-def _run(
+def _hold(
     ask: Put, old: Version, wall: WallMillis, limit: int, functions: Functions
-) -> tuple[Reply, tuple[bytes | None, int, int] | None]:
+) -> tuple[Reply, Write | None]:
+    """The reply of a hold, and what it keeps beside the old value.
+
+    Commands after `kv:read` anticipate what the coordinator will compute. In place of their replies it is
+    told a digest of what they write.
+    """
+    commands = ask.args[3:]
+    if not commands or ask.args[2] != READ_STEP:
+        return _run(ask.key, ask.args[1:], old, wall, limit, functions)
+    reply, _ = _run(ask.key, ask.args[1:3], old, wall, limit, functions)
+    if not isinstance(reply, tuple):
+        return reply, None
+    _, write = _run(ask.key, (b"", *commands), old, wall, limit, functions)
+    return (*reply, digest_of_write(write)), write
+
+
+def _run(
+    key: bytes,
+    args: tuple[bytes, ...],
+    old: Version,
+    wall: WallMillis,
+    limit: int,
+    functions: Functions,
+) -> tuple[Reply, Write | None]:
     """The replies of a transaction's commands on this key, and what they write."""
     content = GONE if old is MISSING else content_of(old)
-    now = 0 if COMPUTED.issuperset(names_in(ask.args[2:])) else wall
-    outcome: Outcome = within(
-        limit, ask.key, functions.apply(b"kv:exec", ask.args[1:], content, now)
-    )
+    now = 0 if COMPUTED.issuperset(names_in(args[1:])) else wall
+    outcome: Outcome = within(limit, key, functions.apply(b"kv:exec", args, content, now))
     return outcome.reply, None if outcome.content is None else stored(outcome.content)
 
 
-def _applied(old: Version, write: tuple[bytes | None, int, int] | None, ballot: Ballot) -> Version:
+def _applied(old: Version, write: Write | None, ballot: Ballot) -> Version:
     """The version that a committed transaction leaves."""
     return replace(old, intent=None) if write is None else version_of(ballot, write)
 

@@ -39,8 +39,6 @@ class OneTripWrites:
         self._silent = silent
         self._ballots = Ballots(local)
         """Used for nothing else, so that `by` marks a value that a peer accepted before this node."""
-        self._contended: dict[bytes, Millis] = {}
-        """Key -> until when its writes take two trips, in which proposers take turns."""
         self._ceiling_due: Millis | None = None
         """While a new ceiling is being synced: until when writes wait for it."""
 
@@ -73,11 +71,7 @@ class OneTripWrites:
                 and (key not in unsynced or self._ballots.drew(unpack_ballot(one.accepted)))
                 and not (any_records and self._acceptor.newest_beside(key, register or b""))
             )
-            likely_to_succeed = (
-                healthy.issuperset(poll.members)
-                and key not in self._contended
-                and one.highest < far_ahead
-            )
+            likely_to_succeed = healthy.issuperset(poll.members) and one.highest < far_ahead
             if safe and likely_to_succeed:
                 selected.append(one)
             else:
@@ -106,21 +100,3 @@ class OneTripWrites:
     def _on_ceiling_synced(self, resume: Callable[[], None]) -> None:
         self._ceiling_due = None
         resume()
-
-    def note_contention(self, key: bytes) -> None:
-        """A round of this key has met one of another node."""
-        self._contended.pop(key, None)  # the oldest stay first
-        self._contended[key] = self._local.now + config.CONTENDED_MS
-
-    def on_tick(self, now: Millis) -> None:
-        """Forget contention that is over."""
-        while self._contended:
-            key, until = next(iter(self._contended.items()))
-            if until > now:
-                break
-            del self._contended[key]
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        times = list(self._contended.values())
-        assert times == sorted(times), "a key would stay contended for too long"

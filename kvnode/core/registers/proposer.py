@@ -136,6 +136,7 @@ class Proposer:
         self.filling += self.open_prepares.yielding.pop(key, ())
         for one in self.waiters.take(key) if self.waiters.count else ():
             one.needs_prepare = settled
+            one.awaited = False
             self.begin(one)
 
     def expire(self, key: bytes) -> None:
@@ -158,8 +159,6 @@ class Proposer:
         """The same for a round that has not got through. A repair leaves the key to its writer."""
         if one.thorough:
             return self._repair_later(one.ask.key, unpack_ballot(one.highest))
-        if one.poll.outbid:
-            self._one_trip.note_contention(one.ask.key)
         return self.prepare(one)
 
     def seal(self) -> None:
@@ -219,13 +218,16 @@ class Proposer:
     def _holds_back(self, one: Round) -> bool:
         """End a round that is overdue, or park one that must wait for others. False if it goes on."""
         intent = one.record[0].intent if one.record else None
+        if intent and one.awaited:
+            one.needs_prepare = (
+                True  # its Accept ends the wait of other nodes, also if it is blocked
+            )
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
             self.fail(one, *one.overdue(self._local))
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
             self._wait(one, intent)
         elif self.open_prepares.older(one.ask.key, one.began) and one.yields < config.YIELDS_MAX:
-            self._one_trip.note_contention(one.ask.key)
             self.open_prepares.park(one)
         else:
             return False
@@ -256,7 +258,10 @@ class Proposer:
             if isinstance(proposal, Refusal) or not proposal:
                 others.append(one)  # an answer without an Accept needs the promises of a majority
             elif proposal is one.record and _has_not_swapped(one):
-                others.append(one)  # its Prepare makes other nodes wait for the next swap
+                if one.awaited:
+                    self._written([one])  # no client is told: its scripts run again on this value
+                else:
+                    others.append(one)  # its Prepare makes other nodes wait for the next swap
             else:
                 proposed.append(one.ask.key)
                 self.batches.accept(one, proposal, ProposeRegisters)
@@ -437,7 +442,6 @@ class Proposer:
         """
         local = self._local
         self.stragglers.on_tick(now)
-        self._one_trip.on_tick(now)
         if not self.busy:
             return
         for one in self.lanes.overdue(now):
@@ -482,7 +486,6 @@ class Proposer:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a round has not begun"
         self.stragglers.check_invariants()
-        self._one_trip.check_invariants()
         self.waiters.check_invariants()
         self.batches.check_invariants()
         self.lanes.check_invariants([one for one in self.rounds if not isinstance(one.ask, Get)])

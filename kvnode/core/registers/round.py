@@ -75,6 +75,8 @@ class Round(Struct, gc=False):
     """Its rank (`waiting.py`). Of two nodes that write a key, the later request waits."""
     yields: int = 0
     """How often it has let rounds of other nodes finish."""
+    awaited: bool = False
+    """Whether it has told other nodes its rank, so that later requests there wait for its proposal."""
     ballot: Ballot = NO_BALLOT
     highest: PackedBallot = NOT_ACCEPTED
     """The highest ballot that any owner has told of. The next one must be above it."""

@@ -128,7 +128,8 @@ class OpenPrepares:
         if one.yields % config.YIELDS_UNTOLD == 0:
             for node in local.routes.other_owners(one.partition):
                 local.outbox.send(node, WantRegister(one.ask.key, one.began))
-        one.yields, one.needs_prepare = one.yields + 1, True
+        one.yields += 1
+        one.awaited = True
         self.yielding.setdefault(one.ask.key, []).append(one)
 
     def waited_for(self, keys: Container[bytes]) -> list[bytes]:

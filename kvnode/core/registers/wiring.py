@@ -77,9 +77,9 @@ class Registering:
         """Which mechanism acts on which message about registers."""
         questions = self._local.questions
         return (
-            from_node(m.PrepareRegisters, self.acceptor.on_prepare),
+            from_node(m.PrepareRegisters, self._on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
-            from_node(m.ProposeRegisters, self.acceptor.on_accept),
+            from_node(m.ProposeRegisters, self._on_propose),
             from_node(m.WantRegister, self.proposer.open_prepares.on_want),
             from_node(m.Votes, questions.route(m.Votes)),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
@@ -87,6 +87,20 @@ class Registering:
             from_node(m.ReapRegister, self.reaper.on_reap_register),
             from_node(m.RegisterReapAnswer, self.reaper.on_register_reap_answer),
         )
+
+    def _on_prepare(self, sender: NodeId, request: m.PrepareRegisters) -> None:
+        self._accept_own_first(request.keys)
+        self.acceptor.on_prepare(sender, request)
+
+    def _on_propose(self, sender: NodeId, request: m.ProposeRegisters) -> None:
+        self._accept_own_first(request.keys)
+        self.acceptor.on_accept(sender, request)
+
+    def _accept_own_first(self, keys: list[bytes]) -> None:
+        """A request for these keys must not outbid a proposal of this node that is confirmed already."""
+        batches = self.proposer.batches
+        if batches.confirming and not self._local.promises.ballots.keys().isdisjoint(keys):
+            batches.accept_confirmed()
 
     def on_ring(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:
         """Some partitions have other owners now. `Rejoin.on_ring` explains the last two sets."""

@@ -4,7 +4,7 @@ Promises: a transaction takes effect whole or not at all, at a moment between it
 answer, whoever dies. Never: needs a clock, or its coordinator, for that.
 
     1 hold the first key        a hold locks a key, checks WATCH, and reads the value
-    2 hold the others           side by side; then compute, and hold the changed keys with their values
+    2 hold the others           side by side; then compute, and hold again those that lack their new value
     3 commit the first key      if its intent is still there. This is the moment; the client is told
     4 release the others        each takes the value that its hold has made
     5 release the first key     once all others are released
@@ -16,7 +16,8 @@ Why this order. An intent whose first key has none is taken for aborted. That is
 first key is held before any other, is released after all others, and is never held twice under one id.
 
 The coordinator carries out all steps, at one time (`moment.py`). The new value of the first key goes
-with the commit. A key that is only overwritten gets its value with its first hold.
+with the commit. A key that is only overwritten gets its value with its first hold. The first hold of
+another key carries its commands, and is repeated only if the coordinator then computes something else.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ from kvnode import config
 from kvnode.core.functions import GONE, Content, Problem, Reply, builtin, pack_step
 from kvnode.core.functions.content import Changes
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.registry import Functions
+from kvnode.core.functions.stored import digest_of_write, stored
 from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
@@ -51,7 +54,7 @@ from kvnode.protocol.transactions import (
 from kvnode.protocol.types import DEFAULT, STRONG, Intent, Millis, Time, WallMillis
 
 _pack = msgspec.msgpack.Encoder().encode
-_READ = pack_step(b"kv:read", ())
+ANTICIPATING_PROTOCOL = 4
 ABORTED = Failed(0, 0, Error.OVERLOADED, KEYS_IN_USE)
 EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
@@ -125,6 +128,24 @@ def overwritten(steps: Sequence[KeyStep]) -> dict[bytes, KeyStep]:
     return {key: step for key, step in plain.items() if key not in read}
 
 
+def anticipated(steps: Sequence[KeyStep], functions: Functions) -> dict[bytes, list[bytes]]:
+    """The packed writes of each key whose new value depends on no other key, unless they are many."""
+    commands: dict[bytes, list[bytes]] = {}
+    dependent: set[bytes] = set()
+    for step in steps:
+        if step.function not in functions.steps:
+            dependent.update((step.key, *step.more))
+        elif step.function not in functions.reads:
+            commands.setdefault(step.key, []).append(pack_step(step.function, step.args))
+    return {
+        key: packed
+        for key, packed in commands.items()
+        if key not in dependent
+        and len(packed) <= config.HOLD_COMMANDS_MAX
+        and sum(map(len, packed)) <= config.HOLD_COMMAND_BYTES_MAX
+    }
+
+
 class Attempt:
     """One attempt at a transaction, under an id of its own."""
 
@@ -154,9 +175,19 @@ class Attempt:
         if evaluate is None and not all(known):
             return UNREADABLE
         blind = {} if evaluate else overwritten(ask.steps)
-        commands = {key: [ask.watched.get(key, b""), _READ] for key in (first, *self._others)}
+        commands = {
+            key: [ask.watched.get(key, b""), builtin.READ_STEP] for key in (first, *self._others)
+        }
         for key, step in blind.items():
             commands[key][1] = pack_step(step.function, step.args)
+        early = {}
+        if evaluate is None and self._local.protocol >= ANTICIPATING_PROTOCOL:
+            early = anticipated(
+                [step for step in ask.steps if step.key not in blind], self._local.functions
+            )
+            early.pop(first, None)
+        for key, packed in early.items():
+            commands[key] += packed
         for keys in ([first], self._others):
             if (stop := (yield from self._hold({key: commands[key] for key in keys}))) != ():
                 return stop
@@ -169,6 +200,11 @@ class Attempt:
             return computed
         replies, changed = computed
         commands = {k: [b"", *builtin.writing(new)] for k, new in changed.items() if k not in blind}
+        for key in early:
+            if self._has_staged(key, changed.get(key)):
+                commands.pop(key, None)
+            elif key not in changed:
+                commands[key] = [b"", builtin.READ_STEP]  # takes back what its hold has written
         last = commands.pop(first, [])
         if found := [key for key in commands if key not in contents]:  # index entries of items
             assert first < min(found), "backups need the commit record in the smallest key"
@@ -178,6 +214,10 @@ class Attempt:
         if (stop := (yield from self._hold(commands))) != ():
             return stop
         return (yield from self._commit(replies, last))
+
+    def _has_staged(self, key: bytes, content: Content | None) -> bool:
+        """Whether the hold of a key has made this content of it; None for no change."""
+        return self._told[key][1] == digest_of_write(None if content is None else stored(content))
 
     def _compute(
         self, contents: Mapping[bytes, Content], evaluate: Evaluate | None

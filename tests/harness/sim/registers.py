@@ -32,3 +32,8 @@ def part_of_it(world: World, name: str, *, ms: float = 2_500) -> None:
     """This node is cut off from the others, and they know of each other's silence."""
     world.partition({name}, {n for n in world.nodes if n != name})
     world.run(ms)
+
+
+def prepare_next_write(world: World, via: str) -> None:
+    """Have a node's next write take two trips, as after its start."""
+    world.node(via).node._proposer.batches.voters.clear()

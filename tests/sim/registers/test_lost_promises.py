@@ -15,7 +15,7 @@ from kvnode.protocol.types import Ballot, Version, encode_record
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
 from tests.harness.core.hand import N1, N2
-from tests.harness.sim.registers import get, put
+from tests.harness.sim.registers import get, prepare_next_write, put
 from tests.harness.sim.reshaping import LEAVE, committed
 
 
@@ -81,8 +81,10 @@ def test_owners_that_copy_a_value_from_one_that_leaves_have_not_chosen_it(
     world.run(300)
     a = world.wait(put(world, "a", "n3"))
     world.run(20)
-    world.partition({"n3"}, {"n1", "n2"})
+    prepare_next_write(world, "n3")
     put(world, "b", "n3", context=a, condition=Condition.MATCH)
+    world.run_until(lambda: world.node("n3").local.counters["strong_writes"] == 2)
+    world.partition({"n3"}, {"n1", "n2"})
     world.run(20)
     world.crash("n3")
     world.heal()

@@ -24,6 +24,7 @@ from kvnode.protocol.types import Ballot
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.world import World
 from tests.harness.cases import later, many
+from tests.harness.sim.registers import prepare_next_write
 from tests.harness.sim.short_registers import CROWD, SPLIT, RegisterShape, run_strong
 
 OFTEN = Settings(repair_interval_ms=2_000)
@@ -70,6 +71,8 @@ def miss_a_write(world: World, *keys: str) -> None:
 def half_done(world: World, key: str, value: str) -> None:
     """Only n1 accepts this; its client is told that nobody knows."""
     world.network.holds_cut = 0.0
+    world.run(20)
+    prepare_next_write(world, "n1")
     before = counter(world, "strong_writes")
     call = world.put(key, value, "n1", mode="strong", timeout_ms=300)
     world.run_until(lambda: counter(world, "strong_writes") > before)

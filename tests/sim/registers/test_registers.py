@@ -284,7 +284,7 @@ def test_the_minority_refuses_in_under_a_second_also_as_the_partition_begins(
     assert world.now_ms - began < 1_000
 
 
-def test_a_prepared_write_of_a_minority_has_an_unknown_outcome(world: World) -> None:
+def test_a_one_trip_write_of_a_minority_has_an_unknown_outcome(world: World) -> None:
     """Its value was proposed at once, so it may have been accepted. Once beats are missed, the node
     asks first again, and then a refusal has left no trace.
     """
@@ -302,14 +302,11 @@ def test_a_prepared_write_of_a_minority_has_an_unknown_outcome(world: World) -> 
     assert not world.wait(put(world, "lost")).failed.maybe_applied
 
 
-def test_the_next_write_of_a_key_takes_one_trip_until_another_node_writes_it(world: World) -> None:
-    """Owners promise the next ballot with the value. Whoever comes between them outbids it, and
-    nothing is lost.
-    """
+def test_every_write_but_the_first_of_a_node_takes_one_trip(world: World) -> None:
     world.settle()
     for i in range(5):
         assert isinstance(world.wait(put(world, f"v{i}")).result, Written)
-    assert (counter(world, "strong_rounds"), counter(world, "strong_prepared")) == (1, 4)
+    assert (counter(world, "strong_rounds"), counter(world, "strong_one_trip_writes")) == (1, 4)
 
     seen = get(world, "n2")
     assert isinstance(
@@ -319,18 +316,6 @@ def test_the_next_write_of_a_key_takes_one_trip_until_another_node_writes_it(wor
     late = world.wait(put(world, "n1's", condition=Condition.MATCH, context=seen))
     assert late.failed.error == Error.CONFLICT
     assert get(world, "n3").values == [b"n2's"]
-
-
-def test_a_prepared_ballot_is_dead_before_a_new_disk_votes_in_its_place(world: World) -> None:
-    """The disk that promised it is lost. Then it is the others who must not be bound to a proposer
-    that has slept meanwhile.
-    """
-    world.wait(put(world, "old"))
-    world.run(config.BALLOT_LIFE_MS - 1_000)
-    assert isinstance(world.wait(put(world, "in time", timeout_ms=500)).result, Written)
-    world.run(config.BALLOT_LIFE_MS)
-    assert isinstance(world.wait(put(world, "too late for it", timeout_ms=500)).result, Written)
-    assert (counter(world, "strong_rounds"), counter(world, "strong_prepared")) == (2, 1)
 
 
 def test_an_owner_whose_disk_is_slow_is_waited_for(world: World) -> None:

@@ -249,3 +249,36 @@ def test_a_transaction_beyond_the_limits_is_refused_with_the_limit(monkeypatch) 
     assert (refused.error, refused.maybe_applied) == (m.Error.INVALID, False)
     assert refused.message == "the transaction has 3 keys; the limit is 2"
     assert not intents(world, *"abc")
+
+
+def in_multi(world, *lines):
+    reply = hear(world, world.node("n1").door.connect(), "MULTI", *lines, "EXEC")
+    world.run(200)
+    return reply
+
+
+@pytest.mark.parametrize(("protocol", "writes"), [(3, 6), (4, 5)])
+def test_a_key_is_held_once_if_its_hold_has_computed_its_value(protocol, writes):
+    world = world_of(3)
+    local = world.node("n1").local
+    local.protocol = protocol
+    assert in_multi(world, "INCR a", "INCR b", "GET b", "INCRBY b 5") == [1, 1, b"1", 6]
+    assert local.counters["strong_writes"] == writes
+    assert ask(world, "n2", "MGET a b") == [[b"1", b"6"]]
+
+
+def test_a_hold_that_has_computed_at_another_time_is_repeated():
+    world = world_of(3)
+    *_, ends = in_multi(world, "SET a 1 PX 9000", "SET b 1 PX 9000", "PEXPIRETIME b")
+    assert ask(world, "n2", "PEXPIRETIME a", "PEXPIRETIME b") == [ends, ends]
+
+
+def test_what_a_hold_has_written_is_taken_back_if_the_transaction_changes_nothing():
+    """At the time of the hold the new expiry is the earlier one. After a slow sync it is not."""
+    world = world_of(3)
+    _, ends = ask(world, "n1", "SET b 1 PX 9000", "PEXPIRETIME b")
+    world.run(50)
+    for name in world.names:
+        world.disk(name).commit = (1_000, 1_000)
+    assert in_multi(world, "INCR a", f"PEXPIRE b {ends - world.wall_ms - 170} LT") == [1, 0]
+    assert ask(world, "n2", "PEXPIRETIME b") == [ends]
