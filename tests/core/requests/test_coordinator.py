@@ -111,7 +111,7 @@ def test_w_that_can_no_longer_be_met_is_told_at_once_as_maybe_applied() -> None:
     hand = Hand()
     rid, _ = write(hand, put())
     hand.commit()
-    assert hand.hear(N2, m.ReplicaRefused(rid, "its deadline has passed")) == []
+    assert hand.hear(N2, m.BatchAnswer(rid, 1, [0], ["its deadline has passed"])) == []
     failed = one(CLIENT, hand.hear(N3, m.BatchAnswer(rid, 1, [0], ["disk full"])), m.Failed)
     assert (failed.error, failed.maybe_applied, failed.acked, failed.need) == (
         m.Error.UNAVAILABLE,

@@ -89,7 +89,7 @@ def test_owners_that_copy_a_value_from_one_that_leaves_have_not_chosen_it(
     world.crash("n3")
     world.heal()
     committed(world, "n1", (LEAVE, "n3", ""))
-    world.run(20)
+    world.run(config.YIELD_MS)
     world.network.weather[N2, N1] = Weather(delay=15_000)
     c = put(world, "c", "n1", context=a, condition=Condition.MATCH, timeout_ms=5_000)
     world.run(20)
