@@ -12,6 +12,7 @@ from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
+from tests.harness.sim.registers import prepare_next_write
 from tests.tables.shapes import definition, index
 from tests.tables.simulated import SimTable, plain, typed, values
 
@@ -184,7 +185,12 @@ def test_no_read_shows_a_value_that_one_owner_alone_has_accepted(lag_ms):
     world = table.world
     table.put({"pk": "a", "v": "committed"})
     (key,) = table.stored()
+    world.run(20)
+    prepare_next_write(world, "n1")
+    counters = world.node("n1").local.counters
+    before = counters["strong_writes"]
     write = table.begin("PutItem", Item=typed(pk="a", v="doubtful"))
+    world.run_until(lambda: counters["strong_writes"] > before)
     world.partition(["n1"], ["n2", "n3"])
     table.wait()
     assert write.error == "InternalServerError" and b"doubtful" in world.disk("n1").register(key)
