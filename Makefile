@@ -233,6 +233,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.harness.fronts.packets
 	$(BIN)/python -m tests.harness.fronts.scriptfuzz
 	$(BIN)/python -m tests.harness.kvctl.labfuzz
+	$(BIN)/python -m tests.harness.kvctl.consolefuzz
 	$(BIN)/python -m tests.harness.live.fuzz
 
 # The asynchronous client's operations, from those of the synchronous one.

@@ -24,11 +24,14 @@ from kvctl.console.app import Console
 from kvctl.local import cluster as local
 from kvctl.render.merkle import paths_of
 from kvctl.target import named_target
+from kvnode.config import ACTIVITY_WINDOW_S
 from kvnode.protocol.ring import partition_of
 from tests.conftest import Kvctl
+from tests.harness.kvctl.pilot import screen_text
+from tools.console_shop import Shop
 from tools.console_svg import Frame, cells_of, svg_of
 
-SIZE = (120, 36)
+SIZE, DATA_SIZE = (120, 36), (120, 30)
 KEYS, PARTITIONS = 100_000, 32
 KEY = "cart:1"
 ANIMATION_BYTES_MAX = 1_000_000
@@ -193,6 +196,32 @@ async def take(kvctl: Kvctl, directory: Path, victim: str) -> None:
         await join(session)
 
 
+async def take_data(kvctl: Kvctl, directory: Path, shop: Shop) -> None:
+    """The data browser and the activity screen."""
+    app = live_console(named_target("local"), readonly=False)
+    async with app.run_test(size=DATA_SIZE) as pilot:
+        session = Session(kvctl, app, pilot, directory)
+
+        async def picture(name: str, keys: str, text: str) -> None:
+            for key in keys.split():
+                await session.press(key)
+            await session.until(lambda: text in screen_text(app))
+            session.save(name)
+
+        await session.until(lambda: app.view.ring)
+        await picture("keys", "9", '"currency"')
+        await picture("key", "down down down enter", "replicas are equal")
+        await picture("editor", "e", "Save (ctrl+s)")
+        await picture("databases", "escape escape D", "orders")
+        with shop.traffic():
+            await session.press("escape", "A")
+            for node in ("n1", "n3"):
+                await session.run("fault", "slow-disk", node, "80ms", "--for", "60s")
+            await asyncio.sleep(ACTIVITY_WINDOW_S)
+            await picture("activity", "", "disk of")
+        await picture("largest", "b", "in all databases")
+
+
 def main(directory: Path) -> None:
     """Start a cluster of its own, take the pictures, and stop it."""
     directory.mkdir(exist_ok=True)
@@ -203,6 +232,9 @@ def main(directory: Path) -> None:
         kvctl = Kvctl(Path(home))
         os.environ["KVCTL_HOME"] = home
         try:
+            shop = Shop(kvctl.up(3, "-q", str(PARTITIONS), "--fronts", "-o", "json").json)
+            asyncio.run(take_data(kvctl, directory, shop))
+            kvctl("down", "--wipe", "--yes")
             kvctl.up(5, "-q", str(PARTITIONS))
             asyncio.run(take(kvctl, directory, fill()))
         finally:

@@ -17,7 +17,7 @@ GROUPS = {
     },
     "Look": {
         "status": "nodes.status", "check": "nodes.status", "explain": "keys.values",
-        "why": "keys.why",
+        "why": "keys.why", "activity": "programs.activity",
         "node": "nodes.node", "ring": "nodes.ring", "hints": "nodes.hints",
         "repair": "nodes.repair", "events": "nodes.events", "dashboard": "programs.dashboard",
         "serve": "programs.serve", "report": "programs.report",

@@ -14,12 +14,14 @@ widgets           what pages are made of
 text              what pages show, as lines of text
 model             what is known of the cluster
 actions.py        kvctl commands run from the console
+keyactions.py     editing, expiring and deleting a key
 traffic.py        the console's own `kvctl load`, and its counts
 orders.py         what the forms for faults and for changes of members ask
 keymap.py         every key
 themes.py         the colours, also for terminals that have 16
 completion.py     what can follow in a typed command
 keyqueue.py       delivers keys one at a time
+terminal.py       reads the terminal, whatever it sends
 ending.py         signals, and the terminal after them
 story.py          a demo that runs beside the console
 labconsole.py     the console with the lesson of a lab

@@ -22,6 +22,7 @@ from msgspec import Struct
 from kvctl.client.errors import Invalid, Refused
 from kvctl.effects import Invocation, Parser
 from kvctl.facts.quorums import counts_text, puts_text, side_text
+from kvctl.output import word
 from kvctl.target import Target
 
 SECONDS_MAX = 300.0
@@ -44,7 +45,7 @@ class Action(Struct, frozen=True):
     @property
     def line(self) -> str:
         """The command as the user would type it."""
-        return "kvctl " + " ".join(shlex.quote(word) for word in self.argv)
+        return "kvctl " + " ".join(word(os.fsencode(each)) if each else "''" for each in self.argv)
 
     @property
     def short(self) -> str:

@@ -18,9 +18,12 @@ from functools import partial
 from time import monotonic
 from typing import TYPE_CHECKING, ClassVar
 
+from rich.console import RenderableType
 from textual import events, work
 from textual.app import App, ScreenStackError, SystemCommand
 from textual.binding import Binding, BindingType
+from textual.driver import Driver
+from textual.drivers.linux_driver import LinuxDriver
 from textual.message import Message
 from textual.screen import Screen
 
@@ -29,6 +32,7 @@ from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console import keymap
 from kvctl.console.actions import Action, Runner, error_of, typed_action
 from kvctl.console.completion import Commands, Completer
+from kvctl.console.keyactions import edit_key
 from kvctl.console.keyqueue import KeyQueue
 from kvctl.console.model.asker import Asker, Mute
 from kvctl.console.model.feeds import Feed
@@ -37,15 +41,21 @@ from kvctl.console.page import Page
 from kvctl.console.screens import SCREENS, SUBPAGES
 from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
+from kvctl.console.screens.keys import Keys
 from kvctl.console.screens.node import NodePage
+from kvctl.console.terminal import TolerantDriver
 from kvctl.console.text.help import help_lines
 from kvctl.console.text.status import State
 from kvctl.console.themes import NIGHT, SIXTEEN
 from kvctl.console.traffic import LOAD, Traffic
 from kvctl.console.widgets.dialogs import Confirm, Consequences, TextDialog
+from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
 from kvctl.console.widgets.screennames import ScreenNames
 from kvctl.console.widgets.tones import Line, clean
 from kvctl.effects import Invocation
+from kvctl.local.dotlog import forget_dots
+from kvctl.operate.browse import KeySearch
+from kvctl.operate.editing import UNSAFE
 from kvctl.target import Target, named_target, target_names
 from kvnode.config import DATABASES
 from kvnode.protocol.requests import Event
@@ -64,6 +74,7 @@ CHECKED_S = 3.0
 FAILED_S = 10.0
 """How long the reason for a failure stays. The events keep it."""
 JOURNAL_EVENTS_MAX = 200
+PASTED_LINE_CHARS_MAX = 12_000
 SETTLE_S = 0.5
 """By when a screen that was opened has its widgets."""
 HELP_CELLS_MAX = 104
@@ -82,6 +93,16 @@ def settle() -> None:
 def problem_text(error: KvError) -> str:
     """An error and its advice in one line."""
     return f"{error.message} (next: {error.hint})" if error.hint else error.message
+
+
+def paste_problem(text: str, *, lines: bool) -> str:
+    """Why a field of one line, or the editor for several `lines`, cannot take a text."""
+    most = EDITOR_BYTES_MAX if lines else PASTED_LINE_CHARS_MAX
+    if len(text) > most:
+        return f"has more than {most:,} characters"
+    if UNSAFE.search(text):
+        return "has control characters, or is not UTF-8"
+    return "has several lines" if "\n" in text and not lines else ""
 
 
 class NewView(Message):
@@ -139,6 +160,8 @@ class Console(App[None]):
         self.state = State(readonly=readonly or feed.replay is not None)
         self.state.recording, self.state.since_ms = feed.recording, feed.now_ms()
         self.state.db = self.runner.target.db if self.runner.target else 0
+        self.first_screen = ""
+        """The screen to open in place of the overview."""
         self.may_switch = False
         """Whether `:ctx` may leave this cluster."""
         self.next_target: Target | None = None
@@ -155,7 +178,7 @@ class Console(App[None]):
         self._before = ""
         self._keys = {key.id: key.keys for key in keymap.APP_KEYS}
         """The keys that messages name, by their ids."""
-        self._turns = KeyQueue(self, super().on_event)
+        self._turns = KeyQueue(self, self._deliver)
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
         self._own_loop: asyncio.AbstractEventLoop | None = None
@@ -190,6 +213,8 @@ class Console(App[None]):
         except Invalid as error:
             self.say(error.message, "bad")
         self.feed.start(self._take)
+        if self.first_screen:
+            self.call_later(self.action_go, self.first_screen)
         self.set_interval(TICK_S, self._tick)
         # The shell has written on the terminal in the meantime.
         self.app_resume_signal.subscribe(self, lambda app: app.screen.refresh(layout=True))
@@ -213,6 +238,18 @@ class Console(App[None]):
             self.crash = self.crash or error
             self.exit(return_code=1)
 
+    def panic(self, *renderables: RenderableType) -> None:
+        """Treat a failure of one of Textual's threads as a crash. Textual would exit with 0."""
+        if self.is_headless:
+            return super().panic(*renderables)
+        report = "".join(part.text for each in renderables for part in self.console.render(each))
+        return self._handle_exception(RuntimeError(f"Textual has failed:\n{report}"))
+
+    def get_driver_class(self) -> type[Driver]:
+        """Read a terminal with a driver that no input can end."""
+        driver = super().get_driver_class()
+        return TolerantDriver if driver is LinuxDriver else driver
+
     def end_soon(self, code: int) -> None:
         """Close the console with this exit code. A signal handler or another thread may call this.
         Raises `SystemExit` if the console has not started yet.
@@ -230,7 +267,7 @@ class Console(App[None]):
         """Return the ids that `keys.toml` may name: those of all screens."""
         keys = (*keymap.TABLE_KEYS, *keymap.PANE_KEYS, *keymap.PAGE_KEYS, *keymap.REPLAY_KEYS)
         found = {key.id for key in keys}
-        owners: list[type] = [Console, *SCREENS.values()]
+        owners: list[type] = [Console, KeyPage, ValueEditor, *SCREENS.values()]
         for owner in owners:
             own = vars(owner).get("BINDINGS", ())
             found |= {binding.id for binding in own if isinstance(binding, Binding) and binding.id}
@@ -319,11 +356,23 @@ class Console(App[None]):
             self.state.notice = "the story has ended: press q to close the console and print it"
 
     async def on_event(self, event: events.Event) -> None:
-        """Queue keys, and handle every other event at once."""
-        if isinstance(event, events.Key) and not event.is_forwarded:
+        """Queue keys and pastes, and handle every other event at once."""
+        if isinstance(event, events.Key | events.Paste) and not event.is_forwarded:
             await self._turns.take(event)
         else:
             await super().on_event(event)
+
+    async def _deliver(self, event: events.Event) -> None:
+        """Hand a key to its widget. A paste arrives whole, or not at all."""
+        if isinstance(event, events.Paste):
+            editor = self.screen if isinstance(self.screen, ValueEditor) else None
+            text = event.text.replace("\r\n", "\n").replace("\r", "\n")
+            event.text = text if editor else text.strip("\n")
+            if problem := paste_problem(event.text, lines=editor is not None):
+                tell = editor.warn if editor else partial(self.say, tone="bad")
+                tell(f"Nothing was pasted: the text {problem}.")
+                return
+        await super().on_event(event)
 
     # ---- navigation ------------------------------------------------------------------------
 
@@ -336,6 +385,9 @@ class Console(App[None]):
                 self._opened.add(name)
                 self.set_timer(SETTLE_S, settle)
             return
+        self._close_subpages()
+
+    def _close_subpages(self) -> None:
         while len(self.screen_stack) > 1:
             self.pop_screen()
 
@@ -457,6 +509,11 @@ class Console(App[None]):
             self.push_screen(NodePage(self, rest))
         elif word == "help" and not rest:
             self.action_help()
+        elif word == "table" and rest.strip():
+            self.state.table = rest.strip()
+            self._close_subpages()
+            self.action_go("keys")
+            self.call_after_refresh(self._search, KeySearch(table=self.state.table))
         elif word == "ctx":
             self._switch_cluster(rest.strip())
         elif word == "db":
@@ -471,6 +528,7 @@ class Console(App[None]):
             self.say(f"this is {self.place()}; :ctx NAME switches to: {', '.join(target_names())}")
             return
         self.next_target = named_target(name)
+        forget_dots()
         self.exit()
 
     def _switch_database(self, number: str) -> None:
@@ -478,12 +536,27 @@ class Console(App[None]):
             raise Invalid(f":db takes a number from 0 to {DATABASES - 1}, not {number!r}")
         if self.runner.target is None:
             raise Refused("a recording has no databases")
-        self.state.db = int(number)
+        self.state.db, self.state.table = int(number), None
+        self._close_subpages()
         self.runner.target = self.asker.target = self.runner.target.in_database(self.state.db)
         self._checked = (None, Consequences(), 0.0)
         if self.traffic is not None:
             self.traffic.stop()
         self.say(f"screens and commands now use database {number}", "good")
+
+    def browse(self, db: int, prefix: bytes) -> None:
+        """List the keys of a database that have a prefix."""
+        if db != self.state.db:
+            self._switch_database(str(db))
+        self.state.table = None
+        self._close_subpages()
+        self.action_go("keys")
+        self.call_after_refresh(self._search, KeySearch(prefix))
+
+    def _search(self, search: KeySearch) -> None:
+        self._close_subpages()
+        if isinstance(self.screen, Keys):
+            self.screen.search(search)
 
     def place(self, db: int | str | None = None) -> str:
         """The cluster in words, and the database unless it is 0 everywhere."""
@@ -513,6 +586,9 @@ class Console(App[None]):
         except KvError as error:
             self.say(f"failed: {action.short}: {problem_text(error)}", "bad")
             return
+        if call.path == ("edit",) and not self.state.readonly:
+            await self._edit(call)
+            return
         if refusal := self._refusal(call):
             self.say(f"nothing is done, because {refusal}: {action.short}", "warn")
             return
@@ -528,6 +604,8 @@ class Console(App[None]):
         self.feed.poll_now()
         if not call.only_reads:
             self.state.held = False  # whoever changes something wants to see what comes of it
+            if show:
+                self._read_again()
         rows = outcome.out.strip("\n").splitlines()
         opens = show and (call.only_reads or call.effect.reports) and len(rows) > 1
         if outcome.code and not opens:
@@ -539,6 +617,21 @@ class Console(App[None]):
             await self.push_screen(TextDialog(action.line, lines))
         else:
             self.say(action.result(call, rows, self._keys["heal_all"]), "good")
+
+    async def _edit(self, call: Invocation) -> None:
+        """Carry out `:edit KEY` in the console's own editor."""
+        page, given = self.screen, call.parameters
+        db = given["db"] or str(self.state.db)
+        if db not in map(str, range(DATABASES)):
+            self.say(f"--db is a number from 0 to {DATABASES - 1}, not {db!r}", "bad")
+        elif isinstance(page, Page):
+            await edit_key(page, int(db), os.fsencode(given["key"]), given["mode"])
+            self._read_again()
+
+    def _read_again(self) -> None:
+        """Show what a typed command has made of the data on the screen."""
+        if isinstance(self.screen, KeyPage | Keys):
+            self.screen.action_again()
 
     def _refusal(self, call: Invocation) -> str:
         """Why this console does not run a command; empty if it does."""

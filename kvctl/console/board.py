@@ -77,6 +77,18 @@ class Board(Protocol):
         """Show a message to the user."""
         ...
 
+    def add_event(self, text: str) -> None:
+        """Add something that was done in this console to the events."""
+        ...
+
+    def browse(self, db: int, prefix: bytes) -> None:
+        """List the keys of a database that have a prefix."""
+        ...
+
+    def place(self, db: int | None = None) -> str:
+        """The cluster and the database in words, for the title of a dialog."""
+        ...
+
     def act(self, action: Action, *, show: bool = False) -> Worker[None]:
         """Run a command, after a confirmation if it needs one; `show` opens its output."""
         ...

@@ -34,11 +34,27 @@ def run_console(app: Console) -> int:
     """Run the console until the user leaves it or a signal ends it. Returns the exit code. Raises
     the exception that ended the console, if one did.
     """
-    with _ended_by_signals(app), _ended_with_terminal(), _input_ended(app):
+    with _ended_by_signals(app), _ended_with_terminal(), _input_ended(app), _threads_watched(app):
         app.run()
     if app.crash is not None:
         raise app.crash
     return app.return_code or 0
+
+
+@contextlib.contextmanager
+def _threads_watched(app: Console) -> Iterator[None]:
+    """Close the console if one of its threads crashes. It would go on showing old data."""
+
+    def crashed(failure: threading.ExceptHookArgs) -> None:
+        if isinstance(failure.exc_value, Exception) and app.is_running:
+            app.crash = app.crash or failure.exc_value
+            app.end_soon(1)
+
+    before, threading.excepthook = threading.excepthook, crashed
+    try:
+        yield
+    finally:
+        threading.excepthook = before
 
 
 @contextlib.contextmanager

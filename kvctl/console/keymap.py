@@ -49,8 +49,9 @@ SCREEN_TABS = (
     ScreenTab("6", "faults", "inject faults, and heal them"),
     ScreenTab("7", "events", "the events of all nodes"),
     ScreenTab("8", "plots", "latency, throughput, errors and hints over time"),
-    ScreenTab("9", "keys", "search keys, and compare the replicas of one key"),
+    ScreenTab("9", "keys", "browse, search and edit the data"),
     ScreenTab("0", "plan", "add, remove or replace nodes, and watch the transfers"),
+    ScreenTab("A", "activity", "hot keys, slow requests, clients, and the largest keys"),
 )
 
 APP_KEYS = (
@@ -402,7 +403,7 @@ PANE_KEYS = (
 CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
-        "new", "order", "put", "repair", "stage", "throttle", "traffic",
+        "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

@@ -34,14 +34,14 @@ caused: a submitted line, a page that was opened.
 class KeyQueue:
     """The keys that wait, and the one on its way."""
 
-    def __init__(self, app: App[None], forward: Callable[[events.Key], Awaitable[None]]) -> None:
+    def __init__(self, app: App[None], forward: Callable[[events.Event], Awaitable[None]]) -> None:
         self._app, self._forward = app, forward
-        self._waiting: deque[events.Key] = deque()
+        self._waiting: deque[events.Event] = deque()
         self._busy = False
         self._turn = 0
         self._limit: Timer | None = None
 
-    async def take(self, key: events.Key) -> None:
+    async def take(self, key: events.Event) -> None:
         """Deliver a key now, or when its turn comes."""
         self._waiting.append(key)
         if not self._busy:

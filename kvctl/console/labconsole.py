@@ -36,6 +36,7 @@ from kvctl.console.model.feeds import LiveFeed
 from kvctl.console.model.sampler import Poller, Sampler
 from kvctl.console.page import Page
 from kvctl.console.questionpage import QuestionPage
+from kvctl.console.screens.key import KeyPage
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.lesson import ConsoleLearner, LessonPane, opens_box
 from kvctl.console.widgets.tones import clean
@@ -140,7 +141,11 @@ class LabConsole(Console):
             self.pop_screen()
         if isinstance(self.screen, Page):
             self.screen.reset()
-        self.command(screen)
+        word, _, key = screen.partition(" ")
+        if word == "key":  # lessons are about the replicas
+            self.push_screen(KeyPage(self, os.fsencode(key), replicas=True))
+        else:
+            self.command(screen)
 
     def _show_output(self, command: Note, output: list[str]) -> None:
         self.feed.poll_now()

@@ -48,6 +48,8 @@ class Page(Screen[None]):
     INVITES_TRAFFIC: ClassVar[bool] = False
     """Whether the page says which key starts traffic, while the cluster is idle."""
     FILTER_HINT: ClassVar[str] = "text that rows must contain; !text hides them instead"
+    FILTERS_WHILE_TYPING: ClassVar[bool] = True
+    """False if a filter asks the cluster, and so waits for enter."""
     COMPONENT_CLASSES: ClassVar[set[str]] = TONE_CLASSES
     AUTO_FOCUS = ""
     BINDINGS: ClassVar[list[BindingType]] = bindings(PAGE_KEYS)
@@ -231,10 +233,13 @@ class Page(Screen[None]):
         self.take_focus()
         if kind == COMMAND and text:
             self.board.command(text)
+        elif kind == FILTER and not self.FILTERS_WHILE_TYPING:
+            self.filter(event.value)
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """Apply a filter while it is being typed."""
-        if event.input.id == "prompt" and self.query_one(Prompt).kind == FILTER:
+        typing = event.input.id == "prompt" and self.query_one(Prompt).kind == FILTER
+        if typing and self.FILTERS_WHILE_TYPING:
             self.filter(event.value.strip())
 
     def prompt(self, kind: str) -> None:
@@ -260,7 +265,7 @@ class Page(Screen[None]):
         """Close the prompt, or else remove the filter. Returns False when there was neither."""
         prompt = self.query_one(Prompt)
         if prompt.kind:
-            if prompt.kind == FILTER:
+            if prompt.kind == FILTER and self.FILTERS_WHILE_TYPING:
                 self.filter("")
             prompt.end()
             self.take_focus()

@@ -78,6 +78,15 @@ class News(Struct):
             knew[step.node] = numbers[-1]
         return numbers[1:]
 
+    def known_after(self, members: int) -> int:
+        """The round in which the last member came to know it. Later reports add nothing."""
+        rounds = self.rounds(members)
+        first: dict[str, int] = {}
+        for step, number in zip(self.steps, rounds, strict=True):
+            if step.what in (DOWN, RESTARTED):
+                first.setdefault(step.node, number)
+        return max(first.values(), default=rounds[-1])
+
 
 def news_of(events: Iterable[Event]) -> list[News]:
     """All news in these events, the oldest first."""

@@ -6,10 +6,11 @@ Promises: its nodes and its directory are gone when the lab ends, however it end
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from kvctl.client.blocking import Client
@@ -18,8 +19,10 @@ from kvctl.effects import Parser
 from kvctl.labs.facts import Measurement
 from kvctl.labs.lab import Lab
 from kvctl.labs.script import command_problem
+from kvctl.local.dotlog import FOLDER, remember_dots
 from kvctl.local.reserve import HOST, Reservation
 from kvctl.operate.look import look
+from kvctl.render.explain import dots_of
 from kvctl.scenarios.sandbox import COMMAND_S, Ran, Sandbox
 
 SPARE_PORTS = 3
@@ -45,10 +48,19 @@ class LabCluster:
         """Run a kvctl command, if it is one that labs have."""
         if problem := command_problem(words, self.parser):
             return Ran(USAGE, "", problem)
+        call = self.parser(words)
         try:
-            return self.sandbox.kvctl(*self.parser(words).argv())
+            ran = self.sandbox.kvctl(*call.argv())
         except subprocess.TimeoutExpired:
             return Ran(TIMED_OUT, "", f"the command was ended after {COMMAND_S} s")
+        if "context" in call.options and not ran.exit:
+            self._count_write(os.fsencode(call.arguments[0][0]))
+        return ran
+
+    def _count_write(self, key: bytes) -> None:
+        """Note a write and its context, so that vector clocks count on through the whole lab."""
+        with suppress(KvError):
+            remember_dots(0, key, dots_of(self._client.admin.explain(key)), self.sandbox.home)
 
     def fill(self, prefix: str, count: int, value: str) -> None:
         """Write numbered keys; in a split, on a side that takes them. Raises `KvError`."""
@@ -81,6 +93,7 @@ def started(lab: Lab, parser: Parser) -> Iterator[LabCluster]:
         sandbox.env["COLUMNS"] = "75"  # so that sentences fit a dialog of 80 columns
         stack.enter_context(sandbox.guarded())
         ports = stack.enter_context(Reservation(lab.nodes + SPARE_PORTS, in_a_row=True)).ports
+        (sandbox.home / FOLDER).mkdir()
         settings = sandbox.home / "settings.toml"
         settings.write_text("".join(f"{k} = {json.dumps(v)}\n" for k, v in lab.settings.items()))
         flags = {"--nodes": lab.nodes, "-n": lab.n, "-q": lab.partitions, "--base-port": ports[0]}

@@ -5,6 +5,7 @@ Promises: an item is shown as the JSON of its attributes. Never: writes: only th
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -16,9 +17,9 @@ from kvctl.client.items import Item
 from kvctl.operate.replicas import explain_sides
 from kvnode import config
 from kvnode.protocol.dynamodb.errors import ApiError
-from kvnode.protocol.dynamodb.keys import NAMES, item_key, table_key
+from kvnode.protocol.dynamodb.keys import NAMES, decode_key, item_key, prefix_of, table_key
 from kvnode.protocol.dynamodb.stored import StoredTable, unpack_item, unpack_table
-from kvnode.protocol.redis.databases import TABLES, client_key
+from kvnode.protocol.redis.databases import TABLES, client_key, stored_key
 from kvnode.protocol.requests import Explained, Get, Got, ReplicaState, Scan, Scanned
 from kvnode.protocol.types import DEFAULT, STRONG, decode_record, encode_record
 
@@ -28,6 +29,35 @@ class ItemPlace(NamedTuple):
 
     key: bytes
     label: bytes
+    table: StoredTable
+
+
+def key_parts(table: StoredTable, key: bytes) -> tuple[str, ...]:
+    """The partition key and sort key in a key of the database of tables."""
+    attributes = decode_key(table.schema, None, stored_key(TABLES, key))
+    return tuple(attributes[name][kind] for name, kind in table.schema.key)
+
+
+def items_prefix(table: StoredTable) -> bytes:
+    """What the keys of a table's items begin with, in the database of tables."""
+    return client_key(prefix_of(table.schema))
+
+
+class TableItem(Item):
+    """An item, with its JSON as the value and `KEY/SORT_KEY` as the key."""
+
+    def __init__(self, table: StoredTable, key: bytes, record: bytes) -> None:
+        self.table, self.parts = table.name, key_parts(table, key)
+        self._ttl_attribute = table.ttl_attribute
+        super().__init__("/".join(self.parts).encode(), _readable(record), register=True)
+
+    @property
+    def expires_at(self) -> int:
+        """The time in the table's TTL attribute, in wall milliseconds; 0 if there is none."""
+        if not (self._ttl_attribute and self.found):
+            return 0
+        attribute = json.loads(self.siblings[-1].value).get(self._ttl_attribute, {})
+        return int(float(attribute.get("N", 0)) * 1000)
 
 
 def _has_tables(client: Client) -> bool:
@@ -56,19 +86,25 @@ def _get(client: Client, key: bytes) -> Got:
     return client.admin.ask(Got, lambda rid, ms: Get(rid, key, DEFAULT, STRONG, ms, db=TABLES))
 
 
-def locate(client: Client, name: str, parts: Sequence[str]) -> ItemPlace:
-    """The item with this partition key and sort key; binary ones in base64. Raises `KvError`."""
+def find_table(client: Client, name: str) -> StoredTable:
+    """The table of this name. Raises `KvError`."""
     possible = name.isascii() and len(name) <= config.KEY_BYTES_MAX and _has_tables(client)
     table = _table_in(_get(client, client_key(table_key(name))).record) if possible else None
     if table is None:
         raise NoSuchObject(f"there is no table {name}", "kvctl tables")
+    return table
+
+
+def locate(client: Client, name: str, parts: Sequence[str]) -> ItemPlace:
+    """The item with this partition key and sort key; binary ones in base64. Raises `KvError`."""
+    table = find_table(client, name)
     key = table.schema.key
     if len(parts) != len(key):
         raise Invalid(f"an item of {name} is named by its {' and its '.join(dict(key))}")
     given = {attribute: {kind: part} for (attribute, kind), part in zip(key, parts, strict=True)}
     try:
         return ItemPlace(
-            client_key(item_key(table.schema, given)), "/".join((name, *parts)).encode()
+            client_key(item_key(table.schema, given)), "/".join((name, *parts)).encode(), table
         )
     except (ApiError, UnicodeError) as error:
         raise Invalid(f"this is no key of {name}: {error}") from None
@@ -82,9 +118,11 @@ def _readable(record: bytes, form: Callable[[bytes], bytes] = bytes) -> bytes:
     )
 
 
-def fetch_item(client: Client, place: ItemPlace, form: Callable[[bytes], bytes] = bytes) -> Item:
+def fetch_item(client: Client, place: ItemPlace) -> Item:
     """An item, by a strong read. Raises `KvError`."""
-    return Item(place.label, _readable(_get(client, place.key).record, form), register=True)
+    item = TableItem(place.table, place.key, _get(client, place.key).record)
+    item.key = place.label
+    return item
 
 
 def item_sides(

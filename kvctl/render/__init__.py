@@ -11,5 +11,6 @@ liveness.py   which node sees which
 repair.py     hints and anti-entropy
 merkle.py     one exchange, as two hash trees side by side
 shape.py      staged changes, plans, their progress, the ring
+activity.py   hot keys, slow requests and clients
 faults.py     faults of all kinds
 """

@@ -1,8 +1,8 @@
-"""Short names for the dots of one key, such as `a:1` and `b:2`. Pure.
+"""Short names for the dots of one key, such as `Sx:2` and `Sy:1`. Pure.
 
-A dot is a random actor and a time, 35 digits in all. Here the actors get letters in the order of
-their first write, and the times are counted from 1. An actor is no node, so it has no node's name.
-The names hold within one output: a record forgets its older dots, and then the count starts anew.
+A dot is a random actor and a time, 35 digits in all. Actors are named as the servers in the Dynamo
+paper, in the order of their first write, and each counts its own writes from 1. A record forgets its
+older dots, so names stay the same between outputs only if the `earlier` dots are given.
 """
 
 from __future__ import annotations
@@ -15,18 +15,24 @@ from kvnode.protocol.types import AUTHOR_BIT, Version
 
 Dot: TypeAlias = tuple[int, int]
 """An actor and a time."""
-LEGEND = "a:1 names a write: node a, counter 1. A node may have several letters"
+LEGEND = "Sx:2 is the second write that node Sx coordinated. A node may have several names"
+ACTOR_LETTERS = "xyzwvutsrqponmlkjihgfedcba"
 
 
 class DotNames:
     """The names of a set of dots."""
 
-    def __init__(self, dots: Iterable[Dot]) -> None:
-        letters: dict[int, str] = {}
-        self._names: dict[Dot, str] = {}
-        for number, (actor, time) in enumerate(sorted(set(dots), key=by_time), 1):
-            letter = letters.setdefault(actor, _letters(len(letters)))
-            self._names[actor, time] = f"{letter}:{number}"
+    def __init__(self, dots: Iterable[Dot], earlier: Iterable[Dot] = ()) -> None:
+        times: dict[int, set[int]] = {}
+        for actor, time in (*earlier, *sorted(dots, key=by_time)):
+            times.setdefault(actor, set()).add(time)
+        self.actors = list(times)
+        """In the order of their names."""
+        self._names = {
+            (actor, time): f"S{_letters(index, ACTOR_LETTERS)}:{counter}"
+            for index, actor in enumerate(times)
+            for counter, time in enumerate(sorted(times[actor]), 1)
+        }
 
     def __getitem__(self, dot: Dot) -> str:
         return self._names[dot]
@@ -34,6 +40,17 @@ class DotNames:
     def of(self, version: Version) -> str:
         """The name of a version."""
         return self._names[dot_of(version)]
+
+
+class BallotNames(DotNames):
+    """Ballots have one order, so they share one count: `b:2` is higher than `a:1`."""
+
+    def __init__(self, ballots: Iterable[Dot]) -> None:
+        ordered = sorted(set(ballots), key=by_time)
+        super().__init__(ordered)
+        for number, ballot in enumerate(ordered, 1):
+            letter = _letters(self.actors.index(ballot[0]), ascii_lowercase)
+            self._names[ballot] = f"{letter}:{number}"
 
 
 def dot_of(version: Version) -> Dot:
@@ -56,7 +73,7 @@ def dots_in(versions: Iterable[Version]) -> list[Dot]:
     return [dot for version in versions for dot in (dot_of(version), *seen_by(version))]
 
 
-def _letters(index: int) -> str:
-    """a to z, then aa, ab and so on."""
-    more, last = divmod(index, len(ascii_lowercase))
-    return (_letters(more - 1) if more else "") + ascii_lowercase[last]
+def _letters(index: int, alphabet: str) -> str:
+    """Each letter, then each pair of them, and so on."""
+    more, last = divmod(index, len(alphabet))
+    return (_letters(more - 1, alphabet) if more else "") + alphabet[last]

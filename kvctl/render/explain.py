@@ -8,7 +8,7 @@ and hide versions, so that `explain` and `get` agree. Never: trusts what a node 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from itertools import combinations, islice
 from typing import TypeAlias
@@ -17,7 +17,7 @@ import msgspec
 
 from kvctl.output import Object, Table, View, key_fields, show, text_or_base64, utc
 from kvctl.render.collections import readable
-from kvctl.render.dots import LEGEND, DotNames, dots_in, seen_by
+from kvctl.render.dots import LEGEND, Dot, DotNames, dots_in, seen_by
 from kvctl.render.keys import dot_json
 from kvctl.render.register import (
     ballot_names,
@@ -41,7 +41,9 @@ Records: TypeAlias = Mapping[NodeId, Record | None]
 """The record of each node, decoded. None if what it sent is no record."""
 
 
-def explain_view(key: bytes, told: m.Explained, q: int, wall_ms: int) -> View:
+def explain_view(
+    key: bytes, told: m.Explained, q: int, wall_ms: int, earlier: Sequence[Dot] = ()
+) -> View:
     """The view of `explain` at this time, in wall milliseconds."""
     records = {r.node: record_of(r) for r in told.replicas}
     replicas: list[Object] = [
@@ -90,7 +92,7 @@ def explain_view(key: bytes, told: m.Explained, q: int, wall_ms: int) -> View:
         data=data,
         table=table,
         lines=replicas,
-        text="\n".join(_picture(key, told, q, records, wall_ms)),
+        text="\n".join(_picture(key, told, q, records, wall_ms, earlier)),
     )
 
 
@@ -171,10 +173,10 @@ def _short(text: str, most: int = 60) -> str:
 
 
 def _picture(
-    key: bytes, told: m.Explained, q: int, records: Records, wall_ms: int
+    key: bytes, told: m.Explained, q: int, records: Records, wall_ms: int, earlier: Sequence[Dot]
 ) -> Iterator[str]:
     """The ring, the owners with their versions, the hints, and what a read would return."""
-    names, ballots = dot_names(told), ballot_names(told)
+    names, ballots = dot_names(told, earlier), ballot_names(told)
     at = min(told.slot * WIDTH // SLOTS, WIDTH - 1)
     yield (
         f"key {show(key)}  slot {told.slot} of {SLOTS}  partition {told.partition} of {q}  epoch "
@@ -214,10 +216,15 @@ def _picture(
         yield f"  R={r}  {_returns(told, r, wall_ms)}"
 
 
-def dot_names(told: m.Explained) -> DotNames:
+def dot_names(told: m.Explained, earlier: Sequence[Dot] = ()) -> DotNames:
     """The names of all dots in the copies and hints of a key."""
+    return DotNames(dots_of(told), earlier)
+
+
+def dots_of(told: m.Explained) -> list[Dot]:
+    """All dots in the copies and hints of a key."""
     states = (*told.replicas, *told.hints)
-    return DotNames(dots_in(v for state in states for v in record_of(state) or ()))
+    return dots_in(v for state in states for v in record_of(state) or ())
 
 
 def _versions(record: Record, names: DotNames, wall_ms: int) -> Iterator[str]:

@@ -176,14 +176,18 @@ def receipt(written: Written) -> str:
     if written.story is None:
         return f"ok  acked by {tally(written.acked, 'node')}"
     text = f"ok  acked {written.acked} of {len(written.story.owners)} copies: "
-    hints = [f"a hint for {show(h.owner)} on {show(h.holder)}" for h in written.story.hinted]
-    text += ", ".join((*map(show, holders(written.story)), *hints))
+    answered = {answer.node for answer in written.story.answers if answer.ok}
+    hinted = sorted(written.story.hinted, key=lambda hint: hint.holder not in answered)
+    hints = [f"a hint for {show(h.owner)} on {show(h.holder)}" for h in hinted]
+    named = [*map(show, holders(written.story)), *hints]
+    text += ", ".join(named[: written.acked])
     if not holders(written.story):
         text += "; no owner has it yet" if hints else "none at its owner yet"
     # Every owner is sent the write, and the answer does not wait for the last one.
     known = {*holders(written.story), *(h.owner for h in written.story.hinted)}
     rest = [show(owner) for owner in written.story.owners if owner not in known]
-    return f"{text} ({', '.join(rest)} will follow)" if rest and len(known) > len(hints) else text
+    rest = named[written.acked :] + (rest if len(known) > len(hints) else [])
+    return f"{text} ({', '.join(rest)} will follow)" if rest else text
 
 
 # ---- scan, export --------------------------------------------------------------------------

@@ -13,7 +13,7 @@ import msgspec
 
 from kvctl.output import Object, show, text_or_base64, utc
 from kvctl.render.collections import readable
-from kvctl.render.dots import Dot, DotNames
+from kvctl.render.dots import BallotNames, Dot, DotNames
 from kvctl.render.keys import dot_json
 from kvnode.protocol import requests as m
 from kvnode.protocol.ring import majority
@@ -46,7 +46,7 @@ def register_json(register: m.RegisterState | None) -> Object | None:
 
 def ballot_names(told: m.Explained) -> DotNames:
     """The names of all ballots that the owners hold. A higher ballot has a higher number."""
-    return DotNames(dot for r in told.replicas if r.register for dot in _ballots(r.register))
+    return BallotNames(dot for r in told.replicas if r.register for dot in _ballots(r.register))
 
 
 def _ballots(register: m.RegisterState) -> list[Dot]:
@@ -60,7 +60,7 @@ def register_lines(
     """What an owner promised and accepted, for people. `names` are those of all owners' ballots."""
     if register is None:
         return
-    names = names or DotNames(_ballots(register))
+    names = names or BallotNames(_ballots(register))
     version = _accepted(register)
     if version is not None:
         yield f"    accepted under {_ballot(register.accepted, names)}  {_value(version)}"

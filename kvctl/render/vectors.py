@@ -2,9 +2,9 @@
 
 Promises: an actor that a version has not heard of has the counter 0. Never: gives a verdict.
 
-    a:2 "eggs"    [a, 2]  [b, 0]
-    b:3 "bread"   [a, 1]  [b, 3]
-                    >       <
+    Sx:2 "eggs"   [Sx, 2]  [Sy, 0]
+    Sy:1 "bread"  [Sx, 1]  [Sy, 1]
+                     >        <
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.output import cells
-from kvctl.render.dots import Dot, DotNames, by_time, seen_by
+from kvctl.render.dots import Dot, DotNames, seen_by
 from kvnode.protocol.types import Version
 
 ENTRIES_SHOWN = 4
@@ -27,9 +27,7 @@ def vector_of(version: Version) -> list[Dot]:
 def comparison(rows: Sequence[tuple[str, Sequence[Dot]]], names: DotNames) -> list[str]:
     """Two labelled vectors, one above the other, and below each entry how the two compare."""
     upper, lower = (dict(dots) for _, dots in rows)
-    actors = list(
-        dict.fromkeys(a for a, _ in sorted((*upper.items(), *lower.items()), key=by_time))
-    )
+    actors = [actor for actor in names.actors if actor in upper or actor in lower]
     shown = sorted(actors, key=lambda actor: upper.get(actor) == lower.get(actor))[:ENTRIES_SHOWN]
     width = max(cells(label) for label, _ in rows)
     lines = [label + " " * (width - cells(label)) for label, _ in rows] + [" " * width]

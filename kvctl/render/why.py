@@ -3,8 +3,8 @@
 Promises: every sentence follows from the copies that the nodes sent, by the functions with which
 nodes merge them. An owner that did not answer is named. Never: orders two writes by their clocks.
 
-    a:1 ─┬─► a:2  "milk,eggs"   sibling, on n1, n2       an arrow leads from what a writer had seen
-         └─► b:3  "milk,bread"  sibling, on n1, n2       to what it wrote
+    Sx:1 ─┬─► Sx:2  "milk,eggs"   sibling, on n1, n2       an arrow leads from what a writer had seen
+          └─► Sy:1  "milk,bread"  sibling, on n1, n2       to what it wrote
 """
 
 from __future__ import annotations
@@ -71,7 +71,9 @@ def combined(sides: Sequence[Explained]) -> Explained:
 class KeyHistory:
     """All versions of a key that some node holds, and how they are related."""
 
-    def __init__(self, sides: Sequence[Explained], wall_ms: int) -> None:
+    def __init__(
+        self, sides: Sequence[Explained], wall_ms: int, earlier: Sequence[Dot] = ()
+    ) -> None:
         self.explained = explained = combined(sides)
         self.copies: dict[NodeId, Record] = {}
         """The record of each owner that sent one."""
@@ -90,7 +92,7 @@ class KeyHistory:
                 name = show(state.node) + ("" if owner else " (hint)")
                 self.holders.setdefault(dot_of(version), []).append(name)
         self.versions = [versions[dot] for dot in sorted(versions, key=by_time)]
-        self.names = DotNames(dots_in(self.versions))
+        self.names = DotNames(dots_in(self.versions), earlier)
         self.live = live(self.merged, wall_ms)
         self.hidden = replaced(self.merged)
         self.silent = [r for r in explained.replicas if r.node not in self.copies]
@@ -129,9 +131,11 @@ class KeyHistory:
         return [version for version in self.merged if dot_of(version) not in held]
 
 
-def reasons(key: bytes, sides: Sequence[Explained], wall_ms: int) -> list[Reason]:
+def reasons(
+    key: bytes, sides: Sequence[Explained], wall_ms: int, earlier: Sequence[Dot] = ()
+) -> list[Reason]:
     """Why a key is as it is at this time. `sides` are the answers of one or more nodes."""
-    history = KeyHistory(sides, wall_ms)
+    history = KeyHistory(sides, wall_ms, earlier)
     if is_register(history.explained):
         return [_register(history.explained), *_tombstone(history)]
     found = [_value_reason(key, history)]
@@ -141,9 +145,15 @@ def reasons(key: bytes, sides: Sequence[Explained], wall_ms: int) -> list[Reason
     return [*found, _copies(history, sides), *_tombstone(history), _reads(sides, wall_ms)]
 
 
-def why_view(key: bytes, sides: Sequence[Explained], wall_ms: int, width: int = 100) -> View:
+def why_view(
+    key: bytes,
+    sides: Sequence[Explained],
+    wall_ms: int,
+    width: int = 100,
+    earlier: Sequence[Dot] = (),
+) -> View:
     """The view of `why` at this time, in wall milliseconds, with sentences of this width."""
-    history, found = KeyHistory(sides, wall_ms), reasons(key, sides, wall_ms)
+    history, found = KeyHistory(sides, wall_ms, earlier), reasons(key, sides, wall_ms, earlier)
     lines: list[Object] = [
         {"topic": reason.topic, "text": reason.text, "evidence": list(reason.evidence)}
         for reason in found
@@ -302,7 +312,7 @@ def _vectors(history: KeyHistory) -> Iterator[Reason]:
     name = history.names.of(newest)
     if not others:
         rows = [("its writer had seen", seen_by(newest))]
-        verdict = f"{name} is behind in no entry, so it replaces what its writer had seen"
+        verdict = f"every counter of {name} is at least as high, so it replaces what was seen"
     else:
         other = others[-1]
         rows = [(history.label(other), vector_of(other))]

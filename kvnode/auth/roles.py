@@ -12,6 +12,7 @@ from enum import IntEnum
 from typing import TypeAlias
 
 from kvnode.protocol import messages as m
+from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.backup import restores, snapshots
 
 
@@ -46,12 +47,24 @@ UNLOGGED = (
         restores.RestoreRows,
     ),
     *(snapshots.ReadLeaves, snapshots.SelectLeaves, snapshots.NoteBackup),
+    AskActivity,
 )
 """The further steps of a backup or a restore. Only its beginning is logged. They also need the random
-number with which it was begun, which no event shows: they belong to whoever began it."""
+number with which it was begun, which no event shows: they belong to whoever began it. `AskActivity`
+changes nothing, and a console sends it every second."""
 
 _MESSAGES: dict[Role, tuple[type, ...]] = {
-    Role.READ: (m.Hello, m.Get, m.Scan, m.Explain, m.Status, m.Events, m.ListFaults, m.AskPlan),
+    Role.READ: (
+        m.Hello,
+        m.Get,
+        m.Scan,
+        m.Explain,
+        m.Status,
+        m.Events,
+        m.ListFaults,
+        m.AskPlan,
+        AskHotKeys,
+    ),
     Role.WRITE: (m.Put, m.Transact),
     Role.ADMIN: (
         *UNLOGGED,

@@ -23,12 +23,14 @@ socket.
     keystate.py     the names under which a node reports its keys and certificates
     faults.py       faults that someone orders inside a node
     tomlfile.py     the reader of every TOML file, of nodes and of kvctl
+    activity.py     sampling of hot keys, slow requests and clients
     textfile.py     the encoding of a text file, by its first bytes
 
 Code reads all of them as `config.NAME`; the tests and the planted bugs change them there. How long
 a simulated run may take is no limit of a node: that stays in `kvnode.sim`.
 """
 
+from kvnode.config.activity import *
 from kvnode.config.auth import *
 from kvnode.config.backups import *
 from kvnode.config.faults import *

@@ -37,6 +37,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     avoid_ms: int = AVOID_MS
     """How long a peer that failed a request is not waited for."""
 
+    slow_request_ms: int = 25
+    """A request that takes at least this long goes into the slow log."""
+
     hint_bytes: int = 256 * 1024 * 1024
     """Hints a node keeps for others, in memory and on disk, `ENTRY_OVERHEAD_BYTES` each included.
     Beyond it new ones are refused."""
@@ -120,6 +123,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             "cache_bytes",
             "compress_min_bytes",
             "avoid_ms",
+            "slow_request_ms",
             "hint_bytes",
             "hint_age_ms",
             "repair_bytes_per_s",

@@ -115,7 +115,10 @@ def convert(table: object, kind: type[T], where: str = "") -> T:
         what, _, path = str(error).partition(" - at `$")
         what = what.replace("Object missing required", "no").replace(" | null", "")
         if re.fullmatch("Expected `(int|float|bool)`, got `str`", what):
-            what += ": write it without quotes"
+            form = (
+                "true or false, without" if "bool" in what else "a plain number, without a unit or"
+            )
+            what += f": write {form} quotes"
         raise TomlError(_at(what.replace("`object`", "`table`"), where, path.strip(".`"))) from None
 
 

@@ -58,6 +58,7 @@ class Driver:
         self.disk, self.wires = disk, wires
         """May be replaced between turns, to inject faults."""
         self._look = look
+        self._activity = node.local.activity
         self._waiting: deque[tuple[int, Sends]] = deque()
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
@@ -93,6 +94,9 @@ class Driver:
         if self._fence is not None:
             durable = min(durable, self._fence)
         node.begin(now, wall, durable)
+        activity = self._activity
+        if activity.commits and activity.commits[0][0] <= durable:
+            activity.committed(durable)
         due = self._committed(durable)
         for sender, messages in arrived:
             node.receive(sender, messages)
@@ -101,6 +105,7 @@ class Driver:
         writes = bool(turn.writes) or turn.aside is not None
         if writes:
             self._submitted = turn.number
+            activity.commits.append((turn.number, now))
         if self._submitted <= durable:
             due = _joined(due, turn.acks)
         elif turn.acks:
@@ -109,6 +114,8 @@ class Driver:
         if turn.control:
             self.lost += self.wires.tell(turn.control)
         if due:
+            if activity.timed:
+                activity.answered(due)
             self.lost += self.wires.send(due.items())
         if writes:
             self.disk.submit(turn.number, turn.writes, turn.aside)

@@ -48,6 +48,7 @@ from kvnode.core.topology.gate import GATED, OF_STRANGERS
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
+from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -265,6 +266,8 @@ class Node:
             from_client(m.Scan, self._scanner.on_scan),
             from_client(m.Explain, self._observer.on_explain),
             from_client(m.Status, self._observer.on_status),
+            from_client(AskHotKeys, self._observer.on_activity),
+            from_client(AskActivity, self._observer.on_activity),
             from_client(m.Events, self._observer.on_events),
             from_client(m.DeliverHints, self.hints.on_deliver),
             from_client(m.DropHints, self.hints.on_drop),
@@ -378,6 +381,7 @@ class Node:
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
         if peer is None:
+            local.activity.arrived(sender, messages)
             messages = self._reception.take_list(sender, messages)
         for message in messages:
             kind = type(message)
@@ -534,7 +538,7 @@ class Node:
         for mechanism in (
             *(self._local, self._requesting, self._reception, self._registering, self.hints),
             *(self.differing, self._healing, self.membership, self._tenures, self._recovery),
-            *(self.shaping, self._observer, self.snapshots),
+            *(self.shaping, self._observer, self.snapshots, self._local.activity),
         ):
             mechanism.check_invariants()
         for service in self.services:

@@ -21,5 +21,6 @@ limits.py        values and new members that clients and nodes refuse in the sam
 names.py         what a node or cluster may be called
 redis/           the table of Redis commands, and how hashes, lists and sets are packed
 dynamodb/        DynamoDB's values, and how tables and items are stored
+activity.py      hot keys, slow requests and clients
 shares.py        how many partitions each member should own, by its weight
 """

@@ -13,6 +13,7 @@ from typing import Annotated, TypeAlias, final
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
@@ -542,6 +543,8 @@ ClientRequest: TypeAlias = (
     | Explain
     | Status
     | Events
+    | AskHotKeys
+    | AskActivity
     | DeliverHints
     | DropHints
     | ThrottleHints
@@ -569,6 +572,7 @@ ClientReply: TypeAlias = (
     | Explained
     | ClusterReport
     | EventList
+    | ActivityReport
     | Done
     | FaultList
     | StagedNow

@@ -19,5 +19,6 @@ vitals.py      the process and the disk in figures
 monitoring/    metrics, probes, and the word to a service manager
 log.py         the text log
 ending.py      reports of bugs, and an end that does not hang
+clients.py     who is connected, over all protocols
 wake.py        how other threads wake the loop
 """

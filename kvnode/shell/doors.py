@@ -164,6 +164,10 @@ class Doors:
         """Each door, and how much it is used."""
         return tuple(door.view for door in self._doors.values())
 
+    def sender(self, name: bytes, rid: int) -> Guest | None:
+        """The connection of a request that is not answered yet; None if it is closed."""
+        return self._lone.get(rid) if name == SHARED else self.guests.get(ClientId(name))
+
     def dismiss(self, number: int) -> None:
         """End a connection. If it has just asked for that, it still gets its reply."""
         guest = self.guests.get(ClientId(MARK + b"%d" % number))
@@ -255,7 +259,7 @@ class Doors:
     def _accept(self, door: Door) -> None:
         for _ in range(config.TURN_ACCEPTS_MAX):
             try:
-                connection, _address = door.listener.accept()
+                connection, address = door.listener.accept()
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     self._turn_away(door.listener)
@@ -278,6 +282,7 @@ class Doors:
                     connection.close()
                     continue
             guest = Guest(connection, name, desk, door, self._now)
+            guest.peer = address[:2]
             door.connections += 1
             door.accepted += 1
             self._guests[connection.fileno()] = self.guests[name] = guest

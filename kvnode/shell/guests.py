@@ -74,13 +74,15 @@ class Guest:
 
     __slots__ = (
         "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "since", "socket",
+        "peer", "since", "socket",
     )  # fmt: skip
 
     def __init__(
         self, connection: socket.socket, name: ClientId, desk: Desk, door: Door, now: Millis
     ) -> None:
         self.since = now
+        self.peer = ("", 0)
+        """The host and the port of the client."""
         self.socket = connection
         self.name = name
         self.desk = desk

@@ -25,6 +25,7 @@ from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.types import Address, Millis
+from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.doors import Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
@@ -65,6 +66,7 @@ class Loop:
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
         self._doors = doors
+        self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self._lua = LuaProcess()
         self._stop_read, self._stop_write = os.pipe()

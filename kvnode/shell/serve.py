@@ -263,6 +263,7 @@ def open_doors(
         settings=node.local.settings,
         processor=lambda: os.times()[:2],
         sleep=time.sleep if allow_faults else None,
+        slow=node.local.activity.slow,
     )
     rng = random.Random(secrets.randbits(64))
     admit = security.admit if security else None

@@ -301,6 +301,8 @@ class Transport:
         frame: Any = _recv(self._router, NOBLOCK, False)
         if connection not in self.unread.lines:
             self.unread.begin(connection, int(frame.get("__fd")))
+            if self._guard and (who := self._guard.identities.by_key.get(frame.get("User-Id"))):
+                self.unread.lines[connection].user = who.name
         return frame.bytes, "" if self._guard is None else frame.get("User-Id")
 
     def _accept(self, connection: bytes, frame: bytes, user: str) -> Received | None:

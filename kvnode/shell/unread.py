@@ -51,13 +51,25 @@ TCP_INFO: int | None = getattr(socket, "TCP_INFO", None) if sys.platform == "lin
 class Line:
     """One connection: how many bytes were sent over it, and how many have arrived."""
 
-    __slots__ = ("_end", "acked", "fd", "ignored", "look_at", "moved_at", "rests_until", "sent")
+    __slots__ = (
+        "_end",
+        "acked",
+        "fd",
+        "ignored",
+        "look_at",
+        "moved_at",
+        "rests_until",
+        "sent",
+        "user",
+    )
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
         self._end = _look(fd)[0]
         """Address of the other end. If the descriptor leads elsewhere, another connection has it by
         now."""
+        self.user = ""
+        """The identity of the client, on a secured node."""
         self.sent = 0
         self.acked = 0
         self.look_at = config.UNREAD_LOOK_BYTES
@@ -69,6 +81,16 @@ class Line:
         self.ignored = False
         """Whether a request from there was dropped without a look. Then the client must not wait
         for an answer."""
+
+    @property
+    def peer(self) -> tuple[str, int]:
+        """The host and the port of the other end."""
+        return self._end[:2] if isinstance(self._end, tuple) else ("", 0)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the descriptor still leads to that end."""
+        return self._end is not None and _look(self.fd)[0] == self._end
 
     @property
     def unread(self) -> int:

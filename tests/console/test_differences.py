@@ -33,7 +33,9 @@ class Differing(Asker):
         )
         sample = Sample(at_ms=WALL, asked=N1, reports=told.reports)
         self.view = advance(ClusterView(), sample, told.ring)
-        admin = SimpleNamespace(status=lambda seconds, roots: told, plan=lambda: None)
+        admin = SimpleNamespace(
+            ask_each=lambda *_: {}, status=lambda seconds, roots: told, plan=lambda: None
+        )
         self.client = SimpleNamespace(admin=admin, scan=lambda limit, r: [])
 
     async def ask(self, question: Callable[[Client], Answer]) -> Answer:

@@ -15,15 +15,17 @@ from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.progress import exchanges_left, repair_progress
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
-from kvctl.console.screens.item import attributes_text
 from kvctl.console.screens.overview import state_cell
 from kvctl.console.text.bands import fair_sample
 from kvctl.console.text.exchanges import exchange_lines, progress_line, refill_lines
 from kvctl.console.text.ringpicture import RingStyle, ring_lines
 from kvctl.console.text.ringscene import RingScene, way_line
+from kvctl.console.text.values import attributes_text
 from kvctl.console.traffic import Traffic
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.tones import COLOURS, Line, text_of, tone_of, width_of
+from kvctl.facts.activity import ClusterActivity
+from kvctl.operate.activity import ActivityReader
 from kvctl.operate.load import LoadCounts
 from kvctl.render.merkle import paths_of
 from kvnode.core.placement.founding import found
@@ -236,10 +238,13 @@ class Planner(Asker):
 
     def __init__(self, plan: Plan) -> None:
         super().__init__(None)
+        self.hot = {}
         self.plan = plan
 
     async def ask(self, question: Callable[[Client], Answer]) -> Answer:
         """Return the plan."""
+        if isinstance(getattr(question, "__self__", None), ActivityReader):
+            return ClusterActivity(per_s=9, keys=[], hot_partitions=self.hot, slow=[], clients=[])
         return self.plan  # type: ignore[return-value]
 
 
@@ -428,3 +433,21 @@ def test_counts_that_fill_the_line_still_say_that_the_load_has_ended() -> None:
     traffic = Traffic()
     traffic.counts = LoadCounts(acknowledged=33_725, failed=2_276, failed_reads=1_700)
     assert text([traffic.line("L", 80, idle=True)]).startswith(" load ended")
+
+
+@awaited
+async def test_the_ring_marks_a_hot_partition() -> None:
+    asker = Planner(None)
+    asker.hot = {7: 0.25}
+    app = Console(Still(view_of(CALM)), runner=Noted(), asker=asker)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await pilot.press("2")
+        assert "hot: p7 25%" in screen_text(app) and "▲ p7" in screen_text(app)
+
+
+def test_no_fallback_stands_in_for_an_owner_of_a_strong_key() -> None:
+    view = view_of(CALM)
+    for strong in (False, True):
+        scene = RingScene(view, view.ring, key=b"seat", strong=strong)
+        reach = scene.live - {view.ring.owner_ids(scene.partition)[0]}
+        assert any(stop.role == "stands in" for stop in scene.way(reach)) != strong

@@ -12,16 +12,13 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from kvctl.client.blocking import Client
-from kvctl.client.errors import Unavailable
 from kvctl.client.items import Item
-from kvctl.console.actions import Action
 from kvctl.console.app import Console
 from kvctl.console.keymap import SCREEN_TABS
-from kvctl.console.model.asker import Answer, Asker
 from kvctl.console.model.sample import Sample
 from kvctl.console.model.view import ClusterView, advance
-from kvctl.console.screens.key import KeyDetails, KeyPage
+from kvctl.console.screens.key import KeyPage
+from kvctl.console.text.replicas import KeyDetails
 from kvctl.render.faults import ACTIVE, Listed
 from kvnode.protocol.messages import Event, Explained, RegisterState, ReplicaState
 from kvnode.protocol.ring import Member
@@ -151,7 +148,7 @@ def seen_of(key: bytes, *records: bytes, register: RegisterState | None = None) 
         fallbacks=(),
         hints=(ReplicaState(node=N2, state="absent", record=b"", digest=b"", hints=(N3,)),),
     )
-    return KeyDetails(told, Item(key, records[0]), 16)
+    return KeyDetails(told, Item(key, records[0], register=register is not None), 16)
 
 
 def answering(details: KeyDetails, runner: Noted) -> Console:
@@ -170,8 +167,9 @@ async def test_siblings_stand_side_by_side_whatever_is_in_them() -> None:
         async with app.run_test(size=size) as pilot:
             app.push_screen(KeyPage(app, key))
             await settled(pilot)
-            text = screen_text(app)
-            harmless(text)
+            harmless(screen_text(app))
+            await pilot.press("v")
+            harmless(screen_text(app))
             pane = app.screen.query_one("#key").text
             assert "malformed" in pane
             assert "(deleted)" in pane
@@ -192,6 +190,8 @@ async def test_a_register_shows_what_was_promised_and_accepted() -> None:
     async with app.run_test(size=(120, 36)) as pilot:
         app.push_screen(KeyPage(app, b"lock"))
         await settled(pilot)
+        assert screen_text(app).count("held") == 1
+        await pilot.press("v")
         text = screen_text(app)
         assert "kind register" in text
         assert "accepted" in text
@@ -202,24 +202,6 @@ async def test_a_register_shows_what_was_promised_and_accepted() -> None:
         await settled(pilot)
         (line,) = runner.lines
         assert line.startswith("kvctl delete --mode strong --if-match c1.")
-
-
-@awaited
-async def test_a_merge_covers_what_was_shown_and_no_more() -> None:
-    """A merge is written with the context that was read, so a concurrent write stays a sibling."""
-    runner = Noted()
-    seen = seen_of(b"cart:1", versions(b"milk", b"bread"), versions(b"milk"), versions(b"bread"))
-    app = answering(seen, runner)
-    async with app.run_test(size=(120, 36)) as pilot:
-        app.push_screen(KeyPage(app, b"cart:1"))
-        await settled(pilot)
-        await pilot.press("M")
-        await settled(pilot)
-        await pilot.press("enter")
-        await settled(pilot)
-        assert runner.lines == [
-            Action(("put", "--context", seen.item.context, "--", "cart:1", "milk,bread")).line
-        ]
 
 
 @awaited
@@ -312,36 +294,3 @@ async def test_a_view_before_the_first_answer_and_a_ring_that_changes_under_a_pa
         for place in SCREEN_TABS:
             await pilot.press(place.number)
             await settled(pilot)
-
-
-class OneSide:
-    """A client that reaches one owner of each key, as in a split."""
-
-    def scan(self, prefix: bytes, limit: int, r: int | None = None) -> list[Item]:
-        """Return two siblings, if one owner is enough."""
-        if r != 1:
-            raise Unavailable("r=2 cannot be met in partition 1")
-        return [Item(b"cart:1", versions(b"milk", b"bread"))]
-
-
-class Partly(Asker):
-    """An asker with such a client."""
-
-    async def ask(self, question: Callable[[Client], Answer]) -> Answer:
-        """Ask it."""
-        return question(OneSide())  # type: ignore[arg-type]
-
-
-@awaited
-async def test_keys_are_listed_on_either_side_of_a_split() -> None:
-    """They are listed when the screen opens. One owner is enough to name a key; the page says that
-    values may be old, and shows them.
-    """
-    app = Console(Still(view_of(CALM)), runner=Noted(), asker=Partly(None))
-    async with app.run_test(size=(120, 36)) as pilot:
-        await pilot.press("9")
-        await settled(pilot)
-        text = screen_text(app)
-        assert "not all owners answer, so values may be old" in text
-        assert "Key cart:1" in text
-        assert "2 siblings: open the key to merge them" in text

@@ -2,36 +2,29 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 from msgspec.structs import replace
 from rich.color import Color, ColorSystem
 
-from kvctl.client.items import Item
-from kvctl.console.app import Console
 from kvctl.console.screens.gossip import round_lines
 from kvctl.console.text.bands import marked_arcs
 from kvctl.console.themes import DARK_GREY, NODE_COLOURS, SIXTEEN
 from kvctl.console.widgets.tones import text_of
-from kvctl.facts.news import news_of
+from kvctl.facts.news import News, NewsStep, news_of
 from kvctl.facts.schemes import compared
 from kvctl.render.merkle import cost_text
 from kvnode.protocol.reports import ExchangeTrace, TracedBranch
 from kvnode.protocol.requests import Event
-from kvnode.protocol.types import NodeId, Version, encode_record
+from kvnode.protocol.types import NodeId
 from tests.harness.kvctl.pilot import (
     CALM,
     KILLED,
-    Noted,
-    Still,
     awaited,
     opened,
     screen_text,
     until,
     view_of,
 )
-from tests.harness.kvctl.samples import Told
 
 NODES = ["n1", "n2", "n3", "n4"]
 
@@ -126,19 +119,6 @@ def test_in_16_colours_no_two_nodes_are_alike_and_none_looks_lost_or_dark() -> N
     assert len(codes) == 16
 
 
-@awaited
-async def test_the_keys_are_searched_anew_whenever_their_screen_opens_and_say_when() -> None:
-    asker = Told(([], ""))
-    app = Console(Still(view_of(CALM)), runner=Noted(), asker=asker)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await pilot.press("9")
-        await until(pilot, lambda: re.search(r"0 keys  asked \d\d:.* ago", screen_text(app)))
-        for keys, name in ((("1", "9"), "new"), (("f5",), "newer")):
-            asker._answer = [Item(name.encode(), encode_record((Version(1, 1, {}, b"v"),)))], ""
-            await pilot.press(*keys)
-            await until(pilot, lambda name=name: f" {name} " in screen_text(app))
-
-
 def test_the_cost_of_an_exchange_says_when_the_tree_could_save_nothing() -> None:
     """On an empty disk, where most keys differ, and in a partition of a few keys."""
     root = TracedBranch(0, 4096, b"x" * 96, b"y" * 96)
@@ -148,3 +128,14 @@ def test_the_cost_of_an_exchange_says_when_the_tree_could_save_nothing() -> None
     assert "next to nothing could be skipped" in cost_text(replace(trace, keys_repaired=20), 25)
     wiped = replace(trace, branches=(replace(root, theirs=bytes(96)),))
     assert cost_text(wiped, 25).startswith("n2 had no keys here, so nothing could be skipped")
+
+
+def test_news_is_known_in_the_round_of_the_last_verdict_and_not_of_a_later_report() -> None:
+    steps = [
+        (0, "n1", "reports"),
+        (300, "n1", "down"),
+        (300, "n2", "down"),
+        (1_300, "n2", "reports"),
+    ]
+    news = News("n3", [NewsStep(*step) for step in steps])
+    assert (news.rounds(5)[-1], news.known_after(5)) == (6, 2)

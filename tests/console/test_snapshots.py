@@ -14,11 +14,9 @@ from pytest_textual_snapshot import SVGImageExtension
 from syrupy.assertion import SnapshotAssertion
 
 from kvctl.client.blocking import Client
-from kvctl.client.items import Item
 from kvctl.console.app import Console
 from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.model.asker import Answer, Asker
-from kvnode.protocol.types import Version, encode_record
 from tests.harness.kvctl.pilot import (
     DRAINING,
     KILLED,
@@ -29,10 +27,10 @@ from tests.harness.kvctl.pilot import (
     settled,
     view_of,
 )
+from tests.harness.kvctl.samples import Listing
 
 MOMENTS = {"hints": KILLED, "repair": DRAINING, "plots": DRAINING, "events": DRAINING}
 """The sample at which each screen has most to show. The others show the network partition."""
-TIME = 1_765_000_000_000 << 16
 SIZES = {"120x36": (120, 36), "80x24": (80, 24)}
 PAGES = {
     "node": ("3", "enter"),
@@ -46,18 +44,7 @@ PAGES = {
 }
 
 
-class Shop:
-    """A client that can do nothing but list a few keys."""
-
-    def scan(self, prefix: bytes, limit: int) -> list[Item]:
-        """Return carts, of which one has two siblings."""
-        carts = {b"cart:1": (b"milk,bread",), b"cart:2": (b"apple", b"pear"), b"cart:3": (b"tea",)}
-        return [
-            Item(
-                key, encode_record(tuple(Version(i, TIME, {}, v) for i, v in enumerate(values, 1)))
-            )
-            for key, values in carts.items()
-        ]
+CARTS = {b"cart:1": (b"milk,bread",), b"cart:2": (b"apple", b"pear"), b"cart:3": (b"tea",)}
 
 
 class Lister(Asker):
@@ -68,7 +55,7 @@ class Lister(Asker):
     async def ask(self, question: Callable[[Client], Answer]) -> Answer:
         """Return keys, or wait for ever."""
         try:
-            return question(Shop())  # type: ignore[arg-type]
+            return question(Listing(CARTS))  # type: ignore[arg-type]
         except AttributeError:
             await asyncio.Event().wait()
             raise

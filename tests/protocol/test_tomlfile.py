@@ -56,7 +56,7 @@ def test_a_refusal_names_its_cause(tmp_path: Path, data: bytes, cause: str) -> N
         (
             'deadline_ms = "1"',
             Settings,
-            "deadline_ms: Expected `int`, got `str`: write it without quotes",
+            "deadline_ms: Expected `int`, got `str`: write a plain number, without a unit or quotes",
         ),
         ("zzz = 1", ConfigFile, "unknown key `zzz`: known: context, contexts"),
         (

@@ -63,6 +63,13 @@ def test_no_other_private_name_of_a_foreign_object_is_used() -> None:
     assert not wrong, wrong
 
 
+def test_the_terminal_is_read_by_our_driver_with_the_parser_of_textual() -> None:
+    """`kvctl/console/terminal.py` imports a private module, and overrides the reader."""
+    assert hasattr(import_module("textual._xterm_parser"), "XTermParser")
+    driver = inspect.getsource(import_module("textual.drivers.linux_driver"))
+    assert "self.run_input_thread()" in driver
+
+
 def test_typer_takes_the_quick_conversion() -> None:
     """Without it each command would load pydantic."""
     assert all(isinstance(p._runtime_param, Plain) for p in tree_of().commands["exists"].params[:1])

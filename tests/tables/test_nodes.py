@@ -64,7 +64,8 @@ def test_kvctl_shows_a_table_and_a_backup_carries_it_with_its_index(kvctl, tmp_p
     assert json.loads(explained["replicas"][0]["register"]["value"]) == item
     assert [kvctl("get", *named, *rest).code for rest in (["1"], ["one"], [])] == [5, 9, 9]
     db.put_item(TableName="things", Item=typed(pk="a b", sk=1, cart="[b]milk"))
-    console_shows(started["connect"], "item things 'a b' 1", "cart: '[b]milk'", "accepted")
+    console_shows(started["connect"], "item things 'a b' 1", "3 attributes", "S     [b]milk")
+    console_shows(started["connect"], "table things", "Items of table things", "a b/1")
     assert "no table nothing" in kvctl("why", "--table", "nothing", "a").errors
     assert (ran := kvctl("export")).text == "" and "tables" in ran.errors
     assert kvctl("backup", "create", file := str(tmp_path / "all.kvbackup")).code == 0

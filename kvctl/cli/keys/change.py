@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import subprocess
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated
 
 import msgspec
 import typer
@@ -21,28 +22,10 @@ from kvctl.cli.keys.options import KeyArg, KeyMode
 from kvctl.cli.keys.values import only_value, show_receipt
 from kvctl.cli.line.command import Ctl, command, key_bytes
 from kvctl.cli.line.words import Usage, key_mode, seconds
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
+from kvctl.operate.editing import ValueDraft
 from kvctl.output import suggest
-from kvnode.protocol.redis.kinds import by_score, pack_collection
-
-if TYPE_CHECKING:
-    from kvctl.client.items import Item, Sibling
-
-EDITED: dict[str, tuple[Any, str, str]] = {
-    "hash": (dict[str, str], "object whose values are text in quotes", "field"),
-    "list": (list[str], "array of text in quotes", "element"),
-    "set": (list[str], "array of text in quotes", "member"),
-    "zset": (
-        dict[str, float | Literal["inf", "-inf"]],
-        "object whose values are numbers",
-        "member",
-    ),
-}
-"""Kind -> its type as JSON, that type in words, and what it consists of."""
-
-START, MIDDLE, END = b"<<<<<<< siblings", b"=======", b">>>>>>>"
-"""The lines around and between siblings in an editor."""
 
 
 def register(app: typer.Typer) -> None:
@@ -112,66 +95,24 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     text is kept in a file. A hash, list, set or sorted set of a Redis client is edited as JSON.
     """
     item = ctl.client().fetch(key_bytes(key), mode=key_mode(mode))
-    as_json = collection_as_json(item)
-    before = as_json or editable(item.siblings)
+    value = ValueDraft(item, mode)
+    before = value.content
     draft = Path(tempfile.mkdtemp(prefix="kvctl-edit-")) / "value"
     draft.write_bytes(before)
     after = typed(draft, before)
     try:
-        if after == before:
-            discard(draft)
-            return ctl.note("unchanged: nothing was written")
-        if any(line.startswith((START, END)) for line in after.splitlines()):
-            raise Conflict("the text still has the marks between siblings: leave one value")
-        packed = collection_from_json(after, item.siblings[0].kind) if as_json else after
-        value = item.changed_to(packed)
-        written = ctl.writer().put(item.key, value, if_match=item.context, mode=mode, story=True)
+        written = None if after == before else value.save(ctl.writer(), after)
     except KvError as error:
         error.hint = f"your text is in {draft}"
         if not any(sibling.meta for sibling in item.siblings):  # a put would drop kind and flags
-            error.hint += "; " + suggest("kvctl put {} --file {} --mode {}", key, draft, mode)
+            error.hint += "; " + suggest(
+                "kvctl put {} --file {}" + f" --mode {mode}" * bool(mode), key, draft
+            )
         raise
     discard(draft)
+    if written is None:
+        return ctl.note("unchanged: nothing was written")
     return show_receipt(ctl, "put", written, judged=True)
-
-
-def collection_as_json(item: Item) -> bytes:
-    """A hash, list, set or sorted set as JSON. Empty for another value, or if a part is no text."""
-    from kvctl.render.collections import as_json
-
-    if len(item.siblings) != 1:
-        return b""
-    try:
-        text = as_json(item.siblings[0].value, item.siblings[0].meta, "strict")
-    except UnicodeDecodeError:
-        return b""
-    return text and msgspec.json.format(text) + b"\n"
-
-
-def collection_from_json(text: bytes, kind: str) -> bytes:
-    """The packed collection of this kind that a JSON text shows. Raises `Invalid`."""
-    form, rule, part = EDITED[kind]
-    try:
-        found = msgspec.json.decode(text, type=form)
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise Invalid(f"a {kind} is a JSON {rule}: {error}") from None
-    if not found:
-        raise Invalid(f"a {kind} has at least one {part}: delete the key instead")
-    if kind == "hash":
-        return pack_collection({k.encode(): v.encode() for k, v in found.items()})
-    if kind == "zset":
-        return pack_collection(by_score({k.encode(): float(v) for k, v in found.items()}))
-    return pack_collection(
-        [each.encode() for each in (dict.fromkeys(found) if kind == "set" else found)]
-    )
-
-
-def editable(siblings: tuple[Sibling, ...]) -> bytes:
-    """What an editor is given: the value, or all siblings with marks between them."""
-    values = [sibling.value for sibling in siblings]
-    if len(values) < 2:
-        return b"".join(values)
-    return b"\n".join([START, (b"\n" + MIDDLE + b"\n").join(values), END, b""])
 
 
 def typed(draft: Path, before: bytes) -> bytes:
@@ -186,12 +127,14 @@ def typed(draft: Path, before: bytes) -> bytes:
         discard(draft)
         raise Usage(f"{editor!r} cannot be started: {error}", "set EDITOR") from None
     if done.returncode:
-        raise Invalid(f"{editor} ended with {done.returncode}: nothing was written")
+        raise Invalid(
+            f"{editor} ended with {done.returncode}: nothing was written",
+            f"your text is in {draft}",
+        )
     after = draft.read_bytes()
     return after if before.endswith(b"\n") else after.removesuffix(b"\n")
 
 
 def discard(draft: Path) -> None:
-    """Delete the file that was edited, with its directory."""
-    draft.unlink(missing_ok=True)
-    draft.parent.rmdir()
+    """Delete the file that was edited, and the backups that an editor has left beside it."""
+    shutil.rmtree(draft.parent, ignore_errors=True)

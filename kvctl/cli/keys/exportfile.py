@@ -86,7 +86,9 @@ def _plain_values(client: Client, scanned: Item) -> tuple[Sibling, ...]:
     return tuple(s for s in scanned.siblings if (s.actor, s.time) in dots)
 
 
-def write_export(path: str, prefix: bytes, lines: Iterable[Json]) -> tuple[int, str]:
+def write_export(
+    path: str, prefix: bytes, lines: Iterable[Json], *, keep_permissions: bool = False
+) -> tuple[int, str]:
     """Write these lines between a header and a trailer. Returns their count and their checksum."""
     now = utc(time.time_ns() // 1_000_000)
     header: Object = {
@@ -97,7 +99,7 @@ def write_export(path: str, prefix: bytes, lines: Iterable[Json]) -> tuple[int, 
     }
     count, digest = 0, hashlib.sha256()
     with ExitStack() as stack:
-        file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path))
+        file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path, keep_permissions))
         if path.lower().endswith(".gz"):
             file = stack.enter_context(gzip.GzipFile("", "wb", 6, file))
         file.write(f"{to_json(header)}\n".encode())
@@ -112,7 +114,7 @@ def write_export(path: str, prefix: bytes, lines: Iterable[Json]) -> tuple[int, 
 
 
 @contextmanager
-def _replacing(path: str) -> Iterator[IO[bytes]]:
+def _replacing(path: str, keep_permissions: bool) -> Iterator[IO[bytes]]:
     """A file that takes the place of this one once it is whole and on disk."""
     if path == "-":
         yield sys.stdout.buffer
@@ -125,6 +127,10 @@ def _replacing(path: str) -> Iterator[IO[bytes]]:
     draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
     try:
         with open(draft, "xb", opener=private) as file:
+            if keep_permissions and target.exists():
+                old = target.stat()
+                os.fchown(file.fileno(), -1, old.st_gid)  # the mode is meant for that group
+                os.fchmod(file.fileno(), old.st_mode & 0o777)
             yield file
             file.flush()
             os.fsync(file.fileno())

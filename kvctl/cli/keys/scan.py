@@ -10,6 +10,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -55,19 +56,40 @@ def scan(
     count: Annotated[
         bool, typer.Option("--count", help="Print only how many keys there are.")
     ] = False,
+    match: Annotated[
+        str | None,
+        typer.Option(metavar="PATTERN", help="Only keys that match a pattern such as '*:cart'."),
+    ] = None,
+    table: Annotated[
+        str | None, typer.Option(metavar="NAME", help="List the items of a DynamoDB table.")
+    ] = None,
 ) -> None:
     """List keys and values in byte order. Writes during the scan may or may not show."""
     if count and (keys_only or limit is not None):
         raise Usage("--count cannot be used with --keys-only or --limit")
     short = limit is None and not count and ctl.form == "table" and sys.stdout.isatty()
     most = ON_A_TERMINAL + 1 if short else limit
-    items = ctl.client().scan(key_bytes(prefix), most, after=key_bytes(after))
+    if table is not None and after:
+        raise Usage("--after cannot be used with --table: items are not in the order of their keys")
+    if "*" in prefix and match is None:
+        ctl.note(f"'{prefix}' was taken as a prefix. For wildcards, use kvctl scan --match PATTERN")
+    if match is None and table is None:
+        items = ctl.client().scan(key_bytes(prefix), most, after=key_bytes(after))
+    else:
+        from kvctl.client import requests
+        from kvctl.operate.browse import KeySearch
+
+        search = KeySearch(key_bytes(prefix), None if match is None else key_bytes(match), table)
+        start = requests.key_bytes(key_bytes(after)) if after else b""
+        items = islice(search.items(ctl.client(), start), most and min(most, sys.maxsize))
     if count:
         return show_count(ctl, items)
     if short:
         found = list(items)
         show_items(ctl, iter(found[:ON_A_TERMINAL]), keys_only=keys_only)
-        if len(found) > ON_A_TERMINAL:
+        if len(found) > ON_A_TERMINAL and (match or table):
+            ctl.note("more: add --limit N, or pipe the output")
+        elif len(found) > ON_A_TERMINAL:
             tell_more(ctl, prefix, found[ON_A_TERMINAL - 1])
         return None
     return show_items(ctl, items, keys_only=keys_only)

@@ -55,6 +55,13 @@ def export(
             help="Write this file, whole or not at all, with a checksum. FILE.gz is compressed.",
         ),
     ] = None,
+    keep_permissions: Annotated[
+        bool,
+        typer.Option(
+            "--keep-permissions",
+            help="Keep the mode and group of a FILE that is replaced. Otherwise it gets mode 0600.",
+        ),
+    ] = False,
 ) -> None:
     """Print keys and values as JSON Lines, for `kvctl import`. They are in byte order.
 
@@ -65,6 +72,8 @@ def export(
     from kvctl.operate.tables import list_tables
     from kvctl.render.keys import export_line, scan_row, scan_table
 
+    if keep_permissions and file is None:
+        raise Usage("--keep-permissions needs --file")
     if file == "":
         raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
@@ -88,7 +97,9 @@ def export(
     with counting("exported", prints=file in (None, "-")) as tick:
         lines = (export_line(*one) for one in counted(tick))
         if file is not None:
-            count, checksum = write_export(file, key_bytes(prefix), lines)
+            count, checksum = write_export(
+                file, key_bytes(prefix), lines, keep_permissions=keep_permissions
+            )
         elif ctl.form_given in (None, "jsonl"):
             sys.stdout.flush()
             sys.stdout.buffer.writelines(f"{to_json(line)}\n".encode() for line in lines)

@@ -377,7 +377,8 @@ def explain(
     table: InTable = None,
 ) -> None:
     """Show the owners of a key, and what each of them holds. Also what a read would return."""
-    from kvctl.render.explain import explain_view
+    from kvctl.local.dotlog import remember_dots
+    from kvctl.render.explain import dots_of, explain_view
 
     if (key is None) == (partition is None):
         raise Invalid("explain takes a key, or --partition P", "kvctl explain KEY")
@@ -389,7 +390,9 @@ def explain(
         told = ctl.client().admin.explain(raw)
     else:
         raw, (told, *_) = copies_of_item(ctl, table, key, sort_key)
-    ctl.show(explain_view(raw, told, ctl.client().admin.ring().q, time.time_ns() // 1_000_000))
+    earlier = remember_dots(ctl.client().db, raw, dots_of(told))
+    now_ms = time.time_ns() // 1_000_000
+    ctl.show(explain_view(raw, told, ctl.client().admin.ring().q, now_ms, earlier))
     return None
 
 

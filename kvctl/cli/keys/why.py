@@ -30,8 +30,10 @@ def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) 
     """
     import shutil
 
+    from kvctl.local.dotlog import remember_dots
     from kvctl.operate.replicas import explain_sides
-    from kvctl.render.why import why_view
+    from kvctl.render.explain import dots_of
+    from kvctl.render.why import combined, why_view
 
     if table is None and sort_key is None:
         raw = key_bytes(key)
@@ -39,4 +41,5 @@ def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) 
     else:
         raw, sides = copies_of_item(ctl, table, key, sort_key)
     width = min(WIDTH_MAX, shutil.get_terminal_size((WIDTH_MAX, 0)).columns)
-    ctl.show(why_view(raw, sides, time.time_ns() // 1_000_000, width))
+    earlier = remember_dots(ctl.client().db, raw, dots_of(combined(sides)))
+    ctl.show(why_view(raw, sides, time.time_ns() // 1_000_000, width, earlier))

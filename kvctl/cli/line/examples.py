@@ -30,6 +30,13 @@ EXAMPLES = {
         kvctl scan cart:                            # keys that begin with "cart:", and their values
         kvctl scan --keys-only --after cart:100
         kvctl scan cart: --count
+        kvctl scan --match 'user:*:cart'
+        kvctl scan --table orders
+    """,
+    "activity": """
+        kvctl activity                              # a live screen
+        kvctl activity -o json --limit 3
+        kvctl activity --largest                    # reads every key
     """,
     "incr": """
         kvctl incr visits

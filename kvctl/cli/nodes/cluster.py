@@ -180,7 +180,9 @@ def plan(ctl: Ctl) -> None:
 @command(
     app,
     Destroys(
-        question="Commit the staged plan. Its replicas begin to move.",
+        question=lambda given: (
+            f"Commit the plan {given['wanted'] or 'that was printed last'}. Its replicas begin to move."
+        ),
         result="the plan is committed; screen 0 shows the moves",
     ),
 )

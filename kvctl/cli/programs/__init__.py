@@ -11,5 +11,6 @@ cluster can do.
     scenario.py      faults and load from a file, with a verdict
     simulate.py      the same with random faults, in the simulator
     load.py          steady traffic, and a count of what was lost
+    activity.py      hot keys, slow requests and clients
     bench.py         how many requests a second, and how long they take
 """

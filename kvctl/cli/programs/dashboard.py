@@ -47,28 +47,41 @@ def dashboard(
     need_terminal()
     if replay is None and not readonly:
         offer_cluster(ctl)
-    tell_opening()
-    # until the first screen is there: imports leave nothing to collect
-    gc.disable()
+    if replay is None:
+        raise typer.Exit(open_console(ctl.target, readonly=readonly, record=record))
+    _begin_opening()
     from kvctl.cli.line.parser import parse_line
     from kvctl.console.actions import Runner
     from kvctl.console.app import Console
     from kvctl.console.ending import run_console
 
-    if replay is not None:
-        app = Console(_replayed(replay), runner=Runner(parse_line))
-        tell_opening(over=True)
-        raise typer.Exit(run_console(app))
-    target: Target | None = ctl.target
+    app = Console(_replayed(replay), runner=Runner(parse_line))
+    tell_opening(over=True)
+    raise typer.Exit(run_console(app))
+
+
+def _begin_opening() -> None:
+    tell_opening()
+    gc.disable()  # until the first screen is there: imports leave nothing to collect
+
+
+def open_console(
+    target: Target | None, *, readonly: bool = False, record: Path | None = None, screen: str = ""
+) -> int:
+    """Run the console on a cluster until the user leaves it. Returns the exit code."""
+    _begin_opening()
+    from kvctl.console.ending import run_console
+
     code = 0
     # `:ctx` closes the console and opens a new one, so nothing of the old cluster is left in it.
     while target is not None and not code:
         app = live_console(target, readonly=readonly, record=record)
+        app.first_screen = screen
         app.may_switch = record is None and not is_served()
         tell_opening(over=True)
         code = run_console(app)
         target = app.next_target
-    raise typer.Exit(code)
+    return code
 
 
 def live_console(target: Target, *, readonly: bool, record: Path | None = None) -> Console:

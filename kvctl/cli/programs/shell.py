@@ -28,6 +28,7 @@ from kvctl.cli.line.signals import ending
 from kvctl.cli.line.tree import tree_of
 from kvctl.client.errors import KvError, NoEndpoint, Unavailable
 from kvctl.effects import Changes
+from kvctl.local.dotlog import forget_dots
 from kvctl.target import resolve_target
 
 if TYPE_CHECKING:
@@ -104,6 +105,7 @@ class Lines:
     def _pin(self) -> None:
         """Resolve the target for all following lines. Without a cluster the next line tries again."""
         self._given.target = None
+        forget_dots()
         with suppress(KvError):
             self._given.target = resolve_target(self._given.connect).in_database(
                 self._given.db or 0

@@ -145,7 +145,7 @@ def _rows_of(finding: Finding, view: ClusterView, now_ms: int) -> list[Trouble]:
     elif finding.rule == "hints":
         rows += _hints(view)
     elif finding.rule == "needs repair" and (first := next(known(_current_reports(view)), None)):
-        heals = first.ends
+        finding, heals = replace(finding, detail=first.text), first.ends
     if not rows:
         rows = [
             Trouble(

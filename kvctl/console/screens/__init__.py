@@ -8,15 +8,19 @@ repair.py      how replicas are compared and repaired
 faults.py      faults, active and past
 events.py      the events of all nodes
 plots.py       latency, throughput, errors and hints over time
-keys.py        a search for keys; `key.py` for one, `item.py` for an item of a table
+keys.py        the data browser; `key.py` for one, `item.py` for an item of a table
 plan.py        changes of members
-gossip.py      how news spreads; it has no number, like the next one
+activity.py    hot keys, slow requests and clients; the largest keys
+gossip.py      how news spreads; it has no number, like the next ones
+databases.py   the databases and tables to browse
 vnodes.py      four ways to place the same keys
 """
 
 from __future__ import annotations
 
 from kvctl.console.page import Page
+from kvctl.console.screens.activity import ActivityScreen, LargestPage
+from kvctl.console.screens.databases import DatabasesPage
 from kvctl.console.screens.events import Events
 from kvctl.console.screens.faults import Faults
 from kvctl.console.screens.gossip import GossipPage
@@ -43,7 +47,10 @@ SCREENS: dict[str, type[Page]] = {
         Plots,
         Keys,
         PlanScreen,
+        ActivityScreen,
     )
 }
-SUBPAGES: dict[str, type[Page]] = {page.NAME: page for page in (GossipPage, VirtualNodes)}
+SUBPAGES: dict[str, type[Page]] = {
+    page.NAME: page for page in (GossipPage, VirtualNodes, DatabasesPage, LargestPage)
+}
 """The pages that are opened by name, over the screen that is open."""

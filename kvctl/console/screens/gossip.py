@@ -98,7 +98,7 @@ def round_lines(news: News, members: Sequence[str], width: int) -> list[Line]:
         row = _arrows(news, step, nodes, knows)
         lines.append(((f"{number:^5}", "bright"), (f"{when:>7} ", "dim"), *row, _said(news, step)))
         knows[step.node] = TONES[DOWN] if knows.get(step.node) == TONES[DOWN] else TONES[step.what]
-    end = f"{tally(len(news.knowing), 'node')} knew it after {tally(rounds[-1], 'round')}."
+    end = f"{tally(len(news.knowing), 'node')} knew it after {tally(news.known_after(len(members)), 'round')}."
     rule = "" if news.restart else " It takes two reporters to call a node down."
     return [*lines, *wrapped(((end + rule, "bright"),), width)]
 

@@ -1,13 +1,17 @@
-"""Keys: a search by prefix, page by page, and the values of the selected key. Enter opens a key.
+"""The data browser: the keys of a database or the items of a table, and the selected value.
 
-Promises: the keys are fetched whenever the screen opens, and it says when; a search that ended early
-says so, and so does one that found not all owners of the keys; terminal controls in keys and values
-are shown as text. Never: scans more than it shows, or scans again by itself while it is open.
+Promises: keys are fetched page by page, and escape stops a search. The screen says when it asked,
+whether there is more, and whether some owners did not answer. Never: reads on by itself once it has a
+page of matches.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
 from typing import ClassVar
 
 from textual import work
@@ -20,241 +24,319 @@ from textual.widget import Widget
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError, Unavailable
 from kvctl.client.items import Item
+from kvctl.console import keyactions
 from kvctl.console.actions import Action
-from kvctl.console.keymap import Key, bindings
+from kvctl.console.board import Board
+from kvctl.console.keymap import CHANGING, Key, bindings
 from kvctl.console.model.view import ClusterView
 from kvctl.console.page import Page
 from kvctl.console.questionpage import AGAIN
-from kvctl.console.screens.key import KeyPage, arg_of, chopped
-from kvctl.console.text.figures import age, clock
-from kvctl.console.widgets import table
-from kvctl.console.widgets.dialogs import Form
+from kvctl.console.screens.item import ItemPage
+from kvctl.console.screens.key import KeyPage
+from kvctl.console.text import values
+from kvctl.console.text.figures import age, clock, size
 from kvctl.console.widgets.pane import Pane, Text
-from kvctl.console.widgets.prompt import Prompt
-from kvctl.console.widgets.table import Column, KeyTable
+from kvctl.console.widgets.table import Column, KeyTable, Row
 from kvctl.console.widgets.tones import Line, clean
-from kvctl.output import show, utc
-from kvctl.render.collections import readable
-from kvnode.protocol.ring import partition_of
-from kvnode.protocol.types import time_to_wall
+from kvctl.operate.browse import KeySearch, SearchPage
+from kvctl.operate.tables import TableItem
+from kvctl.output import show, tally
 
-PAGE = 200
-VALUE_CHARS = 200
-VALUE_BYTES = 4_000
-"""How much of a value is shown beside the list."""
-ONE_OWNER = "; not all owners answer, so values may be old"
+PAGE, PAGE_BYTES = 200, 8_000_000
+"""A search pauses once it has found so many more keys, or so many bytes of values."""
+STEP_S = 0.25
+"""How long a search reads before it shows its progress, and can be stopped."""
+ONE_OWNER = "not all owners answer, so values may be old"
 COLUMNS = (
-    Column("KEY", most=48),
-    Column("KIND"),
-    Column("SIBLINGS", right=True),
-    Column("BYTES", right=True, rank=2),
-    Column("PART", right=True, rank=3),
-    Column("OWNERS", most=24, rank=4),
-    Column("VALUE", flex=True, rank=1),
+    Column("KEY", most=36),
+    Column("TYPE"),
+    Column("SIZE", right=True, rank=1),
+    Column("TTL", right=True),
+    Column("SIBLINGS", right=True, rare=True, rank=2),
+    Column("VALUE", flex=True, rank=3),
 )
+TTL_AT = 3
 ACTS = (
+    *keyactions.KEY_ACTS,
+    Key(id="put_key", keys="n", action="put", label="New", about="create a key", show=True),
+    Key(
+        id="databases",
+        keys="D",
+        action="subpage('databases')",
+        label="Database",
+        about="choose another database, or a DynamoDB table",
+        show=True,
+    ),
     Key(
         id="more_keys",
         keys="m",
         action="more",
         label="More",
-        about="fetch the next page",
-        show=True,
+        about="fetch the next page; moving to the last row does the same",
     ),
-    Key(id="put_key", keys="n", action="put", label="New", about="write a key", show=True),
-    Key(
-        id="all_keys",
-        keys="a",
-        action="search('')",
-        label="All",
-        about="list all keys",
-        show=True,
-    ),
+    Key(id="all_keys", keys="a", action="search('')", label="All", about="list all keys"),
     AGAIN,
 )
 
 
-class Keys(Page):
-    """Keys with a prefix."""
+def read_step(search: KeySearch, after: bytes, client: Client) -> tuple[SearchPage, str]:
+    """Read pages until one has a match, or for `STEP_S`. Also returns a warning, if there is one."""
+    end, examined, warning = time.monotonic() + STEP_S, 0, ""
+    while True:
+        try:
+            page = search.page(client, after)
+        except Unavailable:  # one owner is enough to name a key, on either side of a split
+            page, warning = search.page(client, after, r=1), ONE_OWNER
+        examined += page.examined
+        if page.items or page.after is None or time.monotonic() >= end:
+            return SearchPage(page.items, examined, page.after), warning
+        after = page.after
 
-    FILTER_HINT = "prefix of the keys to search"
+
+class Keys(Page):
+    """The keys that a search has found so far."""
+
+    FILTER_HINT = "a prefix, or a pattern such as user:*:cart; enter searches"
+    FILTERS_WHILE_TYPING = False
     NAME = "keys"
     FOCUS = "#keys"
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
 
+    def __init__(self, board: Board) -> None:
+        super().__init__(board)
+        self._source = board.state.db, board.state.table
+        self._search = KeySearch(table=board.state.table)
+        self._found: dict[str, tuple[Item, Row]] = {}
+        self._after: bytes | None = b""
+        self._examined = self._asked_ms = 0
+        self._searching = False
+        self._warning = ""
+        self._visited: Item | None = None
+        """The key whose page or dialog is open. Only this one is read again afterwards."""
+
     def body(self) -> Iterable[Widget]:
-        """The state of the search, the keys found, and the values of the selected one."""
+        """The state of the search, the keys found, and the value of the selected one."""
         yield Text(id="searched")
         with Horizontal():
-            yield KeyTable(
-                COLUMNS,
-                id="keys",
-                empty="No keys to show. Press / to search by prefix, or n to write a key.",
-                opens="key",
-            )
+            yield KeyTable(COLUMNS, id="keys", opens="key")
             yield Pane(id="value")
 
-    def on_mount(self) -> None:
-        """Set the title."""
-        self.query_one("#keys").border_title = "Keys"
-        self._items: list[Item] = []
-        self._raw: dict[str, bytes] = {}
-        self._prefix = ""
-        self._told: Line = ()
-        self._more = False
-        self._asked_ms = 0
-        super().on_mount()
-
     def on_screen_resume(self, event: ScreenResume) -> None:
-        """Search when the screen opens, and when it is returned to."""
+        """Search when the screen opens. After a visit to one key, the list stays where it was."""
+        if self._visited is None:
+            self.action_again()
+
+    # ---- searching -------------------------------------------------------------------------
+
+    def filter(self, text: str) -> None:
+        """Search for what was typed."""
+        self.action_search(text)
+
+    def action_search(self, text: str) -> None:
+        """Search from the first key on, by a prefix or a pattern."""
+        self.search(KeySearch.of_text(os.fsencode(text), self.board.state.table))
+
+    def search(self, search: KeySearch) -> None:
+        """Begin a search in the console's database or table."""
+        self._source = self.board.state.db, self.board.state.table
+        self._search, self._found = search, {}
+        self.query_one(KeyTable).show(())
         self.action_again()
 
     def action_again(self) -> None:
-        """Repeat the search, with as many pages as there are."""
-        self._scan(max(1, -(-len(self._items) // PAGE)) * PAGE)
-
-    def show(self, view: ClusterView, now_ms: int) -> None:
-        """Show the keys found. They change only with the next search."""
-        asked = f"  asked {clock(self._asked_ms)}, {age(now_ms - self._asked_ms)} ago"
-        self.query_one("#searched", Text).show(
-            [(*self._told, (asked * bool(self._asked_ms), "dim"))]
-        )
-        self._raw = {show(item.key): item.key for item in self._items}
-        self.query_one("#keys", KeyTable).show([row_of(view, item) for item in self._items])
-        self._show_selected()
-
-    def _show_selected(self) -> None:
-        """Show the values of the selected key in full."""
-        pane, key = self.query_one("#value", Pane), self.query_one("#keys", KeyTable).cursor_key
-        found = next((item for item in self._items if show(item.key) == key), None)
-        pane.border_title = Content(f"Key {clean(key)}" if found is not None else "Value")
-        pane.show(value_lines(found, pane.room) if found is not None else [])
-
-    def on_key_table_row_highlighted(self) -> None:
-        """Show the values of the key that is selected now."""
-        self._show_selected()
-
-    def filter(self, text: str) -> None:
-        """Do nothing while a prefix is being typed: enter starts the search."""
-
-    def on_input_submitted(self, event: object) -> None:
-        """Start a search for the prefix that was typed."""
-        prompt = self.query_one(Prompt)
-        if prompt.kind == "filter":
-            text = prompt.value
-            prompt.end()
-            self.take_focus()
-            self.action_search(text)
-        else:
-            super().on_input_submitted(event)  # type: ignore[arg-type]
-
-    def action_search(self, prefix: str) -> None:
-        """Search from the first key with this prefix."""
-        self._prefix, self._items = prefix, []
-        self._scan(PAGE)
+        """Repeat the search, up to as many keys as are listed."""
+        self._searching = True
+        self._load(b"", max(PAGE, len(self._found)))
 
     def action_more(self) -> None:
         """Fetch the next page."""
-        if self._more:
-            self._scan(len(self._items) + PAGE)
+        if self._after is not None and not self._searching:
+            self._searching = True
+            self._load(self._after, PAGE)
 
     @work(exclusive=True, group="ask")
-    async def _scan(self, limit: int) -> None:
-        prefix = self._prefix.encode("utf-8", "surrogateescape")
-        name = f" with the prefix {show(prefix)}" if prefix else ""
-        self._told = ((f" searching keys{name} ...", "dim"),)
+    async def _load(self, after: bytes | None, wanted: int) -> None:
+        found = self._found if after else {}
+        self._examined = self._examined if after else 0
+        self._after, self._warning, room = after, "", PAGE_BYTES
         self.renew()
-
-        def scan(client: Client) -> tuple[list[Item], str]:
-            try:
-                return list(client.scan(prefix, limit)), ""
-            except Unavailable:  # one owner is enough to name a key, on either side of a split
-                return list(client.scan(prefix, limit, r=1)), ONE_OWNER
-
         try:
-            self._items, warning = await self.board.asker.ask(scan)
+            while after is not None and wanted > 0 and room > 0:
+                page, warning = await self.board.asker.ask(partial(read_step, self._search, after))
+                found.update({_id(item): (item, row_of(item)) for item in page.items})
+                wanted -= len(page.items)
+                room -= sum(map(values.bytes_of, page.items))
+                after = page.after
+                self._found, self._after = found, after
+                self._examined += page.examined
+                self._warning, self._asked_ms = warning or self._warning, self.board.now_ms()
+                self.renew()
         except KvError as error:
-            self._told, self._more = ((f" keys{name}: {error.message}", "bad"),), False
-        else:
-            self._more, self._asked_ms = len(self._items) >= limit, self.board.now_ms()
-            more = "; press m for more" if self._more else ""
-            keys = "1 key" if len(self._items) == 1 else f"{len(self._items)} keys"
-            self._told = (f" {keys}{name}{more}", (warning, "warn"))
+            self._warning = error.message
+        self._searching = False
         self.renew()
 
-    def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
-        """Open the page of the key."""
-        self.app.push_screen(KeyPage(self.board, self._raw[event.key]))
+    def end_prompt(self) -> bool:
+        """Close the prompt, or else stop the search, or else list all keys again."""
+        if super().end_prompt():
+            return True
+        if self._searching:
+            self.workers.cancel_group(self, "ask")
+            self._searching = False
+            self.renew()
+        elif self._search.prefix or self._search.pattern:
+            self.action_search("")
+        return True
+
+    # ---- showing ---------------------------------------------------------------------------
+
+    def show(self, view: ClusterView, now_ms: int) -> None:
+        """Show the keys found, with the time that each still lives."""
+        state = self.board.state
+        if self._source != (state.db, state.table):
+            self.action_search("")
+            self.refresh_bindings()
+        self.query_one("#searched", Text).show([self._progress(now_ms)])
+        table = self.query_one(KeyTable)
+        title = f"Items of table {state.table}" if state.table else f"Keys of database {state.db}"
+        table.border_title = Content(clean(title))
+        table.set_empty(
+            "" if self._searching else "Nothing found. / searches, D lists the databases."
+        )
+        table.show([_with_ttl(row, now_ms) for _, row in self._found.values()])
+        self._show_selected()
+
+    def _progress(self, now_ms: int) -> Line:
+        search = self._search
+        text = " " + tally(len(self._found), "item" if search.table else "key")
+        if search.pattern:
+            text += f" of {self._examined:,} match {show(search.pattern):.30}"
+        elif search.prefix:
+            text += f" with the prefix {show(search.prefix):.30}"
+        if self._searching:
+            return text, ("  searching … esc stops", "accent")
+        text += "" if self._after is None else ", m for more"
+        if self._warning:
+            return text, (f"  {self._warning}", "warn")
+        asked = f"  asked {clock(self._asked_ms)}, {age(now_ms - self._asked_ms)} ago"
+        return text, (asked * bool(self._asked_ms) + "  / searches", "dim")
+
+    @property
+    def selected(self) -> Item | None:
+        """The key under the cursor."""
+        found = self._found.get(self.query_one(KeyTable).cursor_key)
+        return found[0] if found else None
+
+    def _show_selected(self) -> None:
+        pane, item = self.query_one("#value", Pane), self.selected
+        if self.has_class("-wide"):
+            pane.border_title = Content(show(item.key) if item else "Value")
+            pane.border_subtitle = values.contents_of(item) if item else None
+            pane.show(
+                values.value_lines(item, pane.size.width - 1, values.PREVIEW_BYTES) if item else []
+            )
+
+    def on_key_table_row_highlighted(self, event: KeyTable.RowHighlighted) -> None:
+        """Show the selected value, and fetch more keys when the user reaches the last one."""
+        self._show_selected()
+        if event.moved and event.table.keys[-1:] == (event.key,):
+            self.action_more()
 
     def subject(self) -> Action:
-        """Return the command that explains the selected key, or that repeats the search."""
-        key = self._raw.get(self.query_one("#keys", KeyTable).cursor_key)
-        if key is None:
-            return Action(("scan", *((self._prefix,) if self._prefix else ())))
-        return Action(("explain", "--", arg_of(key)))
+        """Return the command that prints the selected key, or that repeats the search."""
+        item, search = self.selected, self._search
+        words = ("--table", search.table) if search.table else ()
+        if isinstance(item, TableItem):
+            return Action(("get", *words, "--", *item.parts))
+        if item is not None:
+            return keyactions.key_command(self, item.db, ("get",), item.key)
+        match = ("--match", os.fsdecode(search.pattern)) if search.pattern else ()
+        return keyactions.key_command(
+            self, self._source[0], ("scan", *words, *match), search.prefix
+        )
+
+    # ---- acting ----------------------------------------------------------------------------
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Return False for the keys that would change an item of a table."""
+        if action in CHANGING and self.board.state.table:
+            return False
+        return super().check_action(action, parameters)
+
+    @work
+    async def _visit(self, act: Callable[[Page, Item], Awaitable[object]]) -> None:
+        """Do something with the selected key, and then renew its row."""
+        item = self._visited = self.selected
+        if item is None:
+            return
+        await act(self, item)
+        found = self._found
+        if not isinstance(item, TableItem):
+            with suppress(KvError):  # the row stays as it was listed
+                now = await self.board.asker.ask(lambda kv: kv.database(item.db).fetch(item.key))
+                if now.found and _id(item) in found and item.db == self._source[0]:
+                    found[_id(item)] = now, row_of(now)
+                elif item.db == self._source[0]:
+                    found.pop(_id(item), None)
+        self.call_later(setattr, self, "_visited", None)  # after the screen has resumed
+        self.renew()
+
+    async def _open(self, page: Page, item: Item) -> None:
+        opened = (
+            ItemPage(self.board, item.table, *item.parts)
+            if isinstance(item, TableItem)
+            else KeyPage(self.board, item.key, item.db)
+        )
+        self.app.push_screen(opened)
+        await opened.closed.wait()
+
+    def on_key_table_row_selected(self) -> None:
+        """Open the page of the key."""
+        self._visit(self._open)
+
+    def action_edit(self) -> None:
+        """Edit the selected value."""
+        self._visit(lambda page, item: keyactions.edit_key(page, item.db, item.key))
+
+    def action_expire(self) -> None:
+        """Change the time to live of the selected key."""
+        self._visit(keyactions.expire_key)
+
+    def action_delete(self) -> None:
+        """Delete the selected key."""
+        self._visit(keyactions.delete_key)
 
     @work
     async def action_put(self) -> None:
-        """Ask for a key and a value, and write them."""
-        fields = [
-            ("key", "", "as text"),
-            ("value", "", "as text"),
-            ("mode", "", "eventual, quorum or strong; empty for that of the key"),
-        ]
-        form = await self.app.push_screen_wait(Form("Put", fields, "Put"))
-        if form and form["key"]:
-            mode = ("--mode", form["mode"]) if form["mode"] else ()
-            await self.board.act(Action(("put", *mode, "--", form["key"], form["value"]))).wait()
-            self.action_again()
+        """Create a key."""
+        await keyactions.create_key(self)
 
 
-def value_lines(item: Item, width: int) -> list[Line]:
-    """Return all values of a key, each with the time at which it was written."""
-    values = item.siblings
-    if not values:
-        return [(("(deleted)", "warn"),)]
-    lines: list[Line] = []
-    if len(values) > 1:
-        lines += [((f"{len(values)} siblings: open the key to merge them", "warn"),), ()]
-    for value in values:
-        if not item.register:
-            lines.append(((f"written {utc(time_to_wall(value.time)) or '-'}", "dim"),))
-        text = readable(value.value, value.meta)
-        lines += [(part,) for part in chopped(show(text[:VALUE_BYTES]), width)]
-        if len(text) > VALUE_BYTES:
-            lines.append(((f"… {len(value.value):,} bytes in all", "dim"),))
-        lines.append(())
-    return lines
+def _id(item: Item) -> str:
+    return repr(item.parts) if isinstance(item, TableItem) else item.key.hex()
 
 
-def row_of(view: ClusterView, item: Item) -> table.Row:
-    """Return the table row of a key."""
-    values = item.siblings
-    texts = [readable(v.value, v.meta) for v in values]
-    shown = " | ".join(show(text[:VALUE_CHARS]) or "(empty)" for text in texts) or "(deleted)"
-    part, owners = "-", "-"
-    if view.ring is not None:
-        at = partition_of(item.key, view.ring.q)
-        part, owners = str(at), ",".join(map(show, view.ring.owner_ids(at)))
-    size = sum(len(v.value) for v in values)
-    return table.Row(
-        show(item.key),
+def row_of(item: Item) -> Row:
+    """The table row of a key, without its time to live."""
+    name, kind, summary = show(item.key), values.type_of(item), values.summary_of(item)
+    count, taken = len(item.siblings), values.bytes_of(item)
+    return Row(
+        _id(item),
         (
-            show(item.key),
-            ("register", "accent") if item.register else "value",
-            (str(len(values)), "warn") if len(values) > 1 else ("-", "dim"),
-            f"{size:,}",
-            part,
-            owners,
-            shown,
+            name,
+            kind,
+            size(taken),
+            ("-", "dim"),
+            (str(count), "warn") if count > 1 else "",
+            (summary, "dim"),
         ),
-        (
-            show(item.key),
-            str(item.register),
-            len(values),
-            size,
-            int(part) if part != "-" else None,
-            owners,
-            shown,
-        ),
+        (name, kind[0], taken, item.expires_at or None, count, summary),
     )
+
+
+def _with_ttl(row: Row, now_ms: int) -> Row:
+    expires_at = row.order[TTL_AT]
+    if not isinstance(expires_at, int):
+        return row
+    cells = (*row.cells[:TTL_AT], values.ttl_of(expires_at, now_ms), *row.cells[TTL_AT + 1 :])
+    return Row(row.key, cells, row.order)

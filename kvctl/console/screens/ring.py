@@ -40,7 +40,10 @@ from kvctl.console.widgets.grid import Cells, PartitionCell
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.prompt import FILTER
 from kvctl.console.widgets.tones import Cell, Line, text_of, wrapped
+from kvctl.operate.activity import ActivityReader
+from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
+from kvctl.render.register import is_register
 from kvnode.protocol.requests import Plan
 from kvnode.protocol.ring import SLOTS, Ring, partition_of
 
@@ -122,12 +125,17 @@ class RingScreen(Page):
         """Whether the partition under the cursor is marked on the circle."""
         self._plan: Plan | None = None
         self._asking = False
+        self._strong_key: bytes | None = None
+        self._activity = ActivityReader(keys_only=True)
+        self._hot: dict[int, float] = {}
         super().on_mount()
         self.set_interval(PLAN_S, self._ask_plan)
+        self.set_interval(PLAN_S, self._ask_heat)
 
     def on_screen_resume(self, event: ScreenResume) -> None:
         """Look for a plan that was staged while another page was on top."""
         self._ask_plan()
+        self._ask_heat()
 
     def reset(self) -> None:
         """Remove the marks, and look for a plan at once."""
@@ -164,6 +172,8 @@ class RingScreen(Page):
             partition=self._cursor(view.ring) if self._marked else None,
             selected=self._node,
             plan=plan.ring if plan is not None else None,
+            strong=self._key == self._strong_key,
+            hot=self._hot,
         )
         circle.draw(scene)
         marked = scene.partition is not None
@@ -199,11 +209,31 @@ class RingScreen(Page):
         self._asking, plan = True, None
         with suppress(KvError):  # the status lines say when nobody answers
             plan = await self.board.asker.ask(lambda client: client.admin.plan())
+        await self._ask_mode(self._key)
         self._asking = False
         plan = plan if plan is not None and plan.changes and not plan.problem else None
         if plan != self._plan:
             self._plan = plan
             self.renew()
+
+    @work(exclusive=True, group="heat")
+    async def _ask_heat(self) -> None:
+        """Find out which partitions get far more than their share of the traffic."""
+        if self.is_current and self.drawn and not self.board.state.held:
+            hot = {}
+            with suppress(KvError):
+                hot = (await self.board.asker.ask(self._activity.read)).hot_partitions
+            if hot != self._hot:
+                self._hot = hot
+                self.renew()
+
+    async def _ask_mode(self, key: bytes) -> None:
+        """Find out whether the marked key has mode `strong`, without reading it."""
+        if key:
+            with suppress(KvError):
+                sides = await self.board.asker.ask(lambda client: explain_sides(client, key))
+                self._strong_key = key if any(map(is_register, sides)) else None
+                self.renew()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for the keys of the circle while the grid is shown, or a line is typed."""
@@ -244,7 +274,7 @@ class RingScreen(Page):
         """Open the key, or else the partition or the node that is marked."""
         ring = self.board.view.ring
         if self._key:
-            self.app.push_screen(KeyPage(self.board, self._key))
+            self.app.push_screen(KeyPage(self.board, self._key, replicas=True))
         elif not self._marked and self.board.view.row(self._node) is not None:
             self.app.push_screen(NodePage(self.board, self._node))
         elif ring is not None:

@@ -104,6 +104,9 @@ def ring_lines(scene: RingScene, style: RingStyle) -> list[Line]:
         _hints(canvas, scene, circle, style.phase)
         if cards:  # first, so that they do not cover the name of the key
             _cards(canvas, scene, circle, way)
+        for partition in scene.hot:
+            at = circle.at((partition + 0.5) / scene.ring.q, (circle.inner + circle.radius) / 2)
+            canvas.label(at, f" ▲ p{partition} ", "ground on warn")
         _way(canvas, scene, circle, way, style.width // len(circles))
         _badges(canvas, scene, circle, style, notes=None if cards else way)
         if not cards and len(circles) == 1:

@@ -6,7 +6,7 @@ anything is drawn: that is `ringpicture.py`.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
@@ -55,8 +55,14 @@ class RingScene:
         partition: int | None = None,
         selected: str = "",
         plan: Ring | None = None,
+        strong: bool = False,
+        hot: Mapping[int, float] | None = None,
     ) -> None:
-        """`key`, or else `partition`, is marked. `plan` is the ring that a commit would make."""
+        """`key`, or else `partition`, is marked. `plan` is the ring that a commit would make. A
+        `strong` key has no fallbacks. `hot` has the share of the traffic of each hot partition.
+        """
+        self.strong = strong
+        self.hot = {p: share for p, share in (hot or {}).items() if p < ring.q}
         self.view, self.ring, self.key = view, ring, key
         self.partition = partition_of(key, ring.q) if key else partition
         self.staged = plan is not None
@@ -137,6 +143,8 @@ class RingScene:
             Stop(node, OWNER if node in reach else OUT, f"owner {place}")
             for place, node in enumerate(owners, 1)
         ]
+        if self.strong:
+            return stops
         gained = [ring.step(move).gained for move in ring.moves if move.partition == self.partition]
         holders = (*owners, *(node for node in gained if node is not None))
         spare = [node for node in ring.fallbacks(self.partition, holders) if node in reach]
@@ -163,7 +171,7 @@ def way_lines(scene: RingScene) -> list[Line]:
         ]
     lines += [
         (f"partition {scene.partition}", (f" of {scene.ring.q}", "dim")),
-        (("  ↓ its preference list", "dim"),),
+        (("  ↓ strong: its owners only" if scene.strong else "  ↓ its preference list", "dim"),),
     ]
     for stop in scene.way(scene.live):
         words = stop.phrase("keeps a hint")
@@ -207,6 +215,10 @@ def title_of(scene: RingScene) -> str:
         verb = "to move:" if scene.staged else "moving"
         copies = sum(map(len, scene.ring.owners))
         parts.append(f"{verb} {count(len(scene.takers))} of {count(copies)} copies")
+    if scene.hot and len(parts) == 1:
+        parts.append(
+            "hot: " + ", ".join(f"p{p} {share:.0%}" for p, share in [*scene.hot.items()][:3])
+        )
     return " · ".join(parts)
 
 
@@ -228,6 +240,8 @@ def legend_lines(scene: RingScene) -> list[Line]:
         marks.append(
             ("⠶⠶", scene.colour(next(iter(scene.takers.values()))), "outside: a copy moves")
         )
+    if scene.hot:
+        marks.append(("▲ ", "warn", "hot: A shows its keys"))
     reachable = {held.hints.reachable for held in view.hints if held.hints.count}
     marks += [("⠂⠂", "warn", "hints wait for an owner")] * (
         False in reachable and not view.quorums.split and scene.partition is None

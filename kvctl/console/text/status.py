@@ -37,6 +37,8 @@ class State(Struct):
     position: Position | None = None
     notice: str = ""
     db: int = 0
+    table: str | None = None
+    """The DynamoDB table that the browser lists in place of the database."""
 
 
 class Part(NamedTuple):

@@ -82,9 +82,12 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "log scale": "each step up is ten times more.",
         "fault": "the shaded time, with a bar under the plot.",
     },
-    "keys": _of("PART")
-    | {
-        "KIND": "register for keys of mode strong, value for all others.",
+    "keys": {
+        "TYPE": "string, or a Redis hash, list, set or sorted set (zset), or a DynamoDB item.",
+        "SIZE": "the bytes of the value, without the key.",
+        "TTL": "the time until the key expires.",
+        "pattern": "* is any text, ? one byte, and [a-c] one of these. A pattern that begins with "
+        "a wildcard reads every key; esc stops it.",
         "SIBLINGS": "how many values were written at the same time, none of which replaces another. "
         "Merge them on the page of the key.",
     },
@@ -94,6 +97,22 @@ WORDS: Mapping[str, Mapping[str, str]] = {
         "TO TAKE": "partitions that are still on their way to it.",
         "RACK": "nodes that may fail together. It is set when a node starts.",
         "lane": "one copy of each partition. A bright cell moves; the dim ones stay where they are.",
+    },
+    "activity": _of("PART")
+    | {
+        "IN": "the database or the DynamoDB table of the key.",
+        "READS/S": "an estimate from samples of the last five seconds.",
+        "WRITES/S": "the same for commands that can change the key.",
+        "SHARE": "of all reads and writes in the cluster.",
+        "TOOK": "from when the node took the request until it sent the reply.",
+        "COMMAND": "every read of one key is shown as GET.",
+        "WAITED FOR": "the likely cause: a disk, the node's queue, a script, other replicas, or "
+        "another request that held the key.",
+        "CLIENT": "all connections with the same host, name and user.",
+        "PROTOCOL": "native (kvctl and the Python client), redis, memcached or dynamodb.",
+        "USER": "the identity, in a secured cluster.",
+        "CONNS": "connections that are open now.",
+        "NODES": "the nodes that the client is connected to.",
     },
     "gossip": {
         "reporter": "a node that finds another silent for too long, and says so in its heartbeats.",
@@ -114,8 +133,8 @@ WORDS: Mapping[str, Mapping[str, str]] = {
     | {"TREE ROOT": "a hash of all that an owner holds here. Equal roots mean equal data."},
     "key": {
         "siblings": "values written at the same time, none of which replaces another.",
-        "vector clock": "for each node the last of its writes that a version has seen. A letter stands "
-        "for a node, which takes a new one at each start and for each fork that it makes.",
+        "vector clock": "for each node the last of its writes that a version has seen. Sx and Sy "
+        "stand for nodes, which take a new name at each start and for each fork that they make.",
         "context": "what was read. A write with it replaces exactly that.",
     },
 }

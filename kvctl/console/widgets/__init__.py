@@ -13,5 +13,6 @@ screennames.py   the names of all screens
 lesson.py        the lesson of a lab, beside the page
 toast.py         a message for some seconds
 keybar.py        the keys of a page
+editor.py        the editor for values
 tones.py         text with tones, and the removal of terminal controls. Read this first
 """

@@ -13,7 +13,9 @@ from textual.strip import Strip
 from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.widgets.tones import Span, Toned
 
-FORMS = (" {0.number} {0.name} ", " {0.number}{0.name}", " {0.number}")
+ROOMY, TIGHT, BARE = " {0.number} {0.name} ", " {0.number}{0.name}", " {0.number}"
+FORMS = ((ROOMY, None), (TIGHT, 8), (TIGHT, 3), (TIGHT, 1), (BARE, None))
+"""From the widest on: the form of a name, and the length of one whose key is its first letter."""
 
 
 class ScreenNames(Toned):
@@ -63,17 +65,17 @@ def _numbered(cell: Span) -> tuple[Span, ...]:
 def places(here: str, width: int) -> list[tuple[str, Span]]:
     """Return the name and the text of each screen, in the longest form that fits."""
     found: list[tuple[str, Span]] = []
-    for form in FORMS:
-        gap = " " if form == FORMS[1] else ""  # the names have no blank after them there
-        found = [
-            (
-                p.name,
-                (f"{gap}[{p.number} {p.name}]", "head")
-                if p.name == here
-                else (form.format(p), "dim"),
+    for form, letters in FORMS:
+        gap = " " if form == TIGHT else ""  # the names have no blank after them there
+        found = []
+        for tab in SCREEN_TABS:
+            text, title = form.format(tab), f"{tab.number} {tab.name}"
+            if letters and tab.number.isalpha():
+                title = tab.name.capitalize()[:letters]
+                text = f" {title}"
+            found.append(
+                (tab.name, (f"{gap}[{title}]", "head") if tab.name == here else (text, "dim"))
             )
-            for p in SCREEN_TABS
-        ]
         if sum(len(text) for _, (text, _) in found) <= width:
             break
     return found

@@ -76,8 +76,10 @@ class KeyTable(Toned, ScrollView, can_focus=True):
     class RowHighlighted(Message):
         """The cursor has moved to another row."""
 
-        def __init__(self, table: KeyTable, key: str) -> None:
+        def __init__(self, table: KeyTable, key: str, *, moved: bool = False) -> None:
+            """`moved`: by the user, and not because the rows have changed."""
             super().__init__()
+            self.moved = moved
             self.table, self.key = table, key
 
         @property
@@ -110,6 +112,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         self._but = False
         self.filter_text = ""
         self.title = ""
+        self.ranking = False
+        """Whether a cursor in the first row stays there when another row takes the lead."""
         self._widths: tuple[int, ...] = ()
         self._drawn: dict[tuple[int, str], Strip] = {}
         """The drawn lines, by row and by the look of the cursor on it."""
@@ -123,6 +127,18 @@ class KeyTable(Toned, ScrollView, can_focus=True):
             self._all = given
             self._arrange()
 
+    def set_columns(self, columns: Sequence[Column]) -> None:
+        """Use other columns. The rows go with the old ones."""
+        if tuple(columns) != self._columns:
+            self._columns, self._sort, self._all = tuple(columns), None, ()
+            self._arrange()
+
+    def set_empty(self, text: str) -> None:
+        """Set what is shown while there are no rows."""
+        if text != self._empty:
+            self._empty = text
+            self._arrange()
+
     def filter(self, text: str) -> None:
         """Show only rows that match a regular expression or contain a text; after `!`, only the
         others.
@@ -132,7 +148,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         wanted = text.removeprefix("!")
         try:
             self._pattern = re.compile(wanted, re.IGNORECASE) if wanted else None
-        except re.error:
+        except (re.error, OverflowError, RecursionError, ValueError):
             self._pattern = re.compile(re.escape(wanted), re.IGNORECASE)
         self._arrange()
 
@@ -176,6 +192,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
 
     def _anchor(self) -> None:
         """Find the cursor's row by its key. If the row is gone, leave the cursor in place."""
+        if self.ranking and self._index == 0 and self._rows:
+            self._key = self._rows[0].key
         for i, row in enumerate(self._rows):
             if row.key == self._key:
                 self._index = i
@@ -282,7 +300,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         self._in_sight()
         for row in (before, index):
             self.refresh_line(1 + row)
-        self.post_message(self.RowHighlighted(self, self._key))
+        self.post_message(self.RowHighlighted(self, self._key, moved=True))
 
     def _in_sight(self) -> None:
         """Scroll just enough to make the cursor's row visible."""

@@ -20,6 +20,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import EMPTY, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import digest_of
+from kvnode.protocol.activity import AskActivity, AskHotKeys
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.messages import (
     ClusterReport,
@@ -238,6 +239,11 @@ class Observer:
         return self._step(told.rid, gathering)
 
     # ---- events ----------------------------------------------------------------------------
+
+    def on_activity(self, client: Address, ask: AskHotKeys | AskActivity) -> None:
+        """Tell what this node has sampled of its clients' requests."""
+        local = self._local
+        local.outbox.send(client, local.activity.report(ask, local.routes.partition))
 
     def on_events(self, client: Address, ask: Events) -> None:
         """What happened here."""

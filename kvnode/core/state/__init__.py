@@ -18,5 +18,6 @@ duesoon.py     the registers that are due within a minute, by key
 deadlines.py   the deadlines of requests
 events.py      what happened, for people
 witnesses.py   what would stop this node is believed once a second member says it
+activity.py    samples of the clients' requests, and the slow log
 ports.py       what one mechanism needs of another, as protocols
 """

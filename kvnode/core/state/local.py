@@ -19,6 +19,7 @@ from random import Random
 
 from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
+from kvnode.core.state.activity import Activity
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.outbox import Outbox
@@ -45,7 +46,7 @@ class Local:
     """One node's own state, shared by its mechanisms."""
 
     __slots__ = (
-        "_steady_ahead", "_wall_ahead", "ahead", "boot", "clock", "clocks_apart",
+        "_steady_ahead", "_wall_ahead", "activity", "ahead", "boot", "clock", "clocks_apart",
         "counters", "deaf", "disk_id", "durability", "events", "functions", "generation", "intake", "latency",
         "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "promises", "protocol", "questions",
         "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
@@ -92,6 +93,7 @@ class Local:
         self.standing = Standing()
         self.events = EventLog(me)
         self.counters: Counter[str] = Counters()
+        self.activity = Activity(self, functions.reads, settings.slow_request_ms)
         self.latency = Histogram()
         self.turns = Histogram()
         """How long turns took, as the shell has measured. Every request waits for one."""

@@ -44,7 +44,7 @@ from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
 from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import KIND_NAMES
-from kvnode.protocol.redis.patterns import matches
+from kvnode.protocol.redis.patterns import matches, prefix_of
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import (
@@ -438,14 +438,6 @@ def newest(record: bytes, wall: WallMillis) -> Content:
         gone = decode_record(record) if record else ()
         return Content(None, cas=max((version.time for version in gone), default=0))
     return content_of(max(alive, key=lambda v: v.time))
-
-
-def prefix_of(pattern: bytes) -> bytes:
-    """The text before the first special character of a pattern. Only such keys can match."""
-    for place, char in enumerate(pattern):
-        if char in b"*?[\\":
-            return pattern[:place]
-    return pattern
 
 
 def problem_of(failed: m.Failed, *, reads: bool) -> Problem:

@@ -150,6 +150,7 @@ class Queries:
                     "Filter Expression can only contain non-primary key attributes: "
                     f"Primary key attribute: {operand.path[0]}"
                 )
+        self._local.activity.accessed(call.request, keys.partition_start(prefix, low), writes=False)
         span = KeySpan(low, high, request.scan_index_forward is False)
         for _ in range(config.SNAPSHOT_READS):
             page.clear()

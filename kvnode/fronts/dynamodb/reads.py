@@ -68,6 +68,7 @@ class ItemReader:
     ) -> None:
         self._core, self._catalog = core, catalog
         self._copies, self._throttle = copies, throttle
+        self._accessed = core.local.activity.accessed
 
     def get_item(self, call: Invocation, request: p.GetItemInput) -> Coroutine[object]:
         """GetItem."""
@@ -77,6 +78,7 @@ class ItemReader:
         paths = _paths(request)
         table = yield from self._catalog.table(name, stale=not strong)
         key = item_key(table.schema, request.key or p.required(request.key, "key"))
+        self._accessed(call.request, key, writes=False)
         self._throttle.take()
         item = unpack_item((yield from self._copies.value(key, call.deadline, strong=strong)))
         reply: dict[str, Any] = {"Item": _shown(item, paths)} if item.packed else {}
@@ -122,6 +124,7 @@ class ItemReader:
         """An item or an error for each key, until a reply is full."""
 
         def read(key: bytes, strong: bool) -> Coroutine[StoredItem]:
+            self._accessed(call.request, key, writes=False)
             self._throttle.take()
             return (yield from read_item(self._copies, key, call.deadline, strong=strong))
 
@@ -154,6 +157,8 @@ class ItemReader:
             raise cancelled(reasons)
         if len(set(steps)) < len(steps):
             raise invalid(ONE_ITEM_TWICE)
+        for step in steps:
+            self._accessed(call.request, step.key, writes=False)
         self._throttle.take(len(steps))
         yield from check_total(core, [step.key for step in steps], call.deadline)
         answer = yield from core.transact(tuple(steps), call.deadline)

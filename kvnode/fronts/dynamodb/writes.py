@@ -159,6 +159,8 @@ class ItemWriter:
             raise invalid(ONE_ITEM_TWICE)
         if sum(write.size for _, write in plans) > config.TRANSACT_BYTES_MAX:
             raise invalid(c.TRANSACTION_TOO_LARGE)
+        for _, write in plans:
+            self._local.activity.accessed(call.request, write.key, writes=True)
         self._throttle.take(len(plans))
         request_id = call.write_id(self._local.rng.randbytes(16))
         digest = blake2s(msgspec.json.encode(request.transact_items, order="sorted")).digest()
@@ -206,6 +208,7 @@ class ItemWriter:
         return table, write
 
     def _single(self, call: Invocation, planned: PlannedWrite) -> Coroutine[WriteResult]:
+        self._local.activity.accessed(call.request, planned[1].key, writes=True)
         self._throttle.take()
         (result,) = yield from self.carry_out(call, [planned])
         if result.status is WriteStatus.INVALID:

@@ -14,5 +14,6 @@ transaction.py   MULTI and EXEC as one request
 answers.py       replies that need neither node nor connection: settings, users, names
 about.py         what a node tells of itself: INFO, TIME and the like
 census.py        the keys of each database, counted for INFO
+slowlog.py       SLOWLOG
 cluster.py       CLUSTER SLOTS and the like, and which node is better for a key
 """

@@ -6,6 +6,7 @@ command as if something had been done that was not.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 from kvnode.config import GUESTS_MAX, Settings
@@ -19,6 +20,8 @@ from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.cluster import Guide
 from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.resp import Verbatim
+from kvnode.fronts.redis.slowlog import slowlog
+from kvnode.protocol.activity import SlowRequest
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority
 
@@ -52,6 +55,7 @@ class About:
         settings: Settings,
         processor: Callable[[], tuple[float, float]],
         sleep: Callable[[float], None] | None = None,
+        slow: deque[SlowRequest] | None = None,
     ) -> None:
         """`clock` gives microseconds since 1970. `processor` gives the seconds of user and system time.
         `sleep` stops the node for some seconds; None on nodes that allow no faults.
@@ -63,6 +67,7 @@ class About:
         self._report, self._ring = report, ring
         self._guests, self._clock = guests, clock
         self._guide = guide
+        self._slow = deque() if slow is None else slow
 
     def tell(self, ask: Ask, number: int) -> Reply:
         """The answer for the connection with this number."""
@@ -100,6 +105,8 @@ class About:
                 )
             case b"CLIENT", (b"KILL", *words):
                 return self._end(chosen(self._guests().visitors, words, number))
+            case b"SLOWLOG", arguments:
+                return slowlog(self._slow, arguments)
             case b"FLUSHALL", _:
                 return OK if self._settings.allow_flush else NO_FLUSH
             case b"DEBUG", (b"SLEEP", seconds) if self._sleep is not None:

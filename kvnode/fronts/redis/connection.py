@@ -52,6 +52,7 @@ ASKED = {
     "config",
     "debug",
     "kv.story",
+    "slowlog",
     "time",
     "wait",
 }

@@ -29,7 +29,7 @@ _WITHOUT_KEYS = {
         ping echo quit reset hello auth select time info readonly readwrite asking
         client client|id client|getname client|setname client|setinfo client|info client|no-evict
         client|no-touch client|reply client|tracking client|getredir client|help
-        config config|get config|help function function|list function|help
+        config config|get config|help slowlog slowlog|help function function|list function|help
         command command|count command|docs command|info command|list command|getkeys command|help
         cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
         cluster|myid cluster|countkeysinslot cluster|help
@@ -37,6 +37,7 @@ _WITHOUT_KEYS = {
     """,
     Role.ADMIN: """
         flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
+        slowlog|get slowlog|len slowlog|reset
         script|flush script|kill
     """,
 }

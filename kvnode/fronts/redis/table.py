@@ -224,6 +224,10 @@ flushall     -1 write          0  0 0 server      Deletes all keys, where the op
 debug        -2 admin          0  0 0 server      For tests, on nodes that allow faults
 memory       -2 -              0  0 0 server      What values take
 memory|usage -3 readonly       2  2 1 server      The bytes of a key and its value
+slowlog      -2 -              0  0 0 server      This node's slow requests
+slowlog|get  -2 admin          0  0 0 server      The newest entries: 10, a count, or -1 for all
+slowlog|len   2 admin          0  0 0 server      The number of entries
+slowlog|reset 2 admin          0  0 0 server      Removes all entries
 config       -2 -              0  0 0 server      The settings that tools ask for
 config|get   -3 admin          0  0 0 server      Settings that match a pattern
 config|set   -4 admin          0  0 0 server      Accepts only what is set already

@@ -92,6 +92,12 @@ def encode_key(key: KeySchema, attributes: Attributes) -> bytes:
     return encoded + sort_part(key, attributes[name][kind]) + END
 
 
+def partition_start(prefix: bytes, stored: bytes) -> bytes:
+    """A stored key with this prefix, up to the end of its partition key."""
+    start = len(prefix) + TAG_BYTES + 2
+    return stored[: start + int.from_bytes(stored[start - 2 : start])]
+
+
 def has_key(key: KeySchema, attributes: Attributes) -> bool:
     """Whether the attributes of a key are there, each with its type."""
     return all(kind in attributes.get(name, ()) for name, kind in key)

@@ -83,3 +83,11 @@ def matches(pattern: bytes, text: bytes) -> bool:
         else:
             return False
     return all(left is STAR for left in steps[step:])
+
+
+def prefix_of(pattern: bytes) -> bytes:
+    """The text before the first special character of a pattern. Only such keys can match."""
+    for place, char in enumerate(pattern):
+        if char in b"*?[\\":
+            return pattern[:place]
+    return pattern

@@ -221,3 +221,29 @@ def test_a_client_has_a_database(node: Node) -> None:
     assert "kvctl convert --db 4 own" in node.redis("SELECT 4\r\nINCR own").decode()
     node("put", "own", "other", "--siblings", "--db", "4")
     assert "kvctl put --db 4 own MERGED" in node.kvctl("get", "own", "--db", "4").errors
+
+
+def test_edit_succeeds_with_an_editor_that_leaves_a_backup(node: Node, tmp_path) -> None:
+    node("put", "note", ">>>>>>> old")
+    node("edit", "note", VISUAL="sed -i.bak s/old/new/", TMPDIR=str(tmp_path))
+    assert node("get", "note", "--raw") == b">>>>>>> new"
+    assert not list(tmp_path.glob("kvctl-edit-*"))
+
+
+def test_a_dry_run_deletes_no_named_key(node: Node) -> None:
+    node("put", "kept", "1")
+    node("delete", "kept", "--dry-run")
+    node("delete", "kept", "other", "--dry-run")
+    assert node("get", "kept", "--raw") == b"1"
+
+
+def test_an_export_keeps_the_mode_of_the_old_file_only_on_request(node: Node, tmp_path) -> None:
+    path = tmp_path / "all.jsonl"
+    for flags, mode in (
+        (["--keep-permissions"], 0o600),
+        (["--keep-permissions"], 0o640),
+        ([], 0o600),
+    ):
+        node("export", "--file", str(path), *flags)
+        assert path.stat().st_mode & 0o777 == mode
+        path.chmod(0o640)

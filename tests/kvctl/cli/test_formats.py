@@ -45,6 +45,7 @@ RUNS = {
     "explain": "a:1",
     "why": "a:1",
     "tables": "",
+    "activity": "--largest --limit 1",
     "up": "",
     "down": "--wipe --dry-run",
     "status": "",

@@ -190,3 +190,11 @@ def test_what_is_no_command_is_red_before_enter_is_pressed() -> None:
     assert of("fault kill n1 --for 3s") == ["command", "command", "", "option", ""]
     assert of('set k "a b"') == of('SET k "a b"') == ["command", "", "quoted"]
     assert of("fault bil n1") == ["command", "unknown", ""]
+
+
+def test_keys_says_that_a_pattern_was_taken_as_a_prefix(three: Kvctl) -> None:
+    three("put", "pattern:1", "x")
+    ran = three("keys", "*ern:1")
+    assert (ran.code, ran.text) == (0, "") and "scan --match" in ran.errors
+    assert three("keys", "pattern:*").errors == ""
+    assert three("scan", "--match", "*ern:[0-9]", "--keys-only").text == "pattern:1\n"

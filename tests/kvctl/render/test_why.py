@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from random import Random
 
+import pytest
 from msgspec.structs import replace
 
+from kvctl.local.dotlog import FOLDER, forget_dots, remember_dots
 from kvctl.render.dots import DotNames
 from kvctl.render.explain import explain_view
 from kvctl.render.why import why_view
@@ -48,10 +50,10 @@ def test_siblings_are_drawn_as_a_fork_from_what_both_writers_had_seen() -> None:
     """The later of two concurrent writes does not win, and `why` says so."""
     text = why(side(*[(EGGS, BREAD)] * 3))
     assert "cart has 2 siblings: none of their writers had seen another of them" in text
-    assert "b:3 is dated 250 ms after a:2, but time of day decides nothing" in text
+    assert "Sy:1 is dated 250 ms after Sx:2, but time of day decides nothing" in text
     assert (
-        '  a:1 ─┬─► a:2 "eggs"   sibling, on n1, n2, n3\n'
-        '       └─► b:3 "bread"  sibling, on n1, n2, n3\n'
+        '  Sx:1 ─┬─► Sx:2 "eggs"   sibling, on n1, n2, n3\n'
+        '        └─► Sy:1 "bread"  sibling, on n1, n2, n3\n'
     ) in text
     assert 'A read with R=1 returns "eggs" + "bread", as does any other R.' in text
 
@@ -61,10 +63,10 @@ def test_a_merge_joins_the_branches_and_a_stale_owner_is_named() -> None:
     both = write(C, 900, b"both", EGGS, BREAD)
     text = why(side((both,), (EGGS, BREAD), (MILK,)))
     assert 'cart is "both"' in text
-    assert 'nothing ───► a:1 "milk"   replaced, on n3' in text
-    assert '    a:2 ─┬─► c:4 "both"   current, on n1\n      b:3 ─┘\n' in text
+    assert 'nothing ───► Sx:1 "milk"   replaced, on n3' in text
+    assert '   Sx:2 ─┬─► Sz:1 "both"   current, on n1\n     Sy:1 ─┘\n' in text
     assert "n2 and n3 are behind" in text
-    assert "n3 lacks c:4, and no hint for it was found" in text
+    assert "n3 lacks Sz:1, and no hint for it was found" in text
     assert 'R=1: "both" from n1, or "eggs" + "bread" from n2, or "milk" from n3' in text
     assert 'R=3: "both"\n' in text
 
@@ -93,15 +95,15 @@ def test_two_vector_clocks_are_written_out_and_compared_entry_by_entry() -> None
     """Concurrent ones, one that replaces another, and a single version beside what it had seen."""
     assert (
         "each is ahead in an entry, so they are concurrent.\n"
-        '  a:2 "eggs"   [a, 2]  [b, 0]\n'
-        '  b:3 "bread"  [a, 1]  [b, 3]\n'
-        "                 >       <\n"
+        '  Sx:2 "eggs"   [Sx, 2]  [Sy, 0]\n'
+        '  Sy:1 "bread"  [Sx, 1]  [Sy, 1]\n'
+        "                   >        <\n"
     ) in why(side(*[(EGGS, BREAD)] * 3))
     text = why(side((BREAD,), (BREAD,), (MILK,)))
-    assert "b:2 has reached the entry of a:1, and replaces it" in text
-    assert re.search(r"\[a, 1\]  \[b, 0\]\n.*\[a, 1\]  \[b, 2\]\n +=  +<\n", text)
+    assert "Sy:1 has reached the entry of Sx:1, and replaces it" in text
+    assert re.search(r"\[Sx, 1\]  \[Sy, 0\]\n.*\[Sx, 1\]  \[Sy, 1\]\n +=  +<\n", text)
     text = why(side(*[(EGGS,)] * 3))
-    assert 'its writer had seen  [a, 1]\n  a:2 "eggs"           [a, 2]' in text
+    assert 'its writer had seen  [Sx, 1]\n  Sx:2 "eggs"          [Sx, 2]' in text
     assert "Clocks stay short" in text and "Vector" not in why(side(*[(MILK,)] * 3))
 
 
@@ -122,7 +124,7 @@ def test_hints_answer_a_read_whose_owners_are_gone() -> None:
     hint = ReplicaState(N4, "present", encode_record((MILK,)), b"d", hints=(N1,))
     told = side(None, None, None, hints=(hint,))
     text = why(told)
-    assert 'a:1 "milk"  current, on n4 (hint)' in text
+    assert 'Sx:1 "milk"  current, on n4 (hint)' in text
     assert "n1, n2 and n3 sent no copy, and may hold a version that changes this" in text
     assert 'R=1: "milk"\n  R=2: fails' in text
     assert 'R=1  "milk"\n  R=2  Unavailable' in (explain_view(b"k", told, 16, WALL).text or "")
@@ -141,7 +143,7 @@ def test_each_way_to_have_no_value_has_its_own_sentence() -> None:
     assert "on n1, n2, n3: it is younger than the grace" in text
     text = why(side(*[(delete, BREAD)] * 3))
     assert 'cart is "bread"' in text
-    assert "the delete a:2 had not seen b:3" in text
+    assert "the delete Sx:2 had not seen Sy:1" in text
 
 
 def test_two_writes_of_one_writer_are_no_siblings() -> None:
@@ -149,8 +151,8 @@ def test_two_writes_of_one_writer_are_no_siblings() -> None:
     left, right = (replace(v, author=1 << 63 | 7, number=v.time) for v in (EGGS, BREAD))
     text = why(side(*[(left, right)] * 3))
     assert 'cart is "bread"' in text
-    assert 'a:2 "eggs" is hidden: its writer wrote again' in text
-    assert 'a:2 "eggs"   replaced by its writer' in text and "one client wrote both" in text
+    assert 'Sx:2 "eggs" is hidden: its writer wrote again' in text
+    assert 'Sx:2 "eggs"   replaced by its writer' in text and "one client wrote both" in text
 
 
 def test_a_register_is_explained_by_its_ballots() -> None:
@@ -169,11 +171,11 @@ def test_a_register_is_explained_by_its_ballots() -> None:
 def test_explain_names_dots_for_people_and_keeps_them_whole_for_programs() -> None:
     """The text has no number of sixteen digits, and the JSON has both of them."""
     view = explain_view(b"k", side((EGGS, BREAD), (EGGS,), (MILK,)), 16, WALL)
-    assert re.search(r'b:3  \S+  "bread"  has seen a:1', view.text or "")
+    assert re.search(r'Sy:1  \S+  "bread"  has seen Sx:1', view.text or "")
     assert not re.search(r"[0-9a-f]{16}", view.text or "")
     assert view.data["replicas"][2]["siblings"][0]["dot"] == [f"{A:016x}", str(MILK.time)]
     names = DotNames((actor, actor) for actor in range(1, 30))
-    assert [names[n, n] for n in (1, 26, 27, 29)] == ["a:1", "z:26", "aa:27", "ac:29"]
+    assert [names[n, n] for n in (1, 26, 27, 29)] == ["Sx:1", "Sa:1", "Sxx:1", "Sxz:1"]
 
 
 def test_why_agrees_with_a_read_of_all_copies_in_any_history() -> None:
@@ -190,3 +192,18 @@ def test_why_agrees_with_a_read_of_all_copies_in_any_history() -> None:
         shown = [v["dot"] for v in view.data["versions"] if v["status"] in ("current", "sibling")]
         assert shown == [[f"{v.actor:016x}", str(v.time)] for v in read], seed
         assert all(line.isprintable() for line in (view.text or "").split("\n")), seed
+
+
+@pytest.mark.parametrize("in_lab", [False, True])
+def test_names_stay_and_counters_go_on_when_a_record_forgets_older_writes(tmp_path, in_lab):
+    if in_lab:
+        (tmp_path / FOLDER).mkdir()
+    forget_dots()
+    shown = []
+    for dots in ([(7, 10), (7, 20), (9, 30)], [(7, 20), (9, 30), (7, 40)], [(9, 30), (7, 50)]):
+        names = DotNames(dots, remember_dots(0, b"cart", dots, tmp_path))
+        shown.append(" ".join(names[dot] for dot in dots))
+        if in_lab:
+            forget_dots()  # each command is a process of its own
+    assert shown == ["Sx:1 Sx:2 Sy:1", "Sx:2 Sy:1 Sx:3", "Sy:1 Sx:4"]
+    assert any(tmp_path.iterdir()) == in_lab

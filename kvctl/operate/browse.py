@@ -1,0 +1,77 @@
+"""A search for keys by prefix or pattern, in a database or a DynamoDB table, page by page.
+
+Promises: a page costs one request, however many keys there are. A pattern means what it means to
+Redis, and only the keys that begin with its literal start are read. Never: holds more than a page.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from kvctl.client.blocking import Client
+from kvctl.client.items import Item
+from kvctl.operate.tables import TableItem, find_table, items_prefix
+from kvnode import config
+from kvnode.protocol.dynamodb.stored import StoredTable
+from kvnode.protocol.redis.databases import TABLES
+from kvnode.protocol.redis.patterns import matches, prefix_of
+from kvnode.protocol.requests import Scan, Scanned
+from kvnode.protocol.types import DEFAULT
+
+
+class SearchPage(Struct, frozen=True):
+    """The matches among the next keys."""
+
+    items: list[Item]
+    examined: int
+    after: bytes | None
+    """Where the next page begins; None after the last one."""
+
+
+class KeySearch:
+    """The keys that have a prefix and match a pattern. An item's key is `KEY` or `KEY/SORT_KEY`."""
+
+    def __init__(
+        self, prefix: bytes = b"", pattern: bytes | None = None, table: str | None = None
+    ) -> None:
+        self.prefix, self.pattern, self.table = prefix, pattern, table
+        self._stored: StoredTable | None = None
+
+    @classmethod
+    def of_text(cls, text: bytes, table: str | None = None) -> KeySearch:
+        """A search for a pattern if the text has a wildcard, and otherwise for a prefix."""
+        return cls(text, None, table) if prefix_of(text) == text else cls(b"", text, table)
+
+    def _wanted(self, item: Item) -> bool:
+        if not item.key.startswith(self.prefix):
+            return False
+        return (self.pattern is None or matches(self.pattern, item.key)) and item.found
+
+    def page(self, client: Client, after: bytes = b"", r: int = DEFAULT) -> SearchPage:
+        """Read one page. Raises `KvError`."""
+        db = client.db
+        start = max(self.prefix, prefix_of(self.pattern or b""), key=len)[: config.KEY_BYTES_MAX]
+        if self.table is not None:
+            self._stored = self._stored or find_table(client, self.table)
+            db, start = TABLES, items_prefix(self._stored)
+        reply = client.admin.ask(
+            Scanned, lambda rid, ms: Scan(rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db)
+        )
+        registers = set(reply.registers)
+        items = (
+            TableItem(self._stored, row.key, row.record)
+            if self._stored
+            else Item(row.key, row.record, register=row.key in registers, db=db)
+            for row in reply.rows
+        )
+        following = reply.after if reply.more else None
+        return SearchPage(list(filter(self._wanted, items)), len(reply.rows), following)
+
+    def items(self, client: Client, after: bytes | None = b"") -> Iterator[Item]:
+        """All matches. Raises `KvError`."""
+        while after is not None:
+            page = self.page(client, after)
+            yield from page.items
+            after = page.after

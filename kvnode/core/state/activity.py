@@ -1,0 +1,316 @@
+"""Samples the requests that clients send to this node: their keys, their senders and their durations.
+
+Promises: memory is bounded, and so is the work in each second, however many requests there are.
+Never: keeps a value after its request is answered, or changes what the node does.
+
+Rates. One request in `stride` is counted, with the weight `stride`. The stride follows the load, so
+that about `ACTIVITY_SAMPLES_PER_S` are. Which ones they are follows from multiples of the golden ratio:
+those fall in step with no periodic workload, and take nothing from the node's random numbers.
+
+Durations. Requests that arrive alone or in small batches are all timed, and of a large batch
+`TIMED_A_BATCH`. The time runs from the turn that takes a request to the turn that sends its reply.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from heapq import nlargest
+from itertools import compress
+from operator import attrgetter
+from typing import Any, Protocol
+
+from msgspec import Struct
+
+from kvnode import config
+from kvnode.protocol import activity as a
+from kvnode.protocol.messages import Failed, Get, Put, Scan, Transact
+from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.transactions import SCRIPT
+from kvnode.protocol.types import STRONG, Address, Millis, WallMillis
+
+GOLDEN = 0.6180339887498949
+HTTP_ERROR = 400
+REQUESTS = frozenset((Get, Put, Transact, Scan))
+"""Beside these, the message of a service counts if it has an `operation`."""
+_rid_of = attrgetter("rid")
+
+
+class NodeState(Protocol):
+    """What is needed of `Local`."""
+
+    now: Millis
+    waiting_since: Millis
+
+    @property
+    def cluster_wall(self) -> WallMillis:
+        """The wall time on which the members agree."""
+
+
+class ClientDirectory:
+    """Who the clients are. Only the shell knows, and it overrides this."""
+
+    def identify(self, client: Address, rid: int) -> tuple[a.ClientLabel, int]:
+        """The sender of a request that is not answered yet, and its port."""
+        return a.ClientLabel(), 0
+
+    def connected(self) -> Iterable[a.ClientLabel]:
+        """A label for each open connection."""
+        return ()
+
+
+class SampledSecond(Struct):
+    """The samples of one second."""
+
+    began: Millis
+    keys: list[tuple[bytes, bool, int]] = []
+    """The stored key, whether it was written, and the weight."""
+    clients: list[tuple[a.ClientLabel, int]] = []
+    requests: int = 0
+    """How many requests the samples stand for."""
+
+
+class Activity:
+    """The samples and the slow log of one node."""
+
+    def __init__(self, node: NodeState, reads: frozenset[bytes], slow_ms: int) -> None:
+        """`reads` are the functions that change nothing."""
+        self._node, self._reads, self._slow_ms = node, reads, slow_ms
+        self.directory = ClientDirectory()
+        self.slow: deque[a.SlowRequest] = deque(maxlen=config.SLOW_REQUESTS_KEPT)
+        self.timed: dict[Address, dict[int, tuple[Millis, Any]]] = {}
+        """Client -> request id -> when it came, and the request. Invariant: no inner dict is empty."""
+        self.commits: deque[tuple[int, Millis]] = deque()
+        """Turns whose writes are not durable yet, and when each began."""
+        self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
+        self._items: dict[object, tuple[bytes, bool]] = {}
+        """A service's request that is not answered yet -> its first key, and whether it writes."""
+        self._seconds = deque([SampledSecond(0.0)], maxlen=config.ACTIVITY_WINDOW_S)
+        self._next_second: Millis = 0.0
+        self._phase = 0.0
+        self._stride, self._budget = 1, 0
+        """When the budget of samples is used up within a second, the stride doubles."""
+        self._logged = self._logged_before = 0
+        """Slow requests since the boot, and up to this second."""
+        self._slowest = 0.0
+
+    # ---- requests come ---------------------------------------------------------------------
+
+    def arrived(self, client: Address, messages: Sequence[Any]) -> None:
+        """A client has sent these messages."""
+        now, count = self._node.now, len(messages)
+        if now >= self._next_second:
+            self._begin_second(now)
+        stride = self._stride
+        self._phase = phase = (self._phase + GOLDEN) % 1.0
+        timed = messages
+        if count > config.TIMED_A_BATCH:
+            step = -(-count // config.TIMED_A_BATCH)
+            timed = messages[int(phase * step) :: step]
+            stride = max(stride, min(step, config.BATCH_STRIDE_MAX))
+        for request in timed:
+            if type(request) in REQUESTS or hasattr(request, "operation"):
+                self.timed.setdefault(client, {})[request.rid] = now, request
+        if phase * stride < count:
+            self._sample(client, messages[int(phase * stride) :: stride], stride)
+
+    def _sample(self, client: Address, requests: Sequence[Any], stride: int) -> None:
+        second = self._seconds[-1]
+        second.requests += len(requests) * stride
+        self._budget -= len(requests)
+        if self._budget < 0:
+            self._stride, self._budget = 2 * stride, config.ACTIVITY_SAMPLES_PER_S // 2
+        for request in requests:
+            kind = type(request)
+            if kind is Get or kind is Put:
+                second.keys.append((stored_key(request.db, request.key), kind is Put, stride))
+            elif kind is Transact:
+                self._sample_steps(request, stride)
+        del second.keys[config.ACTIVITY_SAMPLES_MAX :]
+        # A batch of a front door has the commands of many connections. One stands for all.
+        request = requests[len(second.clients) % len(requests)]
+        if type(request) in REQUESTS or hasattr(request, "operation"):
+            commands = len(request.gets or request.steps) if type(request) is Transact else 1
+            label, _ = self.directory.identify(client, request.rid)
+            second.clients.append((label, commands * len(requests) * stride))
+
+    def _sample_steps(self, request: Transact, stride: int) -> None:
+        count, keys = len(request.gets or request.steps), self._seconds[-1].keys
+        step = min(1 + count // config.TIMED_A_BATCH, config.BATCH_STRIDE_MAX)
+        first, weight = int(len(keys) * GOLDEN % 1.0 * step), stride * step
+        for key in request.gets[first::step]:
+            keys.append((stored_key(request.db, key), False, weight))
+        for each in request.steps[first::step]:
+            for key in (each.key, *each.more):
+                keys.append((stored_key(request.db, key), each.function not in self._reads, weight))
+        self._budget -= count // step // config.TIMED_A_BATCH
+
+    def accessed(self, request: object, key: bytes, *, writes: bool) -> None:
+        """A service has found a stored key in a request, which only it can decode."""
+        self._items.setdefault(request, (key, writes))
+        self._phase = (self._phase + GOLDEN) % 1.0
+        keys = self._seconds[-1].keys
+        if self._phase * self._stride < 1 and len(keys) < config.ACTIVITY_SAMPLES_MAX:
+            keys.append((key, writes, self._stride))
+
+    def _begin_second(self, now: Millis) -> None:
+        last = self._seconds[-1]
+        per_s = last.requests * 1_000 / max(now - last.began, 1_000)
+        self._stride = 1 + int(per_s / config.ACTIVITY_SAMPLES_PER_S)
+        if len(last.keys) >= config.ACTIVITY_SAMPLES_MAX // 2:  # its requests had many keys each
+            self._stride = max(self._stride, 2 * last.requests // max(1, len(last.clients)))
+        self._budget = config.ACTIVITY_SAMPLES_PER_S * 3 // 2
+        self._seconds.append(SampledSecond(now))
+        self._next_second = now + 1_000
+        self._logged_before, self._slowest = self._logged, 0.0
+        for client, requests in list(self.timed.items()):
+            oldest, _ = next(iter(requests.values()))
+            if now - oldest > config.TIMED_MS_MAX:
+                del self.timed[client]
+        if not self.timed or len(self._items) > config.PENDING_MAX:
+            self._items.clear()
+
+    # ---- replies leave ---------------------------------------------------------------------
+
+    def answered(self, sends: Mapping[Address, list[Any]]) -> None:
+        """These messages leave now."""
+        for client in sends:
+            if client not in self.timed:
+                continue
+            requests, replies = self.timed[client], sends[client]
+            if len(replies) > config.TIMED_A_BATCH:
+                replies = list(compress(replies, map(requests.__contains__, map(_rid_of, replies))))
+            for reply in replies:
+                if reply.rid in requests:
+                    began, request = requests.pop(reply.rid)
+                    if self._node.now - began >= self._slow_ms:
+                        self._log(client, request, reply, self._node.now - began)
+                    if self._items and type(request) not in REQUESTS:
+                        self._items.pop(request, None)
+            if not requests:
+                del self.timed[client]
+
+    def committed(self, durable: int) -> None:
+        """The writes up to this turn are durable, and the first of `commits` is among them."""
+        commits = self.commits
+        took = self._node.now - commits[0][1]
+        while commits and commits[0][0] <= durable:
+            commits.popleft()
+        if took < config.DISK_STALL_MS:
+            return
+        wall = self._node.cluster_wall
+        stall = a.DiskStall(wall - took, wall, took)
+        if self._stalls:
+            last = self._stalls[-1]
+            if stall.since_ms - last.until_ms < took and took / 2 <= last.commit_ms <= took * 2:
+                stall = a.DiskStall(self._stalls.pop().since_ms, wall, last.commit_ms)
+        self._stalls.append(stall)
+
+    def _all_stalls(self) -> tuple[a.DiskStall, ...]:
+        """The past ones, and the commit that is under way."""
+        wall = self._node.cluster_wall
+        took = self._node.now - self.commits[0][1] if self.commits else 0.0
+        return (*self._stalls, a.DiskStall(wall - took, wall, took))
+
+    def _log(self, client: Address, request: Any, reply: Any, took: float) -> None:
+        """When all requests are slow, a few in each second and the outliers are enough."""
+        enough = self._logged - self._logged_before >= config.SLOW_REQUESTS_PER_S
+        if enough and took <= self._slowest * config.SLOW_OUTLIER:
+            return
+        self._slowest = max(self._slowest, took)
+        command, key, writes = self._described(request)
+        label, port = self.directory.identify(client, request.rid)
+        entry = a.SlowRequest(
+            number=self._logged,
+            ended_ms=self._node.cluster_wall,
+            took_ms=took,
+            command=command,
+            key=key,
+            writes=writes,
+            waited_for=self._cause(request, command, took, writes=writes),
+            failed=type(reply) is Failed or getattr(reply, "status", 0) >= HTTP_ERROR,
+            client=label,
+            port=port,
+        )
+        self.slow.append(entry)
+        self._logged += 1
+
+    def _described(self, request: Any) -> tuple[bytes, bytes, bool]:
+        """The name of a request, its first stored key, and whether it writes."""
+        match request:
+            case Get():
+                return b"GET", stored_key(request.db, request.key), False
+            case Put():
+                plain = b"DELETE" if request.value is None else b"PUT"
+                return request.function or plain, stored_key(request.db, request.key), True
+            case Scan():
+                return b"SCAN", b"", False
+            case Transact(steps=()):
+                return b"MGET", stored_key(request.db, request.key), False
+            case Transact(steps=steps):
+                names = {step.function for step in steps}
+                several = b"PIPELINE" if request.pipelined else b"EXEC"
+                name = steps[0].function if len(names) == 1 else several
+                return name, stored_key(request.db, steps[0].key), not names <= self._reads
+        return request.operation.encode(), *self._items.get(request, (b"", False))
+
+    def _cause(self, request: Any, command: bytes, took: float, *, writes: bool) -> str:
+        node = self._node
+        wall = node.cluster_wall
+        # A read waits for the disk only if it shows a new write, and then it leaves with that commit.
+        with_commit = bool(self._stalls) and wall - self._stalls[-1].until_ms < config.DISK_STALL_MS
+        if (writes or with_commit) and a.disk_explains(self._all_stalls(), wall, took):
+            return a.DISK
+        if node.waiting_since and 2 * (node.now - node.waiting_since) >= took:
+            return a.QUEUE
+        if command == SCRIPT:
+            return a.SCRIPT
+        strong = type(request) is not Scan and getattr(request, "mode", STRONG) == STRONG
+        return a.REPLICAS_OR_LOCK if strong else a.REPLICAS
+
+    # ---- reporting -------------------------------------------------------------------------
+
+    def report(
+        self, ask: a.AskHotKeys | a.AskActivity, partition_of: Callable[[bytes], int]
+    ) -> a.ActivityReport:
+        """The rates of the last seconds. Only `AskActivity` gets the clients and the slow log."""
+        now, window = self._node.now, config.ACTIVITY_WINDOW_S
+        seconds = [second for second in self._seconds if now - second.began < window * 1_000]
+        lasted = max(window - 1, (now - seconds[0].began) / 1_000 if seconds else 0)
+        samples = [sample for second in seconds for sample in second.keys if sample[0]]
+        weights: dict[bytes, list[int]] = {}
+        for key, writes, weight in samples:
+            weights.setdefault(key, [0, 0])[writes] += weight
+        partitions: Counter[int] = Counter()
+        for key, both in weights.items():
+            partitions[partition_of(key)] += sum(both)
+        # A key that was drawn once or twice among many is chance, and its rate would be far too high.
+        drawn = Counter(key for key, _, _ in samples)
+        known = [
+            key for key, n in drawn.items() if n >= min(sum(weights[key]), config.HOT_KEY_SAMPLES)
+        ]
+        hottest = nlargest(config.ACTIVITY_ROWS, known, key=lambda key: sum(weights[key]))
+        whole = isinstance(ask, a.AskActivity)
+        return a.ActivityReport(
+            rid=ask.rid,
+            wall_ms=self._node.cluster_wall,
+            samples=len(samples),
+            keys=tuple(a.KeyRate(key, *(n / lasted for n in weights[key])) for key in hottest),
+            partitions={partition: n / lasted for partition, n in partitions.items()},
+            clients=self._clients(seconds, lasted) if whole else (),
+            slow=tuple(self.slow) if whole else (),
+            stalls=self._all_stalls() if whole else (),
+        )
+
+    def _clients(self, seconds: list[SampledSecond], lasted: float) -> tuple[a.ClientRate, ...]:
+        connections = Counter(self.directory.connected())
+        requests = Counter(dict.fromkeys(connections, 0))
+        for second in seconds:
+            for label, weight in second.clients:
+                requests[label] += weight
+        busiest = requests.most_common(config.ACTIVITY_ROWS)
+        return tuple(a.ClientRate(label, n / lasted, connections[label]) for label, n in busiest)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert all(self.timed.values()), "a client without timed requests is remembered"

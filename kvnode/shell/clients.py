@@ -1,0 +1,52 @@
+"""Who is connected to this node, over all protocols, for `core/state/activity.py`.
+
+Promises: a label is short, whatever a client calls itself. Never: lists another member as a client.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kvnode import config
+from kvnode.core.state.activity import ClientDirectory
+from kvnode.protocol.activity import ClientLabel
+from kvnode.protocol.types import Address
+from kvnode.shell.doors import Doors
+from kvnode.shell.guests import Guest
+from kvnode.shell.transport import Transport
+from kvnode.shell.unread import Line
+
+
+class ConnectedClients(ClientDirectory):
+    """The connections of the transport and of the front doors."""
+
+    def __init__(self, transport: Transport, doors: Doors | None) -> None:
+        self._transport, self._doors = transport, doors
+
+    def identify(self, client: Address, rid: int) -> tuple[ClientLabel, int]:
+        """The sender of a request that is not answered yet, and its port."""
+        assert isinstance(client, bytes)
+        line = self._transport.unread.lines.get(client)
+        if line is not None:
+            return self._of_line(line), line.peer[1]
+        guest = self._doors.sender(client, rid) if self._doors is not None else None
+        return (ClientLabel("closed"), 0) if guest is None else (_of_guest(guest), guest.peer[1])
+
+    def connected(self) -> Iterator[ClientLabel]:
+        """A label for each open connection. Members get their replies over other connections."""
+        for line in self._transport.unread.lines.values():
+            if line.sent and line.is_open:
+                yield self._of_line(line)
+        if self._doors is not None:
+            yield from map(_of_guest, self._doors.guests.values())
+
+    def _of_line(self, line: Line) -> ClientLabel:
+        return ClientLabel("native", line.peer[0], b"", line.user)
+
+
+def _of_guest(guest: Guest) -> ClientLabel:
+    connection = guest.desk.connection
+    name = connection.name or connection.library.get(b"lib-name", b"")
+    login = getattr(connection, "login", None)
+    user = login.identity.name if login is not None and login.identity is not None else ""
+    return ClientLabel(guest.door.protocol, guest.peer[0], name[: config.CLIENT_NAME_BYTES], user)
