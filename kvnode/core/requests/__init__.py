@@ -14,6 +14,7 @@ does not own.
     batches.py      replicates the puts of one turn together
     glances.py      answers many gets at once where the owners hold the same, in any mode
     digests.py      what one owner holds of the keys of such a digest read
+    combining.py    makes one message for each peer of those reads, and of those puts
     reader.py       coordinates a get, or the read that a put needs first
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach

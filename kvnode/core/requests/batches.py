@@ -10,7 +10,7 @@ Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
 consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
 partition moves, an owner is out or has refused a key, or a client wants the story. An answer that comes
-after that counts for each of them.
+after that counts for each of them. The batches of a turn share one message to each peer (`combining.py`).
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.requests.combining import Combiner
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import PutQuorum, put_quorum
 from kvnode.core.state.deadlines import NO_TIMER
@@ -75,6 +76,8 @@ class PutBatches:
         """Owners, W, start and `apart` -> the batch that puts join. Invariant: empty between turns."""
         self._sent: dict[int, PutBatch] = {}
         """Request id of the first put -> its batch."""
+        self._filled_bytes = 0
+        self._combiner = Combiner(ledger.rids)
         self.puts = 0
         """Invariant: the sum over all batches."""
 
@@ -86,62 +89,89 @@ class PutBatches:
         apart = ask.story or bool(routes.pending and routes.partition(ask.key) in routes.pending)
         self.puts += 1
         if not owned:  # the next put of its key is minted over the hint, which the split keeps
-            return self._send(PutBatch(peers, w, started, owned=False, apart=True, puts=[put]))
+            return self._send([PutBatch(peers, w, started, owned=False, apart=True, puts=[put])])
         group = peers, w, started, apart
         if (batch := self.filling.get(group)) is None:
             batch = self.filling[group] = PutBatch(peers, w, started, True, apart)
         batch.puts.append(put)
         batch.size += len(put[2].held.blob)
-        full = len(batch.puts) == config.BATCH_KEYS_MAX or batch.size > config.BATCHED_BYTES_MAX
+        self._filled_bytes += len(put[2].held.blob)
+        full = (
+            len(batch.puts) == config.BATCH_KEYS_MAX
+            or self._filled_bytes > config.BATCHED_BYTES_MAX
+        )
         return self.seal() if full else None
 
     def seal(self) -> None:
         """Send the batches of this turn."""
         while self.filling:
-            self._send(self.filling.pop(next(iter(self.filling))))
+            batches = list(self.filling.values())
+            self.filling.clear()
+            self._filled_bytes = 0
+            self._send(batches)
 
-    def _send(self, batch: PutBatch) -> None:
-        local, puts = self._local, batch.puts
-        rid = self._ledger.rids.take(len(puts))
+    def _send(self, batches: list[PutBatch]) -> None:
+        local = self._local
+        orders: dict[NodeId, list[WriteBatch]] = {}
+        rids = [self._open(batch, orders) for batch in batches]
+        until = local.now + local.settings.write_deadline_ms
+        for peer, parts in orders.items():
+            for order in self._combiner.writes(peer, parts, until) if len(parts) > 1 else parts:
+                self._outbox.send(peer, order)
+        anyone_out = local.peers.avoided or local.peers.silent
+        for rid in rids:
+            batch = self._sent[rid]
+            if batch.apart or (anyone_out and any(map(self._is_out, batch.peers))):
+                for each, quorum, put in self._split(rid):
+                    self._writer.on_split(each, quorum, put, batch)
+
+    def _open(self, batch: PutBatch, orders: dict[NodeId, list[WriteBatch]]) -> int:
+        """Begin to count the votes of a batch, and add its order for each peer. Returns its id."""
+        local = self._local
+        rid = self._ledger.rids.take(len(batch.puts))
         self._sent[rid] = batch
-        timeouts = {put[1].timeout_ms for put in puts}
+        keys, records, follow, timeouts = [], [], [], set()
+        for place, (_, ask, mint, follows) in enumerate(batch.puts):
+            keys.append(ask.key)
+            records.append(mint.held.blob)
+            timeouts.add(ask.timeout_ms)
+            if follows:
+                follow.append(place)
         batch.deadline = batch.started + min(map(local.settings.lasts, timeouts))
-        out = local.peers.avoided or local.peers.silent
-        reached = [p for p in batch.peers if p not in local.peers.suspected] if out else batch.peers
-        follow = [place for place, put in enumerate(puts) if put[3]]
-        self.send(rid, reached, [p[1].key for p in puts], [p[2].held.blob for p in puts], follow)
+        epochs = local.routes.epochs_of(keys)
+        for peer in batch.peers:
+            if peer not in local.peers.suspected:
+                order = WriteBatch(
+                    rid, max(epochs), local.until(peer), keys, records, epochs, follow
+                )
+                orders.setdefault(peer, []).append(order)
         if batch.owned:
-            self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(puts), []))
-        if batch.apart or (out and any(map(self._is_out, batch.peers))):
-            for each, quorum, put in self._split(rid):
-                self._writer.on_split(each, quorum, put, batch)
+            self._outbox.when_durable(self._on_own_written, BatchAnswer(rid, len(keys), []))
+        return rid
 
     def _is_out(self, peer: NodeId) -> bool:
         return peer in self._local.peers.avoided or peer in self._local.peers.silent
 
-    def send(
-        self,
-        rid: int,
-        peers: Sequence[NodeId],
-        keys: list[bytes],
-        records: list[bytes],
-        follow: list[int],
-    ) -> None:
-        """Send records to these owners. Their quorums have the request ids from `rid` on."""
+    def resend(self, rid: int, peers: Sequence[NodeId], key: bytes, record: bytes) -> None:
+        """Send the record of one quorum to these owners."""
         local = self._local
-        epochs = local.routes.epochs_of(keys)
+        epoch = local.routes.epoch_of(key)
         for peer in peers:
-            until = local.until(peer)
-            order = WriteBatch(rid, max(epochs), until, keys, records, epochs=epochs, follow=follow)
-            self._outbox.send(peer, order)
+            self._outbox.send(
+                peer, WriteBatch(rid, epoch, local.until(peer), [key], [record], [epoch])
+            )
 
     # ---- votes -----------------------------------------------------------------------------
 
     def _on_own_written(self, answer: BatchAnswer) -> None:
-        self.on_answer(ME, answer)
+        self._count(ME, answer)
 
     def on_answer(self, owner: NodeId, answer: BatchAnswer) -> None:
         """An owner holds the records of a batch durably, except those that it skipped."""
+        for part in self._combiner.write_answers(owner, answer):
+            self._count(owner, part)
+
+    def _count(self, owner: NodeId, answer: BatchAnswer) -> None:
         batch = self._sent.get(answer.rid)
         if batch is None or answer.skipped:
             return self._count_each(owner, answer)
@@ -206,6 +236,7 @@ class PutBatches:
 
     def on_tick(self, now: Millis) -> None:
         """Split the batches in which a deadline has passed."""
+        self._combiner.on_tick(now)
         for rid in [rid for rid, batch in self._sent.items() if batch.deadline <= now]:
             self._split(rid)
 
@@ -228,6 +259,7 @@ class PutBatches:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert not self.filling, "a batch has not left"
+        self._combiner.check_invariants()
         batches = self._sent.values()
         counted = sum(len(b.puts) for b in batches)
         assert self.puts == counted, f"{counted} wait, and {self.puts} are counted"

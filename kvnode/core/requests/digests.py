@@ -6,8 +6,10 @@ look at. Never: sends anything.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from itertools import compress, count
 from operator import itemgetter
+from typing import Any
 
 from msgspec import Struct
 
@@ -52,7 +54,18 @@ class OwnCopies(Struct, gc=False):
     ahead: set[int] = set()
     """Registers that have, or may have, promised more than they have accepted."""
     vacant: list[int] = []
-    """Registers without a value: their keys may have mode `eventual`."""
+    """Registers without a value, in order: their keys may have mode `eventual`."""
+
+    def part(self, start: int, end: int) -> OwnCopies:
+        """The copies from one place up to another."""
+        part = OwnCopies(self.digests[start:end], self.records[start:end])
+        if self.unfit or self.ahead or self.vacant:
+            places = range(start, end)
+            part.unfit = {place - start for place in self.unfit.intersection(places)}
+            part.ahead = {place - start for place in self.ahead.intersection(places)}
+            vacant = self.vacant[bisect_left(self.vacant, start) : bisect_left(self.vacant, end)]
+            part.vacant = [place - start for place in vacant]
+        return part
 
 
 def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
@@ -74,19 +87,29 @@ def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
 def own_registers(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
     """The registers of these keys. The digest of one is the ballot under which it has accepted."""
     found = local.outbox.registers_of(keys)
-    damaged, busy = not all(found) and None in found, local.outbox.changes_registers(keys)
-    kept: list[bytes] = found if all(found) else [register or _ABSENT for register in found]  # type: ignore[assignment]
-    copies = OwnCopies(list(map(accepted_in, kept)), list(map(_record_in, kept)) if asking else [])
+    unsettled = local.outbox.changes_registers(keys)
     if local.promises.ballots:
-        busy |= local.promises.ballots.keys() & keys
-    if busy or damaged:
-        copies.unfit = {p for p, key in enumerate(keys) if key in busy or found[p] is None}
-    if (kinds := bytes(map(_kind_in, kept))).strip(VALUED):
-        wall, expiring = local.cluster_wall, _places(kinds, _EXPIRING) if asking else ()
-        copies.unfit.update(
-            _places(kinds, _LOCKED), [p for p in expiring if expiry_of(kept[p]) <= wall]
-        )
-        copies.ahead, copies.vacant = set(_places(kinds, _AHEAD)), _places(kinds, _VACANT)
+        unsettled |= local.promises.ballots.keys() & keys
+    kept: list[Any] = found
+    damaged = False
+    if not all(found):
+        kept = [register or _ABSENT for register in found]
+        damaged = None in found
+    copies = OwnCopies(list(map(accepted_in, kept)), [])
+    if asking:
+        copies.records = list(map(_record_in, kept))
+    if unsettled or damaged:
+        copies.unfit = {p for p, key in enumerate(keys) if key in unsettled or found[p] is None}
+    kinds = bytes(map(_kind_in, kept))
+    if kinds.strip(VALUED):  # not all are plain values
+        copies.unfit.update(_places(kinds, _LOCKED))
+        copies.ahead = set(_places(kinds, _AHEAD))
+        copies.vacant = _places(kinds, _VACANT)
+        if asking:
+            wall = local.cluster_wall
+            copies.unfit.update(
+                [p for p in _places(kinds, _EXPIRING) if expiry_of(kept[p]) <= wall]
+            )
     if local.promises.unverified:
         for place, partition in enumerate(local.routes.partitions(keys)):
             forgotten = local.promises.forgotten(partition)

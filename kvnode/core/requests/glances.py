@@ -32,6 +32,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.config import HURRIED_MS
+from kvnode.core.requests.combining import Combiner
 from kvnode.core.requests.digests import (
     OwnCopies,
     accepted_in,
@@ -77,6 +78,8 @@ class DigestRead(Struct, gc=False):
     """The answer for each key, if the owners hold the same."""
     over: set[int] = set()
     """The places of the keys that have been handed on."""
+    everyone: bool = False
+    """Whether all owners must confirm."""
     need: int = 0
     """How many more owners must answer. Invariant: at least one, and no more than are asked."""
     asked: list[NodeId] = []
@@ -101,6 +104,9 @@ class Glances:
         self._outbox = local.outbox
         self._read_in_full = read_in_full
         self._rids = local.questions.asker()
+        self._combiner = Combiner(self._rids)
+        self._questions: dict[tuple[NodeId, int, int, bool], list[Glance]] = {}
+        """Peer, epoch, mode and `everyone` -> what is about to leave. Invariant: empty between turns."""
         self._under_way: dict[int, DigestRead] = {}
         self._open: dict[Group, DigestRead] = {}
         self.filling: list[DigestRead] = []
@@ -157,21 +163,40 @@ class Glances:
         local, reads = self._local, self.filling[:]
         self.filling.clear()
         self._open.clear()
+        of_registers: list[DigestRead] = []
+        of_records: list[DigestRead] = []
         for read in reads:
-            mode = read.group[1]
-            everyone = mode == STRONG and local.now < self._everyone_until
-            everyone = everyone and self._choose(read, everyone=True)
-            if everyone or self._choose(read, everyone=False):
-                keys = [ask.key for _, ask in read.gets]
-                for each in read.lists:
-                    keys += each.keys
-                own = (own_registers if mode == STRONG else own_records)(local, keys, asking=True)
-                if own.ahead and not everyone:
-                    everyone = self._choose(read, everyone=True)
-                    own.unfit |= set() if everyone else own.ahead
-                self._ask(read, keys, own, everyone=everyone)
-            else:
+            strong = read.group[1] == STRONG
+            wants_everyone = strong and local.now < self._everyone_until
+            chosen = wants_everyone and self._choose(read, everyone=True)
+            if not chosen and not self._choose(read, everyone=False):
                 self._hand_on(read, None, asked=False)
+            elif strong:
+                of_registers.append(read)
+            else:
+                of_records.append(read)
+        if of_registers:
+            self._look_up(of_registers, own_registers)
+        if of_records:
+            self._look_up(of_records, own_records)
+        self._send_queued()
+
+    def _look_up(self, reads: list[DigestRead], own_copies: Callable[..., OwnCopies]) -> None:
+        """Read this node's copies for all these at once, and queue their questions."""
+        keys: list[bytes] = []
+        spans = []
+        for read in reads:
+            start = len(keys)
+            keys += [ask.key for _, ask in read.gets]
+            for each in read.lists:
+                keys += each.keys
+            spans.append((read, start, len(keys)))
+        own = own_copies(self._local, keys, asking=True)
+        if len(reads) == 1:
+            self._ask(reads[0], keys, own)
+            return
+        for read, start, end in spans:
+            self._ask(read, keys[start:end], own.part(start, end))
 
     def _choose(self, read: DigestRead, *, everyone: bool) -> bool:
         """Choose the owners to ask. False, with nothing changed, if no digest read can be made."""
@@ -185,20 +210,37 @@ class Glances:
         if not 0 < need <= len(there) or hurried or not self._holds(read):
             return False
         read.need, read.asked, read.spare = need, there[:need], there[need:]
+        read.everyone = everyone
         return True
 
-    def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies, *, everyone: bool) -> None:
+    def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies) -> None:
+        if own.ahead and not read.everyone and not self._choose(read, everyone=True):
+            own.unfit |= own.ahead
         local, gets = self._local, read.gets
         vacant = own.vacant and [p for p in own.vacant if p >= len(gets) or gets[p][1].follow]
         rid, read.records = self._rids.next(), own.records
         epoch, mode = local.routes.epoch, read.group[1]
-        read.question = Glance(rid, epoch, mode, keys, own.digests, vacant, everyone)
+        read.question = Glance(rid, epoch, mode, keys, own.digests, vacant, read.everyone)
         if own.unfit or vacant:
             self._hand_on(read, own.unfit.union(with_versions(local, keys, vacant)), asked=False)
         if len(read.over) < len(keys):
             self._under_way[rid] = read
-            for peer in read.asked:
-                self._outbox.send(peer, read.question)
+            self._queue(read.asked, read.question)
+
+    def _queue(self, peers: list[NodeId], question: Glance) -> None:
+        for peer in peers:
+            alike = peer, question.epoch, question.mode, question.everyone
+            self._questions.setdefault(alike, []).append(question)
+
+    def _send_queued(self) -> None:
+        """Send each peer its questions, as one message if they fit."""
+        for (peer, _, _, _), parts in self._questions.items():
+            if len(parts) == 1:
+                self._outbox.send(peer, parts[0])
+                continue
+            for question in self._combiner.reads(peer, parts, self._local.now + config.GLANCE_MS):
+                self._outbox.send(peer, question)
+        self._questions.clear()
 
     def _out(self, peer: NodeId) -> bool:
         return peer in self._local.peers.avoided or peer in self._local.peers.silent
@@ -234,6 +276,10 @@ class Glances:
 
     def on_glanced(self, sender: NodeId, told: Glanced) -> None:
         """An owner holds the same, except for the keys that it names."""
+        for part in self._combiner.read_answers(sender, told):
+            self._count(sender, part)
+
+    def _count(self, sender: NodeId, told: Glanced) -> None:
         local, read = self._local, self._under_way.get(told.rid)
         if read is None or read.question is None or sender not in read.asked:
             return local.ignore("glanced")
@@ -333,13 +379,15 @@ class Glances:
                 self._give_up(rid)
             elif waited >= config.HEDGE_MS and read.spare and read.question is not None:
                 self._local.counters["hedged"] += len(read.records) - len(read.over)
-                for peer in read.spare:
-                    self._outbox.send(peer, read.question)
+                self._queue(read.spare, read.question)
                 read.asked, read.spare = read.asked + read.spare, []
+        self._send_queued()
+        self._combiner.on_tick(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert not self.filling, "a question has not left"
+        assert not self.filling and not self._questions, "a question has not left"
+        self._combiner.check_invariants()
         for read in self._under_way.values():
             assert 0 < read.need <= len(read.asked), f"{read.need} of {read.asked} are to answer"
         assert self.load == len(self.clients), f"{len(self.clients)} wait, {self.load} are counted"

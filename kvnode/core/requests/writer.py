@@ -307,7 +307,7 @@ class Writer:
             if partition not in changed:
                 continue
             self._retarget(quorum, partition)
-            self.batches.send(rid, quorum.waiting, [quorum.key], [quorum.record], [])
+            self.batches.resend(rid, quorum.waiting, quorum.key, quorum.record)
             for peer in quorum.waiting:
                 if peer in local.peers.avoided:
                     quorum.lose(peer)
@@ -432,7 +432,7 @@ class Writer:
         if mint_problem(mint)[0]:
             return False
         self._outbox.write(key, mint.held)
-        self.batches.send(self.ledger.rids.next(), quorum.peers, [key], [mint.held.blob], [])
+        self.batches.resend(self.ledger.rids.next(), quorum.peers, key, mint.held.blob)
         return True
 
     def on_peer_lost(self, peer: NodeId) -> None:
