@@ -6,6 +6,8 @@ databases, but for the scanner, whose pages have keys. Never: touches what a mem
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from kvnode import config
@@ -26,10 +28,10 @@ ABOUT_KEYS = frozenset((Get, Put, Explain, Scan, Transact))
 AboutKeys = Get | Put | Explain | Scan | Transact
 
 
-def are_stored_keys(gets: list[Get]) -> bool:
+def are_stored_keys(requests: Sequence[Get | Put]) -> bool:
     """Whether `with_stored_keys` leaves all of these as they are."""
-    keys = [get.key for get in gets]
-    return are_usual(keys) and max({get.db for get in gets}) <= 0
+    keys = [request.key for request in requests]
+    return are_usual(keys) and max({request.db for request in requests}) <= 0
 
 
 def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys | None:

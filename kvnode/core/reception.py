@@ -133,12 +133,17 @@ class Reception:
             self._writer.on_put(sender, ask, peers)
 
     def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
-        """Do for a client's requests what is done for all at once. Returns those that are left: digest
-        reads take most gets, and the records that puts will write over are read by one statement.
+        """Do for a client's requests what is done for all at once. Returns those that are left: keys of
+        others are forwarded, and digest reads take most gets. The records that puts will write over are
+        read by one statement.
         """
         if len(requests) == 1:
             return requests
         kinds = set(map(type, requests))
+        may_forward = self._local.routes.sole_peers is None and kinds and kinds <= {Get, Put}
+        if may_forward and not self.admission.pressed and are_stored_keys(requests):
+            requests = self._forwarder.takes(client, requests)
+            kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
         if Put in kinds and self._outbox.any_records:

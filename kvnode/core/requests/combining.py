@@ -71,9 +71,9 @@ class Combiner:
         return rid
 
     def read_answers(self, peer: NodeId, answer: Glanced) -> list[Glanced]:
-        """The answer to each digest read in a message."""
+        """The answer to each digest read in a combined message; none for any other."""
         if answer.rid not in self._parts:
-            return [answer]
+            return []
         return [
             Glanced(rid, _within(span, answer.differing), answer.ahead)
             for rid, span in self._take(peer, answer.rid)

@@ -11,7 +11,7 @@ elsewhere, Got, Written and Failed from owners, lost peers, ticks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 from msgspec import Struct
@@ -58,6 +58,33 @@ class Forwarder:
         self._deadlines = Deadlines()
         self._author = Author(local.rng, ordered=False)
 
+    def takes(self, client: Address, requests: Sequence[Get | Put]) -> Sequence[Get | Put]:
+        """Forward those of a client's requests that others own, and return the rest.
+
+        It takes none if any needs more than the way to its first owner, so that writes keep their order.
+        """
+        local = self._local
+        routes, peers = local.routes, local.peers
+        trouble = peers.avoided or peers.silent or peers.full or not routes.is_member
+        if trouble or len(self._pending) + len(requests) > config.PENDING_MAX:
+            return requests
+        timeout = requests[0].timeout_ms
+        own = []
+        routed = []
+        for ask, partition in zip(
+            requests, routes.partitions([ask.key for ask in requests]), strict=True
+        ):
+            if routes.peers[partition] is not None:
+                own.append(ask)
+                continue
+            is_dated = type(ask) is Put and (ask.mode != STRONG or ask.author or ask.deadline)
+            if is_dated or ask.forwarded or ask.timeout_ms != timeout:
+                return requests
+            routed.append((ask, routes.owners[partition][0]))
+        if routed:
+            self._pass_on(client, routed, (), local.now + local.settings.lasts(timeout))
+        return own
+
     def on_request(self, client: Address, ask: Get | Put) -> None:
         """Send a client's request on to an owner of its key."""
         local = self._local
@@ -103,21 +130,36 @@ class Forwarder:
             return local.outbox.send(
                 client, self._failed(ask, error, "no owner of this key can be reached")
             )
-        assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
-        rid = self._rids.next()
+        return self._pass_on(client, [(ask, owner)], tried, deadline)
+
+    def _pass_on(
+        self,
+        client: Address,
+        routed: list[tuple[Get | Put, NodeId]],
+        tried: tuple[NodeId, ...],
+        deadline: Millis,
+    ) -> None:
+        """Send each request to its owner. Those of one turn and owner travel in one frame."""
+        local = self._local
         remaining = int(deadline - local.now) if deadline > local.now + 1 else 1
-        epoch = local.routes.epoch_of(ask.key)
-        onward: Get | Put = msgspec.structs.replace(
-            ask, rid=rid, forwarded=True, timeout_ms=remaining, epoch=epoch
-        )
-        if type(onward) is Put:
-            until = local.until(owner, remaining)
-            onward = msgspec.structs.replace(onward, retry=ask.retry or bool(tried), deadline=until)  # type: ignore[union-attr]
-        patient, tried = local.now + patience_ms(remaining) + config.TICK_MS, (*tried, owner)
-        self._pending[rid] = Forwarded(client, ask, owner, tried, local.now, deadline, patient)
-        self._deadlines.add(rid, deadline)
-        local.counters["forwarded"] += 1
-        return local.outbox.send(owner, onward)
+        patient = local.now + patience_ms(remaining) + config.TICK_MS
+        for ask, owner in routed:
+            assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
+            rid = self._rids.next()
+            epoch = local.routes.epoch_of(ask.key)
+            onward: Get | Put = msgspec.structs.replace(
+                ask, rid=rid, forwarded=True, timeout_ms=remaining, epoch=epoch
+            )
+            if type(onward) is Put:
+                retry = onward.retry or bool(tried)
+                until = local.until(owner, remaining)
+                onward = msgspec.structs.replace(onward, retry=retry, deadline=until)
+            self._pending[rid] = Forwarded(
+                client, ask, owner, (*tried, owner), local.now, deadline, patient
+            )
+            self._deadlines.add(rid, deadline)
+            local.outbox.send(owner, onward)
+        local.counters["forwarded"] += len(routed)
 
     def _choose(self, key: bytes, tried: tuple[NodeId, ...]) -> NodeId | None:
         """The first owner not tried yet, those worth waiting for before the others."""

@@ -87,6 +87,11 @@ class DigestRead(Struct, gc=False):
     spare: list[NodeId] = []
     """Owners that are asked if those are slow."""
 
+    @property
+    def size(self) -> int:
+        """The number of its keys."""
+        return len(self.gets) + config.GLANCE_KEYS_MAX - self.room
+
 
 @cache
 def _confirming(owners: int, ahead: bool) -> int:
@@ -179,24 +184,27 @@ class Glances:
             self._look_up(of_registers, own_registers)
         if of_records:
             self._look_up(of_records, own_records)
-        self._send_queued()
 
     def _look_up(self, reads: list[DigestRead], own_copies: Callable[..., OwnCopies]) -> None:
-        """Read this node's copies for all these at once, and queue their questions."""
+        """Read this node's copies for all these at once, and ask the other owners."""
         keys: list[bytes] = []
-        spans = []
         for read in reads:
-            start = len(keys)
             keys += [ask.key for _, ask in read.gets]
             for each in read.lists:
                 keys += each.keys
-            spans.append((read, start, len(keys)))
         own = own_copies(self._local, keys, asking=True)
         if len(reads) == 1:
-            self._ask(reads[0], keys, own)
+            if question := self._question(read, keys, own):
+                for peer in read.asked:
+                    self._outbox.send(peer, question)
             return
-        for read, start, end in spans:
-            self._ask(read, keys[start:end], own.part(start, end))
+        start = 0
+        for read in reads:
+            end = start + read.size
+            if question := self._question(read, keys[start:end], own.part(start, end)):
+                self._queue(read.asked, question)
+            start = end
+        self._send_queued()
 
     def _choose(self, read: DigestRead, *, everyone: bool) -> bool:
         """Choose the owners to ask. False, with nothing changed, if no digest read can be made."""
@@ -213,7 +221,8 @@ class Glances:
         read.everyone = everyone
         return True
 
-    def _ask(self, read: DigestRead, keys: list[bytes], own: OwnCopies) -> None:
+    def _question(self, read: DigestRead, keys: list[bytes], own: OwnCopies) -> Glance | None:
+        """Put a read under way. None if all its keys have to be read in full."""
         if own.ahead and not read.everyone and not self._choose(read, everyone=True):
             own.unfit |= own.ahead
         local, gets = self._local, read.gets
@@ -223,9 +232,10 @@ class Glances:
         read.question = Glance(rid, epoch, mode, keys, own.digests, vacant, read.everyone)
         if own.unfit or vacant:
             self._hand_on(read, own.unfit.union(with_versions(local, keys, vacant)), asked=False)
-        if len(read.over) < len(keys):
-            self._under_way[rid] = read
-            self._queue(read.asked, read.question)
+        if len(read.over) == len(keys):
+            return None
+        self._under_way[rid] = read
+        return read.question
 
     def _queue(self, peers: list[NodeId], question: Glance) -> None:
         for peer in peers:
@@ -276,11 +286,11 @@ class Glances:
 
     def on_glanced(self, sender: NodeId, told: Glanced) -> None:
         """An owner holds the same, except for the keys that it names."""
-        for part in self._combiner.read_answers(sender, told):
-            self._count(sender, part)
-
-    def _count(self, sender: NodeId, told: Glanced) -> None:
         local, read = self._local, self._under_way.get(told.rid)
+        if read is None and (parts := self._combiner.read_answers(sender, told)):
+            for part in parts:
+                self.on_glanced(sender, part)
+            return None
         if read is None or read.question is None or sender not in read.asked:
             return local.ignore("glanced")
         if not self._holds(read):
@@ -335,7 +345,7 @@ class Glances:
     ) -> None:
         """Have the keys at these places, or all, read in full; a list together with any of its keys."""
         start = len(read.gets)
-        every = range(start + config.GLANCE_KEYS_MAX - read.room)
+        every = range(read.size)
         wanted = set(every if places is None else places) - read.over
         for place in sorted(place for place in wanted if place < start):
             read.over.add(place)

@@ -1,0 +1,87 @@
+"""In a large cluster a turn's requests share one message to each peer, and each ends as it would alone."""
+
+import pytest
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.protocol import messages as m
+from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG
+from tests.harness.core.hand import CLIENT, N2, N3, get, one, put, ring_of, to, values, version
+from tests.harness.core.trio import keep_register, newest
+
+RING = ring_of("n1 n2 n3 n4 n5 n6", q=64)
+
+
+def node_and_keys(count=120):
+    hand = newest(ring=RING)
+    keys = [b"%d" % number for number in range(count)]
+    return hand, [key for key in keys if hand.local.routes.settled_peers(key)]
+
+
+def for_each(keys, request):
+    return [replace(request, key=key, rid=int(key), timeout_ms=2_000) for key in keys]
+
+
+def answered(sent):
+    return {b"%d" % reply.rid: reply for reply in to(CLIENT, sent)}
+
+
+@pytest.mark.parametrize("mode", [EVENTUAL, QUORUM, STRONG])
+def test_one_digest_read_answers_all_keys_but_the_one_that_differs(mode):
+    hand, keys = node_and_keys()
+    for key in keys:
+        own = version(7, -60_000, value=key)
+        if mode == STRONG:
+            keep_register(hand, key, value=own)
+        else:
+            hand.keep(key, (own,))
+    question = one(N2, hand.hear(CLIENT, *for_each(keys, get(mode=mode))), m.Glance)
+    assert len(set(map(hand.local.routes.settled_peers, question.keys))) > 1
+    answer = m.Glanced(question.rid, [len(question.keys) - 1])
+    assert hand.hear(N3, answer) == []
+    shown = {key: values(got.record) for key, got in answered(hand.hear(N2, answer)).items()}
+    assert shown == {key: [key] for key in question.keys[:-1]}
+
+
+def test_what_is_special_about_an_own_copy_stays_with_its_key():
+    hand, keys = node_and_keys()
+    absent, damaged = keys[::3], keys[1::3]
+    for key in set(keys) - set(absent):
+        keep_register(hand, key)
+    hand.store.damaged_registers.update(damaged)
+    sent = hand.hear(CLIENT, *for_each(keys, get(mode=STRONG, follow=True)))
+    (question,) = [message for message in to(N2, sent) if type(message) is m.Glance]
+    assert {question.keys[p] for p in question.vacant} == {*absent, *damaged} & {*question.keys}
+    assert answered(hand.hear(N2, m.Glanced(question.rid, []))).keys() == {*question.keys} - {
+        *damaged
+    }
+
+
+def test_one_batch_acknowledges_all_puts_but_the_one_that_is_refused():
+    hand, keys = node_and_keys()
+    puts = [replace(request, follow=request.rid % 2 == 1) for request in for_each(keys, put())]
+    order = one(N2, hand.say(CLIENT, *puts), m.WriteBatch)
+    assert {*order.keys} == {key for key in keys if N2 in hand.local.routes.settled_peers(key)}
+    assert order.follow == [place for place, key in enumerate(order.keys) if int(key) % 2]
+    count = len(order.keys)
+    sent = hand.say(N2, m.BatchAnswer(order.rid, count, [count - 1], ["unreadable"]))
+    assert answered(sent).keys() == {*order.keys[:-1]}
+
+
+@pytest.mark.parametrize("request_", [get(), put()])
+def test_no_message_has_more_keys_than_a_peer_takes(request_):
+    hand, keys = node_and_keys(4_000)
+    sizes = [len(each.keys) for each in to(N2, hand.hear(CLIENT, *for_each(keys, request_)))]
+    assert max(sizes) <= config.BATCH_KEYS_MAX < sum(sizes)
+
+
+@pytest.mark.parametrize("lost", [(), (N2,)])
+@pytest.mark.parametrize("request_", [get(), put(), put(mode=STRONG), put(mode=STRONG, deadline=1)])
+def test_a_list_is_forwarded_as_its_requests_would_be_one_by_one(request_, lost):
+    (together, own), (alone, _) = node_and_keys(), node_and_keys()
+    requests = for_each([key for n in range(40) if (key := b"%d" % n) not in own], request_)
+    together.lose(*lost)
+    alone.lose(*lost)
+    expected = [sent for request in requests for sent in alone.hear(CLIENT, request)]
+    assert len(expected) == len(requests)
+    assert sorted(together.hear(CLIENT, *requests), key=repr) == sorted(expected, key=repr)
