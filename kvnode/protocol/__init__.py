@@ -13,6 +13,7 @@ topology.py      changes of the ring, and moves of partitions
 backup/          snapshots of nodes, and the blocks of a restore
 faults.py        faults that someone orders inside a node
 wire.py          base and fields that all messages share, and the errors
+rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back
 context.py       the token that hands a client's knowledge back with its next write
 authors.py       names of writes, by which several attempts are one write

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.wire import Rid, Wire
 
 DISK, SCRIPT, QUEUE = "disk", "script", "queue"
@@ -21,11 +22,15 @@ REPLICAS, REPLICAS_OR_LOCK = "replicas", "replicas or lock"
 class AskHotKeys(Wire, frozen=True, tag=200):
     """Asks for an `ActivityReport` with the keys and partitions only."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
 
 
 class AskActivity(Wire, frozen=True, tag=201):
     """Asks for a whole `ActivityReport`."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
 
@@ -83,6 +88,8 @@ class DiskStall(Struct, frozen=True, array_like=True, gc=False):
 
 class ActivityReport(Wire, frozen=True, tag=202):
     """The last `ACTIVITY_WINDOW_S` seconds of one node, and its slow log."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     wall_ms: int

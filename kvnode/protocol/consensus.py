@@ -14,6 +14,7 @@ Never: are accepted from a client.
 
 from __future__ import annotations
 
+from collections.abc import Sized
 from enum import IntEnum
 from typing import Annotated, TypeAlias
 from zlib import crc32
@@ -21,7 +22,8 @@ from zlib import crc32
 from msgspec import Meta, Struct
 
 from kvnode import config
-from kvnode.protocol.types import NO_BALLOT, Ballot, Time, WireKey
+from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
+from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, Time, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 Partitions: TypeAlias = Annotated[tuple[Count, ...], Meta(max_length=config.SLOTS_MAX)]
@@ -33,6 +35,8 @@ Counts: TypeAlias = Annotated[list[Count], COLUMN]
 
 class PrepareRegisters(Wire, frozen=True, tag=140):
     """Asks to accept no ballot below this one for these keys, and for what was accepted last."""
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
 
     rid: Rid
     epoch: Count
@@ -48,11 +52,17 @@ class PrepareRegisters(Wire, frozen=True, tag=140):
     ranks: Counts
     """When each request began. The receiver's own later requests let its round go first."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        columns = self.epochs, self.accepted, self.ranks
+        return _unfit_columns(self.keys, *columns) or checks.dated(self.ballot)
+
 
 class AcceptRegisters(Wire, frozen=True, tag=141):
     """Asks to keep each of these registers, unless a higher ballot was promised than it has accepted.
     The first fields are those of `PrepareRegisters`.
     """
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
 
     rid: Rid
     epoch: Count
@@ -64,12 +74,17 @@ class AcceptRegisters(Wire, frozen=True, tag=141):
     checksum: Count
     """CRC-32 of the keys and then the registers."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return "" if sender == checks.me else _unfit_registers(self, [], checks)
+
 
 class ProposeRegisters(Wire, frozen=True, tag=144):
     """An `AcceptRegisters` whose ballot only the sender has promised. Since protocol 4.
 
     It has a tag of its own, because a receiver that overlooked `bases` would lose writes.
     """
+
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
 
     rid: Rid
     epoch: Count
@@ -81,6 +96,11 @@ class ProposeRegisters(Wire, frozen=True, tag=144):
     """CRC-32 of the keys, the registers and the bases."""
     bases: Annotated[list[Digest], COLUMN]
     """For each key the packed ballot of the value from which the new one was made."""
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        if len(self.bases) != len(self.keys):
+            return "not every key has one base"
+        return _unfit_registers(self, self.bases, checks)
 
 
 def checksum_of(parts: list[bytes]) -> int:
@@ -117,12 +137,22 @@ class KeyVote(Struct, frozen=True, array_like=True, gc=False):
 class Votes(Wire, frozen=True, tag=142):
     """The answer to a batch. Each key without a vote has a yes, and holds what a Prepare named."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     votes: Annotated[list[KeyVote], COLUMN]
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        for vote in self.votes:
+            if problem := _unfit_register(vote, checks):
+                return problem
+        return ""
 
 
 class WantRegister(Wire, frozen=True, tag=143):
     """The sender's round for this key waits for another node's. Later requests let it go first."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     key: WireKey
     rank: Count
@@ -130,6 +160,8 @@ class WantRegister(Wire, frozen=True, tag=143):
 
 class ReadRegister(Wire, frozen=True, tag=71):
     """Asks what was promised and accepted for a key."""
+
+    rules = Rules(Role.NODE, EpochRule.KEY)
 
     rid: Rid
     epoch: Count
@@ -141,12 +173,17 @@ class ReadRegister(Wire, frozen=True, tag=71):
 class RegisterRead(Wire, frozen=True, tag=72):
     """What was promised and accepted, all of it durable."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     promised: Ballot
     accepted: Ballot
     record: Blob
     newest: Time = 0
     """As in `KeyVote`."""
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return _unfit_register(self, checks)
 
 
 class RegisterRow(Struct, frozen=True, array_like=True, gc=False):
@@ -164,6 +201,8 @@ class ReapRegister(Wire, frozen=True, tag=75):
     set, it is to be dropped then.
     """
 
+    rules = Rules(Role.NODE, EpochRule.KEY)
+
     rid: Rid
     epoch: Count
     key: WireKey
@@ -175,5 +214,29 @@ class ReapRegister(Wire, frozen=True, tag=75):
 class RegisterReapAnswer(Wire, frozen=True, tag=76):
     """Whether exactly that was held, durably."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     same: bool
+
+
+def _unfit_columns(keys: list[bytes], *columns: Sized) -> str:
+    """Why these are not the columns of one batch."""
+    fit = keys and {len(set(keys)), *map(len, columns)} == {len(keys)}
+    return "" if fit else "not every key is there once, and in every column"
+
+
+def _unfit_registers(
+    request: AcceptRegisters | ProposeRegisters, bases: list[bytes], checks: Checks
+) -> str:
+    keys, registers = request.keys, request.registers
+    if checksum_of(keys + registers + bases) != request.checksum:
+        return "it fails its checksum"
+    return _unfit_columns(keys, request.epochs, registers) or checks.registers(registers)
+
+
+def _unfit_register(reply: KeyVote | RegisterRead, checks: Checks) -> str:
+    """Why a register cannot be: it has a value if it accepted one, and only then."""
+    if bool(reply.record) != (reply.accepted != NO_BALLOT):
+        return "a register has a ballot and no value, or a value and no ballot"
+    return checks.dated(reply.promised, reply.accepted)

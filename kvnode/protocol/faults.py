@@ -17,6 +17,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Count, Rid, Text, Wire
 
@@ -86,6 +87,8 @@ class Fault(Struct, frozen=True, array_like=True, gc=False):
 class SetFault(Wire, frozen=True, tag=13):
     """Orders a fault for this long. Answered with the fault as it is now in force."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     fault: Fault
     for_ms: Count
@@ -98,6 +101,8 @@ class SetFault(Wire, frozen=True, tag=13):
 class HealFault(Wire, frozen=True, tag=14):
     """Ends the fault of this id, or all if it is empty. Answered with the faults that were ended."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     id: Text
 
@@ -105,11 +110,15 @@ class HealFault(Wire, frozen=True, tag=14):
 class ListFaults(Wire, frozen=True, tag=15):
     """Asks which faults are in force. Every node answers, whether or not it allows faults."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
 
 
 class FaultList(Wire, frozen=True, tag=29):
     """The faults of the node that answers."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     faults: tuple[Fault, ...]

@@ -11,6 +11,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Count, Rid, Wire
 
@@ -56,11 +57,15 @@ class Alive(Struct, frozen=True, array_like=True, gc=False):
 class Beat(Wire, frozen=True, tag=50):
     """A heartbeat."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
     alive: Alive
 
 
 class Gossip(Wire, frozen=True, tag=51):
     """Everything that the sender knows of all members."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
 
     table: Annotated[tuple[Alive, ...], Meta(max_length=config.MEMBERS_MAX)]
 
@@ -83,6 +88,8 @@ class AskDisk(Wire, frozen=True, tag=63):
     got further than the sender knows.
     """
 
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
     rid: Rid
     tenure: Tenure
     known: Tenure
@@ -90,6 +97,8 @@ class AskDisk(Wire, frozen=True, tag=63):
 
 class DiskRemembered(Wire, frozen=True, tag=64):
     """The last tenure of the receiver that the sender remembers, durably."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
 
     rid: Rid
     tenure: Tenure

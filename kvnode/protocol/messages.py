@@ -15,7 +15,7 @@ from before a crash can never be taken for one to a request made after it
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import TypeAlias, get_args
 
 from kvnode.protocol.consensus import (
     AcceptRegisters,
@@ -215,13 +215,13 @@ Message: TypeAlias = (
 )
 
 
-CONTROL = frozenset(
-    {Report, Reported, Beat, Gossip, AskDisk, DiskRemembered, AskRing, Knock, AskVotes, VotesKnown}
-)
+MESSAGE_TYPES: tuple[type[Wire], ...] = get_args(Message)
+CONTROL = frozenset(kind for kind in MESSAGE_TYPES if kind.rules.control)
 """Types of messages that travel in the control lane and are handled first in a turn."""
 
 __all__ = [
     "CONTROL",
+    "MESSAGE_TYPES",
     "AcceptRegisters",
     "Accepting",
     "Alive",

@@ -18,6 +18,7 @@ from msgspec import Meta, Struct
 from kvnode import config
 from kvnode.protocol.reports import RootHash
 from kvnode.protocol.requests import Row
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import Ballot, NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Wire
 
@@ -28,6 +29,8 @@ class KeepHint(Wire, frozen=True, tag=52):
     """Asks to keep this record for an owner that cannot take it, unless the deadline (wall ms) has
     passed.
     """
+
+    rules = Rules(Role.NODE, EpochRule.KEY)
 
     rid: Rid
     epoch: Count
@@ -42,6 +45,8 @@ class KeepHint(Wire, frozen=True, tag=52):
 class HintKept(Wire, frozen=True, tag=53):
     """The hint is kept, and durable at this node's level."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
 
 
@@ -49,6 +54,8 @@ class ReadHint(Wire, frozen=True, tag=54):
     """Asks for the record that a node keeps of this key for its owners. Answered with
     `ReplicaRead`.
     """
+
+    rules = Rules(Role.NODE, EpochRule.KEY)
 
     rid: Rid
     epoch: Count
@@ -69,6 +76,8 @@ class SpanHash(Struct, frozen=True, array_like=True, gc=False):
 class CompareTree(Wire, frozen=True, tag=55):
     """Asks where the receiver's hashes differ from these, in one partition."""
 
+    rules = Rules(Role.NODE, EpochRule.PARTITION)
+
     rid: Rid
     """Id of the exchange, the same from its beginning to its end."""
     step: Count
@@ -88,6 +97,8 @@ class Branches(Struct, frozen=True, array_like=True, gc=False):
 
 class TreeCompared(Wire, frozen=True, tag=56):
     """The spans that differ; empty if none does."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     step: Count
@@ -111,6 +122,8 @@ class Accepting(Struct, frozen=True, array_like=True, gc=False):
 class CompareKeys(Wire, frozen=True, tag=57):
     """All keys that the sender holds in these spans of few leaves, with their digests."""
 
+    rules = Rules(Role.NODE, EpochRule.PARTITION)
+
     rid: Rid
     step: Count
     epoch: Count
@@ -133,6 +146,8 @@ class KeysCompared(Wire, frozen=True, tag=58):
     wants.
     """
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     step: Count
     rows: tuple[Row, ...]
@@ -148,6 +163,8 @@ class KeysCompared(Wire, frozen=True, tag=58):
 class ExchangeDone(Wire, frozen=True, tag=59):
     """An exchange of a partition is finished: both sides now hold what either held when it began."""
 
+    rules = Rules(Role.NODE, EpochRule.PARTITION)
+
     rid: Rid
     epoch: Count
     partition: Count
@@ -157,6 +174,8 @@ class RootsTold(Wire, frozen=True, tag=100):
     """The first bytes of the roots of partitions that both own. If the receiver's are different,
     one of the two begins an exchange.
     """
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     roots: Annotated[tuple[RootHash, ...], Meta(max_length=config.ROOTS_TOLD_MAX)]
 
@@ -169,6 +188,8 @@ class Reap(Wire, frozen=True, tag=60):
     the deadline (wall ms) has passed.
     """
 
+    rules = Rules(Role.NODE, EpochRule.KEY)
+
     rid: Rid
     epoch: Count
     key: WireKey
@@ -179,6 +200,8 @@ class Reap(Wire, frozen=True, tag=60):
 
 class ReapAnswer(Wire, frozen=True, tag=65):
     """Whether exactly that record was held."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     same: bool

@@ -14,7 +14,8 @@ from kvnode import config
 from kvnode.protocol.consensus import COLUMN, Keys, Partitions, RegisterRow
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
-from kvnode.protocol.types import WireKey
+from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
+from kvnode.protocol.types import NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
 UNREADABLE = "unreadable"
@@ -33,6 +34,8 @@ in a moment."""
 class Glance(Wire, frozen=True, tag=101):
     """Asks whether the receiver holds the same of these keys as the sender."""
 
+    rules = Rules(Role.NODE, EpochRule.HANDLER)
+
     rid: Rid
     epoch: Count
     """Of the whole ring. A node that holds another one confirms nothing."""
@@ -47,9 +50,14 @@ class Glance(Wire, frozen=True, tag=101):
     everyone: bool = False
     """Whether all owners must confirm. Then a register may have promised more than it has accepted."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return "" if len(self.keys) == len(self.digests) else "not every key has one digest"
+
 
 class Glanced(Wire, frozen=True, tag=102):
     """The same is held durably, except for the keys at these places of the question."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     differing: Annotated[list[Count], Meta(max_length=config.GLANCE_KEYS_MAX)]
@@ -59,6 +67,8 @@ class Glanced(Wire, frozen=True, tag=102):
 
 class ReadReplica(Wire, frozen=True, tag=40):
     """Asks for the record of a key, unless it has this digest: then the asker holds the same."""
+
+    rules = Rules(Role.NODE, EpochRule.KEY)
 
     rid: Rid
     epoch: int
@@ -72,11 +82,15 @@ class ReadReplica(Wire, frozen=True, tag=40):
 class ReplicaSame(Wire, frozen=True, tag=41):
     """The record is the one that the asker holds."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
 
 
 class ReplicaRead(Wire, frozen=True, tag=42):
     """The record, which is another one than the asker's; empty if there is none."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     record: Blob
@@ -86,6 +100,8 @@ class ReplicaRead(Wire, frozen=True, tag=42):
 
 class WriteReplica(Wire, frozen=True, tag=43):
     """Asks to merge this record into the receiver's, unless the deadline (wall ms) has passed."""
+
+    rules = Rules(Role.NODE, EpochRule.KEY)
 
     rid: Rid
     epoch: int
@@ -99,11 +115,15 @@ class WriteReplica(Wire, frozen=True, tag=43):
 class ReplicaWritten(Wire, frozen=True, tag=44):
     """These records are merged, and durable at this node's level: all that one turn has written."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rids: list[Rid]
 
 
 class ReplicaRefused(Wire, frozen=True, tag=45):
     """The request was not carried out, and why."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     reason: Text
@@ -117,6 +137,8 @@ Places: TypeAlias = Annotated[list[Count], COLUMN]
 class WriteBatch(Wire, frozen=True, tag=103):
     """Asks to merge each record into that of its key."""
 
+    rules = Rules(Role.NODE, EpochRule.EACH_KEY)
+
     rid: Rid
     epoch: Count
     """The latest of `epochs`."""
@@ -129,9 +151,16 @@ class WriteBatch(Wire, frozen=True, tag=103):
     follow: Places = field(default_factory=list)
     """The keys that are to be refused if they are strong there."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        if len(self.epochs) != len(self.keys):
+            return "not every key has one epoch"
+        return "" if len(self.keys) == len(self.records) else "not every key has one record"
+
 
 class BatchAnswer(Wire, frozen=True, tag=106):
     """What a batch of `count` keys asked for is done and durable, except at the places `skipped`."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     count: Annotated[int, Meta(ge=0, le=config.BATCH_KEYS_MAX)]
@@ -142,6 +171,8 @@ class BatchAnswer(Wire, frozen=True, tag=106):
 
 class ScanReplica(Wire, frozen=True, tag=46):
     """Asks for one page of keys and records, in byte order."""
+
+    rules = Rules(Role.NODE, EpochRule.RING)
 
     rid: Rid
     epoch: int
@@ -155,6 +186,8 @@ class ScanReplica(Wire, frozen=True, tag=46):
 
 class ReplicaScanned(Wire, frozen=True, tag=47):
     """A page: all that is held of each key up to its end."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     rows: tuple[Row, ...]
@@ -176,12 +209,16 @@ class ReplicaScanned(Wire, frozen=True, tag=47):
 class Report(Wire, frozen=True, tag=48):
     """Asks a node for its report."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
     rid: Rid
     roots: bool = False
 
 
 class ExplainReplica(Wire, frozen=True, tag=61):
     """Asks what a node holds of a key, as an owner or for one."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     key: WireKey
@@ -190,12 +227,16 @@ class ExplainReplica(Wire, frozen=True, tag=61):
 class ReplicaExplained(Wire, frozen=True, tag=62):
     """What a node holds of a key."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     state: ReplicaState
 
 
 class Reported(Wire, frozen=True, tag=49):
     """The report of a node."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True, from_strangers=True)
 
     rid: Rid
     report: NodeReport

@@ -20,6 +20,7 @@ from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
@@ -33,11 +34,15 @@ EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 class Hello(Wire, frozen=True, tag=1):
     """The first message of a client. It also asks for a newer ring so."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
 
 
 class Get(Wire, frozen=True, tag=2):
     """Read a key from `r` replicas."""
+
+    rules = Rules(Role.READ, EpochRule.KEY)
 
     rid: Rid
     key: WireKey
@@ -58,6 +63,8 @@ class Get(Wire, frozen=True, tag=2):
 
 class Put(Wire, frozen=True, tag=3):
     """Write a value, or a tombstone (`value=None`), to `w` replicas."""
+
+    rules = Rules(Role.WRITE, EpochRule.KEY)
 
     rid: Rid
     key: WireKey
@@ -111,6 +118,8 @@ class Put(Wire, frozen=True, tag=3):
 class Scan(Wire, frozen=True, tag=4):
     """Asks for one page of keys in byte order, each merged from `r` owners."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
     after: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
     prefix: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)]
@@ -127,6 +136,8 @@ class Scan(Wire, frozen=True, tag=4):
 class Explain(Wire, frozen=True, tag=5):
     """Asks where a key lives, and what each owner holds of it."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
     key: WireKey
     timeout_ms: Count
@@ -136,6 +147,8 @@ class Explain(Wire, frozen=True, tag=5):
 class Status(Wire, frozen=True, tag=6):
     """Asks for the reports of all nodes. The node that is asked gathers them."""
 
+    rules = Rules(Role.READ, EpochRule.NONE)
+
     rid: Rid
     timeout_ms: Count
     roots: bool = False
@@ -144,6 +157,8 @@ class Status(Wire, frozen=True, tag=6):
 
 class Events(Wire, frozen=True, tag=7):
     """Asks what happened on this node after the event numbered `after`."""
+
+    rules = Rules(Role.READ, EpochRule.NONE)
 
     rid: Rid
     after: Count
@@ -160,6 +175,8 @@ class Events(Wire, frozen=True, tag=7):
 class DeliverHints(Wire, frozen=True, tag=8):
     """Deliver the hints for this owner now, or all if it is empty, as fast as the throttle allows."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     owner: Text
 
@@ -169,12 +186,16 @@ class DropHints(Wire, frozen=True, tag=9):
     writes.
     """
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     owner: Text
 
 
 class ThrottleHints(Wire, frozen=True, tag=10):
     """Deliver at most this many hints a second from now on."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     per_s: Annotated[int, Meta(ge=1, le=config.HINTS_PER_S_CEILING)]
@@ -185,12 +206,16 @@ class RunRepair(Wire, frozen=True, tag=11):
     owns.
     """
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     partition: Annotated[int, Meta(ge=-1)]
 
 
 class PauseRepair(Wire, frozen=True, tag=12):
     """Begin no more exchanges, or begin them again."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     paused: bool
@@ -200,6 +225,8 @@ class WaiveVotes(Wire, frozen=True, tag=92):
     """Count and cast ballots again without what lost disks or absent members held. That is an
     operator's decision, which may lose writes.
     """
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
 
@@ -250,6 +277,8 @@ class Plan(Struct, frozen=True, array_like=True, gc=False):
 class StageChange(Wire, frozen=True, tag=16):
     """Stages a change. Answered with `StagedNow`, or `Failed`."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     kind: ChangeKind
     node: NodeId
@@ -260,11 +289,15 @@ class StageChange(Wire, frozen=True, tag=16):
 class ClearStaged(Wire, frozen=True, tag=17):
     """Withdraws every staged change. Answered with `StagedNow`."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
 
 
 class AskPlan(Wire, frozen=True, tag=18):
     """Asks what a commit would do. Answered with `Planned`."""
+
+    rules = Rules(Role.READ, EpochRule.NONE)
 
     rid: Rid
 
@@ -273,6 +306,8 @@ class CommitPlan(Wire, frozen=True, tag=19):
     """Commits the plan, if it is still the same. Answered with `Committed` once the next epoch is
     chosen, or with `Failed`.
     """
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     plan: Text
@@ -284,6 +319,8 @@ class CancelMoves(Wire, frozen=True, tag=30):
     `CommitPlan` is.
     """
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     timeout_ms: Count
 
@@ -292,6 +329,8 @@ class ThrottleMoves(Wire, frozen=True, tag=31):
     """Bounds the bytes that this node receives by transfers a second; 0 for no bound. Answered with
     `Done`.
     """
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     bytes_per_s: Count
@@ -302,6 +341,8 @@ class ThrottleMoves(Wire, frozen=True, tag=31):
 
 class Welcome(Wire, frozen=True, tag=20):
     """Tells who answers, and the ring by which to route."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     node: NodeId
@@ -359,6 +400,8 @@ class Story(Struct, frozen=True, array_like=True, gc=False):
 class Got(Wire, frozen=True, tag=21):
     """The record of a key, merged from R replicas; empty if no replica holds one."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     epoch: int
     record: Blob
@@ -373,6 +416,8 @@ class Written(Wire, frozen=True, tag=22):
     If an earlier attempt had been applied and written over, there is no version left to name. Then
     `actor` and `time` are the author and the number of the request.
     """
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     epoch: int
@@ -390,6 +435,8 @@ class Written(Wire, frozen=True, tag=22):
 
 class Failed(Wire, frozen=True, tag=23):
     """The request was not served. It may have left a trace if `maybe_applied` is set."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     epoch: int
@@ -411,6 +458,8 @@ class Row(Struct, frozen=True, array_like=True, gc=False):
 
 class Scanned(Wire, frozen=True, tag=24):
     """A page of a scan. `more` is false on the last one; `after` is the cursor for the next."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     rows: tuple[Row, ...]
@@ -452,6 +501,8 @@ class ReplicaState(Struct, frozen=True, array_like=True, gc=False):
 class Explained(Wire, frozen=True, tag=25):
     """Where a key lives, and each owner's copy."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     epoch: int
     slot: int
@@ -476,6 +527,8 @@ class Outsider(Struct, frozen=True, array_like=True, gc=False):
 class ClusterReport(Wire, frozen=True, tag=26):
     """The reports of all members; None for each that did not answer."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     ring: Ring
     reports: tuple[NodeReport | None, ...]
@@ -497,6 +550,8 @@ class Event(Struct, frozen=True, array_like=True, gc=False):
 class EventList(Wire, frozen=True, tag=27):
     """Events in order."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     events: tuple[Event, ...]
     traces: tuple[ExchangeTrace, ...] = ()
@@ -504,6 +559,8 @@ class EventList(Wire, frozen=True, tag=27):
 
 class Done(Wire, frozen=True, tag=28):
     """An order was carried out."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     count: Count
@@ -513,6 +570,8 @@ class Done(Wire, frozen=True, tag=28):
 class StagedNow(Wire, frozen=True, tag=32):
     """The staged changes."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     epoch: Count
     changes: tuple[Change, ...]
@@ -521,12 +580,16 @@ class StagedNow(Wire, frozen=True, tag=32):
 class Planned(Wire, frozen=True, tag=33):
     """The plan that a commit would carry out."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     plan: Plan
 
 
 class Committed(Wire, frozen=True, tag=34):
     """The ring of this epoch was chosen."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     epoch: Count

@@ -20,8 +20,10 @@ from msgspec import Meta, Struct, field
 
 from kvnode import config
 from kvnode.protocol.liveness import DoorAddress, Wall
-from kvnode.protocol.requests import Change
+from kvnode.protocol.names import dialable, valid_name
+from kvnode.protocol.requests import Change, ChangeKind
 from kvnode.protocol.ring import Member, Ring
+from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NO_BALLOT, Ballot, NodeId, WireKey
 from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
 
@@ -43,6 +45,8 @@ class AskRing(Wire, frozen=True, tag=77):
     anything newer.
     """
 
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True, from_strangers=True)
+
     branch: Count
     epoch: Count
     staged: Digest
@@ -53,17 +57,40 @@ class AskRing(Wire, frozen=True, tag=77):
 class RingTold(Wire, frozen=True, tag=78):
     """A ring that was chosen."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE, from_strangers=True)
+
     ring: Ring
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.ring(sender, self.ring)
 
 
 class StagedTold(Wire, frozen=True, tag=79):
     """Every staged change that the sender knows, withdrawn ones included."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     entries: Annotated[tuple[Staged, ...], Meta(max_length=config.MEMBERS_MAX)]
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        for entry in self.entries:
+            change = entry.change
+            if not valid_name(entry.node) or (change is not None and change.node != entry.node):
+                return f"a change is staged for {entry.node[:64]!r}"
+            problem = checks.dated(entry.stamp)
+            if change is not None and change.member is not None:
+                problem = problem or checks.member(change.member)
+                if change.kind not in (ChangeKind.JOIN, ChangeKind.REPLACE):
+                    problem = problem or f"{change.member.id} would join, because {entry.node} goes"
+            if problem:
+                return problem
+        return ""
 
 
 class Knock(Wire, frozen=True, tag=80):
     """Tells that the sender is outside of the cluster, and what it would be as a member."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True, from_strangers=True)
 
     member: Member
     boot: Count
@@ -72,23 +99,35 @@ class Knock(Wire, frozen=True, tag=80):
     keys: Count
     """How many keys it holds. A node that is not empty may not join."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.member(self.member) or checks.epoch(self.epoch)
+
 
 class ClaimAddress(Wire, frozen=True, tag=120):
     """Tells that a disk of the sender's name runs at this address, which is not that in the ring."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE, from_strangers=True)
 
     address: DoorAddress
     epoch: Count
     """Epoch of the ring that it holds."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return "" if dialable(self.address) else f"{self.address[:64]!r} cannot be dialled"
+
 
 class ClaimRefused(Wire, frozen=True, tag=121):
     """The member of the receiver's name is alive at its address in the ring of this epoch."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     epoch: Count
 
 
 class Founder(Wire, frozen=True, tag=122):
     """Tells that the sender has no ring yet, and which cluster its flags describe."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     member: Member
     """The sender, with its labels."""
@@ -103,6 +142,8 @@ class Stale(Wire, frozen=True, tag=81):
     receiver's. The sender should fetch the ring and ask again.
     """
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     epoch: Count
 
@@ -113,6 +154,8 @@ class Stale(Wire, frozen=True, tag=81):
 class DecreePrepare(Wire, frozen=True, tag=82):
     """Asks to accept no ballot below this one for the next epoch, and for what was accepted last."""
 
+    rules = Rules(Role.NODE, EpochRule.HANDLER)
+
     rid: Rid
     branch: Count
     epoch: Count
@@ -120,17 +163,27 @@ class DecreePrepare(Wire, frozen=True, tag=82):
     deadline: Wall = 0
     """Nothing is promised after it, by the receiver's steady clock."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.dated(self.ballot)
+
 
 class DecreePromised(Wire, frozen=True, tag=83):
     """The promise is made and durable. Tells what was accepted last."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     accepted: Ballot
     value: Blob
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.accepted_ring(self.accepted, self.value)
+
 
 class DecreeAccept(Wire, frozen=True, tag=84):
     """Asks to accept this ring for the next epoch, unless a higher ballot was promised."""
+
+    rules = Rules(Role.NODE, EpochRule.HANDLER)
 
     rid: Rid
     branch: Count
@@ -140,9 +193,16 @@ class DecreeAccept(Wire, frozen=True, tag=84):
     deadline: Wall = 0
     """Nothing is accepted after it, by the receiver's steady clock."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        if not checks.holds_ring(self.branch, self.epoch):
+            return ""  # the receiver casts no vote on it
+        return checks.dated(self.ballot) or checks.next_ring(self.value)
+
 
 class DecreeAccepted(Wire, frozen=True, tag=85):
     """The ring is accepted and durable."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
 
@@ -150,12 +210,19 @@ class DecreeAccepted(Wire, frozen=True, tag=85):
 class DecreeOutbid(Wire, frozen=True, tag=86):
     """The request was refused, because this higher ballot was promised."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     promised: Ballot
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.dated(self.promised)
 
 
 class AskVotes(Wire, frozen=True, tag=87):
     """Asks what was accepted for the next epoch, because the sender's disk may have lost a vote."""
+
+    rules = Rules(Role.NODE, EpochRule.HANDLER, control=True)
 
     rid: Rid
     branch: Count
@@ -165,10 +232,15 @@ class AskVotes(Wire, frozen=True, tag=87):
 class VotesKnown(Wire, frozen=True, tag=88):
     """What was accepted last for that epoch, durably; empty if no ring was proposed here."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE, control=True)
+
     rid: Rid
     accepted: Ballot
     value: Blob
     promised: Ballot = NO_BALLOT
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.dated(self.promised) or checks.accepted_ring(self.accepted, self.value)
 
 
 # ---- moving partitions -----------------------------------------------------------------------
@@ -197,6 +269,8 @@ class Purpose(IntEnum):
 class AskFile(Wire, frozen=True, tag=150):
     """Asks an owner for the next rows of a partition (docs/internals/transfer.md)."""
 
+    rules = Rules(Role.NODE, EpochRule.PARTITION)
+
     rid: Rid
     epoch: Count
     """Epoch of the partition."""
@@ -221,6 +295,8 @@ class AskFile(Wire, frozen=True, tag=150):
 class SpanFile(Wire, frozen=True, tag=151):
     """All that is held, durably, from the cursor of a request up to the next one."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     data: Blob
     """A row file (`core/values/rowfile.py`)."""
@@ -240,11 +316,16 @@ class SpanFile(Wire, frozen=True, tag=151):
     serving: bool = False
     """Whether the source serves clients."""
 
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        return checks.dated(self.floor)  # its rows are checked outside the loop
+
 
 class MovesReady(Wire, frozen=True, tag=91):
     """The complete list of partitions that the sender has taken over and proven, each with its
     epoch. They may flip, and no others.
     """
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     partitions: Annotated[tuple[tuple[Count, Count], ...], Meta(max_length=config.SLOTS_MAX)]
     told_ms: Count = 0

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol.redis.databases import Database
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import STRONG, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
@@ -57,6 +58,8 @@ class Transact(Wire, frozen=True, tag=35):
     """Asks to carry out steps at one moment. Answered with `Failed`, or with `Written`, whose reply has
     one reply for each step, or is null if a watched key has changed.
     """
+
+    rules = Rules(Role.WRITE, EpochRule.NONE)
 
     rid: Rid
     steps: tuple[KeyStep, ...]

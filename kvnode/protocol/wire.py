@@ -7,11 +7,13 @@ Promises: every field has a bound. Never: defines a message: those are in `reque
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, TypeAlias
+from typing import Annotated, ClassVar, TypeAlias
 
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.rules import Checks, Rules
+from kvnode.protocol.types import NodeId
 
 Rid: TypeAlias = Annotated[int, Meta(ge=0)]
 Blob: TypeAlias = Annotated[bytes, Meta(max_length=config.FRAME_BYTES_MAX)]
@@ -51,3 +53,13 @@ class Condition(IntEnum):
 
 class Wire(Struct, frozen=True, array_like=True, tag=True, gc=False):
     """The base of all messages."""
+
+    rules: ClassVar[Rules]
+
+    def __init_subclass__(cls) -> None:
+        if "rules" not in vars(cls):
+            raise TypeError(f"{cls.__name__} must declare `rules = Rules(role, epoch rule)`")
+
+    def validate(self, sender: NodeId, checks: Checks) -> str:
+        """Why a node's message cannot be true, beyond the bounds of its fields; empty if it can."""
+        return ""

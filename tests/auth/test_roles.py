@@ -74,7 +74,7 @@ def commands_of(door: str) -> set[str]:
 
 
 def test_the_table_names_every_request_of_a_client_and_no_other_message() -> None:
-    """A new request must be entered in `kvnode/auth/roles.py`. All other messages are for members."""
+    """All other messages are for members."""
     assert {kind for kind in NEEDS if isinstance(kind, type)} == set(get_args(m.ClientRequest))
     others = set(get_args(m.Message)) - set(get_args(m.ClientRequest))
     assert {needed(kind) for kind in others} == {Role.NODE}

@@ -21,6 +21,8 @@ from tests.harness.source import ROOT
 
 ENVELOPE = """
 class Envelope(Wire, frozen=True, tag=9_999):
+    rules = Votes.rules
+
     body: bytes
 
 

@@ -21,14 +21,14 @@ changes many partitions, one after the other, and only requests for the partitio
 now are held up. In most turns all partitions have one common epoch; `Node.receive` lets messages that
 name it pass without asking the gate.
 
-Warning. A new kind of message that reads or writes at an owner must be added to `Gated`, with an
-`epoch` field. Nothing else would keep it from acting on old owners.
+Each message declares which epoch it names (`protocol/rules.py`).
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable
+from typing import Any, TypeAlias
 
 import msgspec
 from msgspec import Struct
@@ -38,27 +38,16 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.routes import MIXED
 from kvnode.protocol import messages as m
 from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.rules import EpochRule
 from kvnode.protocol.types import Millis, NodeId
 
-OfKey = (
-    m.ReadReplica
-    | m.WriteReplica
-    | m.KeepHint
-    | m.ReadHint
-    | m.Reap
-    | m.ReadRegister
-    | m.ReapRegister
-    | m.Get
-    | m.Put
-)
-OfPartition = m.CompareTree | m.CompareKeys | m.ExchangeDone | m.AskFile
-OfKeys = m.PrepareRegisters | m.AcceptRegisters | m.ProposeRegisters | m.WriteBatch
-Gated = OfKey | OfKeys | OfPartition | m.ScanReplica
-GATED = frozenset(Gated.__args__)
+Gated: TypeAlias = Any
+"""A message with `rid`, `epoch`, and the field that its epoch rule names."""
+_UNGATED = EpochRule.NONE, EpochRule.HANDLER
+GATED = frozenset(kind for kind in m.MESSAGE_TYPES if kind.rules.epoch not in _UNGATED)
 """Types of messages that act across a change of owners."""
-OF_STRANGERS = frozenset({m.Knock, m.AskRing, m.RingTold, m.Reported, m.ClaimAddress})
+OF_STRANGERS = frozenset(kind for kind in m.MESSAGE_TYPES if kind.rules.from_strangers)
 """What a node that is no member may say."""
-_OF_PARTITION = frozenset(OfPartition.__args__)
 
 
 class Parked(Struct, frozen=True, gc=False):
@@ -130,17 +119,17 @@ class Gate:
         included. So this is reached only if epochs are mixed, or the message names another one.
         """
         routes = self._local.routes
-        if isinstance(message, m.ScanReplica):
+        rule = message.rules.epoch
+        if rule is EpochRule.RING:
             return routes.epoch
-        if isinstance(message, OfKeys):  # it only waits for its ring here: each key has an epoch
-            return min(message.epoch, routes.epoch)
+        if rule is EpochRule.EACH_KEY:
+            return min(int(message.epoch), routes.epoch)
         if routes.uniform != MIXED:
             return routes.uniform
-        if type(message) in _OF_PARTITION:
-            assert isinstance(message, OfPartition)
-            partition = message.partition
+        if rule is EpochRule.PARTITION:
+            partition: int = message.partition
             return routes.since[partition] if partition < len(routes.since) else routes.epoch
-        assert isinstance(message, OfKey)
+        assert rule is EpochRule.KEY
         return routes.since[hash_slot(message.key) >> routes.shift]
 
     def on_ring(self) -> list[Parked]:

@@ -13,6 +13,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import TIME_MAX, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
 
@@ -58,11 +59,15 @@ class RestoreProgress(Struct, frozen=True, array_like=True, gc=False):
 class AskRestore(Wire, frozen=True, tag=115):
     """Asks whether the node can take a backup."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
 
 
 class RestoreState(Wire, frozen=True, tag=116):
     """What decides whether a restore may begin or go on."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     keys: Count
@@ -84,12 +89,16 @@ class RestoreState(Wire, frozen=True, tag=116):
 class BeginRestore(Wire, frozen=True, tag=117):
     """Refuse clients from now on, also after a restart, and take the blocks of this restore."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     progress: RestoreProgress
 
 
 class RestoreBlock(Wire, frozen=True, tag=118):
     """The keys of one block that this node owns. `Done` says that they are durable."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     stamp: Count
@@ -100,6 +109,8 @@ class RestoreBlock(Wire, frozen=True, tag=118):
 class RestoreRows(Wire, frozen=True, tag=164):
     """The same block as a row file. It is answered at once, and stored together with those that follow."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     stamp: Count
     number: Count
@@ -109,6 +120,8 @@ class RestoreRows(Wire, frozen=True, tag=164):
 
 class EndRestore(Wire, frozen=True, tag=119):
     """Serve clients again."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     stamp: Count

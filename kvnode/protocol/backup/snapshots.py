@@ -15,6 +15,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Wire
 
@@ -27,6 +28,8 @@ SlotHashes: TypeAlias = Annotated[bytes, Meta(min_length=512, max_length=512)]
 class OpenSnapshot(Wire, frozen=True, tag=110):
     """Keep the state of this turn readable, and acknowledge no later write until the fence is lifted."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     snapshot: Count
     fence_ms: Annotated[int, Meta(ge=1, le=config.FENCE_MS_MAX)]
@@ -35,6 +38,8 @@ class OpenSnapshot(Wire, frozen=True, tag=110):
 
 class SnapshotOpened(Wire, frozen=True, tag=111):
     """The snapshot is open, and its fence is up."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     epoch: Count
@@ -49,6 +54,8 @@ class SnapshotOpened(Wire, frozen=True, tag=111):
 class ReleaseSnapshot(Wire, frozen=True, tag=112):
     """Lift the fence. `Done` says that it has held until now."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     snapshot: Count
     close: bool = False
@@ -60,6 +67,8 @@ class ReleaseSnapshot(Wire, frozen=True, tag=112):
 class ReadSnapshot(Wire, frozen=True, tag=113):
     """Asks for the page above a key."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     snapshot: Count
     after: Cursor
@@ -67,6 +76,8 @@ class ReadSnapshot(Wire, frozen=True, tag=113):
 
 class SnapshotPage(Wire, frozen=True, tag=114):
     """All that the node had of the keys in a range."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     records: dict[WireKey, Blob]
@@ -81,6 +92,8 @@ class SnapshotPage(Wire, frozen=True, tag=114):
 class ReadLeaves(Wire, frozen=True, tag=160):
     """Asks for the leaves of the snapshot's hash tree, from a slot on."""
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     snapshot: Count
     slot: Slot
@@ -88,6 +101,8 @@ class ReadLeaves(Wire, frozen=True, tag=160):
 
 class SnapshotLeaves(Wire, frozen=True, tag=161):
     """The leaves of some slots. Empty slots are left out."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     rid: Rid
     hashes: dict[Slot, SlotHashes]
@@ -102,6 +117,8 @@ class SelectLeaves(Wire, frozen=True, tag=162):
     are those of release 0.2.0: they have all leaves, and registers in msgpack.
     """
 
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
     rid: Rid
     snapshot: Count
     leaves: dict[Slot, Count]
@@ -109,6 +126,8 @@ class SelectLeaves(Wire, frozen=True, tag=162):
 
 class NoteBackup(Wire, frozen=True, tag=163):
     """The backup of this snapshot is whole and on disk."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
 
     rid: Rid
     snapshot: Count

@@ -11,6 +11,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import WireKey
 from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
 
@@ -45,6 +46,8 @@ class TableReply(Struct, frozen=True, gc=False):
 class ReadRange(Wire, frozen=True, tag=170):
     """Asks a member for its first registers from `low` up to but without `high`."""
 
+    rules = Rules(Role.NODE, EpochRule.HANDLER)
+
     rid: Rid
     epoch: Count
     """That in which the partition changed last; for `EVERY_PARTITION` that of the ring."""
@@ -60,6 +63,8 @@ class ReadRange(Wire, frozen=True, tag=170):
 class RangeRead(Wire, frozen=True, tag=171):
     """A member's page."""
 
+    rules = Rules(Role.NODE, EpochRule.NONE)
+
     rid: Rid
     rows: Annotated[dict[WireKey, Blob], Meta(max_length=config.SCAN_PAGE_MAX)]
     end: Annotated[bytes, Meta(max_length=config.STORED_KEY_BYTES_MAX)] = b""
@@ -72,5 +77,7 @@ class RangeRead(Wire, frozen=True, tag=171):
 
 class ItemsCommitted(Wire, frozen=True, tag=172):
     """Tells an owner the stamps of versions that are committed. It is not answered, and may get lost."""
+
+    rules = Rules(Role.NODE, EpochRule.NONE)
 
     stamps: Annotated[list[Count], Meta(max_length=config.STAMPS_KEPT)]
