@@ -6,42 +6,38 @@ Promises: a label is short, whatever a client calls itself. Never: lists another
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 from kvnode import config
 from kvnode.core.state.activity import ClientDirectory
 from kvnode.protocol.activity import ClientLabel
-from kvnode.protocol.types import Address
 from kvnode.shell.doors import Doors
 from kvnode.shell.guests import Guest
 from kvnode.shell.transport import Transport
-from kvnode.shell.unread import Line
+
+CLOSED = ClientLabel("closed"), 0
 
 
 class ConnectedClients(ClientDirectory):
     """The connections of the transport and of the front doors."""
 
     def __init__(self, transport: Transport, doors: Doors | None) -> None:
-        self._transport, self._doors = transport, doors
+        self._lines, self._doors = transport.unread.lines, doors
 
-    def identify(self, client: Address, rid: int) -> tuple[ClientLabel, int]:
+    def identify(self, client: Any, rid: int) -> tuple[ClientLabel, int]:
         """The sender of a request that is not answered yet, and its port."""
-        assert isinstance(client, bytes)
-        line = self._transport.unread.lines.get(client)
-        if line is not None:
-            return self._of_line(line), line.peer[1]
+        if client in self._lines:
+            return self._lines[client].sender
         guest = self._doors.sender(client, rid) if self._doors is not None else None
-        return (ClientLabel("closed"), 0) if guest is None else (_of_guest(guest), guest.peer[1])
+        return CLOSED if guest is None else (_of_guest(guest), guest.peer[1])
 
     def connected(self) -> Iterator[ClientLabel]:
         """A label for each open connection. Members get their replies over other connections."""
-        for line in self._transport.unread.lines.values():
+        for line in self._lines.values():
             if line.sent and line.is_open:
-                yield self._of_line(line)
+                yield line.sender[0]
         if self._doors is not None:
             yield from map(_of_guest, self._doors.guests.values())
-
-    def _of_line(self, line: Line) -> ClientLabel:
-        return ClientLabel("native", line.peer[0], b"", line.user)
 
 
 def _of_guest(guest: Guest) -> ClientLabel:

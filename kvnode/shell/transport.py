@@ -300,9 +300,8 @@ class Transport:
         """
         frame: Any = _recv(self._router, NOBLOCK, False)
         if connection not in self.unread.lines:
-            self.unread.begin(connection, int(frame.get("__fd")))
-            if self._guard and (who := self._guard.identities.by_key.get(frame.get("User-Id"))):
-                self.unread.lines[connection].user = who.name
+            who = self._guard.identities.by_key.get(frame.get("User-Id")) if self._guard else None
+            self.unread.begin(connection, int(frame.get("__fd")), who.name if who else "")
         return frame.bytes, "" if self._guard is None else frame.get("User-Id")
 
     def _accept(self, connection: bytes, frame: bytes, user: str) -> Received | None:

@@ -31,6 +31,7 @@ import zmq
 import zmq.backend
 
 from kvnode import config
+from kvnode.protocol.activity import ClientLabel
 from kvnode.protocol.types import Millis
 
 _get: Callable[..., Any] = zmq.backend.Socket.get
@@ -59,17 +60,18 @@ class Line:
         "look_at",
         "moved_at",
         "rests_until",
+        "sender",
         "sent",
-        "user",
     )
 
-    def __init__(self, fd: int) -> None:
+    def __init__(self, fd: int, user: str = "") -> None:
+        """`user` is the identity at the other end, on a secured node."""
         self.fd = fd
         self._end = _look(fd)[0]
         """Address of the other end. If the descriptor leads elsewhere, another connection has it by
         now."""
-        self.user = ""
-        """The identity of the client, on a secured node."""
+        host, port = self._end[:2] if isinstance(self._end, tuple) else ("", 0)
+        self.sender = ClientLabel("native", host, b"", user), port
         self.sent = 0
         self.acked = 0
         self.look_at = config.UNREAD_LOOK_BYTES
@@ -81,11 +83,6 @@ class Line:
         self.ignored = False
         """Whether a request from there was dropped without a look. Then the client must not wait
         for an answer."""
-
-    @property
-    def peer(self) -> tuple[str, int]:
-        """The host and the port of the other end."""
-        return self._end[:2] if isinstance(self._end, tuple) else ("", 0)
 
     @property
     def is_open(self) -> bool:
@@ -210,13 +207,13 @@ class Unread:
         self.deaf: frozenset[bytes] = frozenset()
         """Those of them that read nothing at all."""
 
-    def begin(self, connection: bytes, fd: int) -> None:
+    def begin(self, connection: bytes, fd: int, user: str = "") -> None:
         """Note the first frame of a connection."""
         former = self._by_fd.get(fd)
         if former is not None:  # a descriptor is used again once its connection is closed
             self.lines.pop(former, None)
         self._by_fd[fd] = connection
-        self.lines[connection] = Line(fd)
+        self.lines[connection] = Line(fd, user)
 
     def look(self, connection: bytes, line: Line, now: Millis) -> bool:
         """Look whether the bytes sent to a client arrive. False if its connection is gone."""

@@ -16,16 +16,12 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from heapq import nlargest
-from itertools import compress
-from operator import attrgetter
 from typing import Any, Protocol
-
-from msgspec import Struct
 
 from kvnode import config
 from kvnode.protocol import activity as a
 from kvnode.protocol.messages import Failed, Get, Put, Scan, Transact
-from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.redis.databases import STORED, stored_key
 from kvnode.protocol.transactions import SCRIPT
 from kvnode.protocol.types import STRONG, Address, Millis, WallMillis
 
@@ -33,7 +29,9 @@ GOLDEN = 0.6180339887498949
 HTTP_ERROR = 400
 REQUESTS = frozenset((Get, Put, Transact, Scan))
 """Beside these, the message of a service counts if it has an `operation`."""
-_rid_of = attrgetter("rid")
+KeySample = tuple[a.ClientLabel | None, int, bytes, bool, int, int]
+"""The client, the database, the key if there is one, whether it is written, the stride among requests,
+and the stride among the keys of its request. The product of the two is its weight."""
 
 
 class NodeState(Protocol):
@@ -59,17 +57,6 @@ class ClientDirectory:
         return ()
 
 
-class SampledSecond(Struct):
-    """The samples of one second."""
-
-    began: Millis
-    keys: list[tuple[bytes, bool, int]] = []
-    """The stored key, whether it was written, and the weight."""
-    clients: list[tuple[a.ClientLabel, int]] = []
-    requests: int = 0
-    """How many requests the samples stand for."""
-
-
 class Activity:
     """The samples and the slow log of one node."""
 
@@ -85,11 +72,13 @@ class Activity:
         self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
         self._items: dict[object, tuple[bytes, bool]] = {}
         """A service's request that is not answered yet -> its first key, and whether it writes."""
-        self._seconds = deque([SampledSecond(0.0)], maxlen=config.ACTIVITY_WINDOW_S)
+        self._samples: list[KeySample] = []
+        """Those of the current second."""
+        self._seconds = deque([(0.0, self._samples)], maxlen=config.ACTIVITY_WINDOW_S)
         self._next_second: Millis = 0.0
-        self._phase = 0.0
+        self._phase = self._step_phase = 0.0
         self._stride, self._budget = 1, 0
-        """When the budget of samples is used up within a second, the stride doubles."""
+        """When a second has more samples than the budget, the stride doubles."""
         self._logged = self._logged_before = 0
         """Slow requests since the boot, and up to this second."""
         self._slowest = 0.0
@@ -98,69 +87,79 @@ class Activity:
 
     def arrived(self, client: Address, messages: Sequence[Any]) -> None:
         """A client has sent these messages."""
-        now, count = self._node.now, len(messages)
+        now = self._node.now
         if now >= self._next_second:
             self._begin_second(now)
         stride = self._stride
         self._phase = phase = (self._phase + GOLDEN) % 1.0
-        timed = messages
-        if count > config.TIMED_A_BATCH:
-            step = -(-count // config.TIMED_A_BATCH)
-            timed = messages[int(phase * step) :: step]
-            stride = max(stride, min(step, config.BATCH_STRIDE_MAX))
-        for request in timed:
-            if type(request) in REQUESTS or hasattr(request, "operation"):
-                self.timed.setdefault(client, {})[request.rid] = now, request
-        if phase * stride < count:
-            self._sample(client, messages[int(phase * stride) :: stride], stride)
-
-    def _sample(self, client: Address, requests: Sequence[Any], stride: int) -> None:
-        second = self._seconds[-1]
-        second.requests += len(requests) * stride
-        self._budget -= len(requests)
-        if self._budget < 0:
-            self._stride, self._budget = 2 * stride, config.ACTIVITY_SAMPLES_PER_S // 2
-        for request in requests:
+        if len(messages) == 1 and client not in self.timed:
+            request = messages[0]
             kind = type(request)
             if kind is Get or kind is Put:
-                second.keys.append((stored_key(request.db, request.key), kind is Put, stride))
-            elif kind is Transact:
-                self._sample_steps(request, stride)
-        del second.keys[config.ACTIVITY_SAMPLES_MAX :]
-        # A batch of a front door has the commands of many connections. One stands for all.
-        request = requests[len(second.clients) % len(requests)]
-        if type(request) in REQUESTS or hasattr(request, "operation"):
-            commands = len(request.gets or request.steps) if type(request) is Transact else 1
-            label, _ = self.directory.identify(client, request.rid)
-            second.clients.append((label, commands * len(requests) * stride))
+                # As `_take_batch`, which would add several percent to a single read.
+                self.timed[client] = {request.rid: (now, request)}
+                if phase * stride < 1.0:
+                    label = self.directory.identify(client, request.rid)[0]
+                    self._samples.append((label, request.db, request.key, kind is Put, stride, 1))
+                    if len(self._samples) > self._budget:
+                        self._thin_out(stride)
+                return
+        self._take_batch(client, messages, phase)
 
-    def _sample_steps(self, request: Transact, stride: int) -> None:
-        count, keys = len(request.gets or request.steps), self._seconds[-1].keys
+    def _take_batch(self, client: Address, messages: Sequence[Any], phase: float) -> None:
+        step = -(-len(messages) // config.TIMED_A_BATCH) or 1
+        for request in messages[int(phase * step) :: step]:
+            if type(request) in REQUESTS or hasattr(request, "operation"):
+                self.timed.setdefault(client, {})[request.rid] = self._node.now, request
+        stride = max(self._stride, min(step, config.BATCH_STRIDE_MAX))
+        for request in messages[int(phase * stride) :: stride]:
+            kind = type(request)
+            if kind not in REQUESTS and not hasattr(request, "operation"):
+                continue
+            label = self.directory.identify(client, request.rid)[0]
+            if kind is Get or kind is Put:
+                self._samples.append((label, request.db, request.key, kind is Put, stride, 1))
+            elif kind is Transact:
+                self._sample_steps(label, request, stride)
+            else:
+                self._samples.append((label, 0, b"", False, stride, 1))
+        if len(self._samples) > self._budget:
+            self._thin_out(stride)
+
+    def _sample_steps(self, label: a.ClientLabel, request: Transact, stride: int) -> None:
+        count, samples = len(request.gets or request.steps), self._samples
         step = min(1 + count // config.TIMED_A_BATCH, config.BATCH_STRIDE_MAX)
-        first, weight = int(len(keys) * GOLDEN % 1.0 * step), stride * step
+        self._step_phase = (self._step_phase + GOLDEN) % 1.0
+        first = int(self._step_phase * step)
         for key in request.gets[first::step]:
-            keys.append((stored_key(request.db, key), False, weight))
+            samples.append((label, request.db, key, False, stride, step))
         for each in request.steps[first::step]:
-            for key in (each.key, *each.more):
-                keys.append((stored_key(request.db, key), each.function not in self._reads, weight))
-        self._budget -= count // step // config.TIMED_A_BATCH
+            writes = each.function not in self._reads
+            samples.append((label, request.db, each.key, writes, stride, step))
+            for key in each.more:
+                samples.append((None, request.db, key, writes, stride, step))
 
     def accessed(self, request: object, key: bytes, *, writes: bool) -> None:
         """A service has found a stored key in a request, which only it can decode."""
         self._items.setdefault(request, (key, writes))
-        self._phase = (self._phase + GOLDEN) % 1.0
-        keys = self._seconds[-1].keys
-        if self._phase * self._stride < 1 and len(keys) < config.ACTIVITY_SAMPLES_MAX:
-            keys.append((key, writes, self._stride))
+        self._step_phase = (self._step_phase + GOLDEN) % 1.0
+        if self._step_phase * self._stride < 1.0:
+            self._samples.append((None, STORED, key, writes, self._stride, 1))
+            if len(self._samples) > self._budget:
+                self._thin_out(self._stride)
+
+    def _thin_out(self, stride: int) -> None:
+        del self._samples[config.ACTIVITY_SAMPLES_MAX :]
+        self._stride = 2 * stride
+        self._budget = len(self._samples) + config.ACTIVITY_SAMPLES_PER_S // 2
 
     def _begin_second(self, now: Millis) -> None:
-        last = self._seconds[-1]
-        per_s = last.requests * 1_000 / max(now - last.began, 1_000)
+        began, samples = self._seconds[-1]
+        per_s = sum([sample[4] for sample in samples]) * 1_000 / max(now - began, 1_000)
         self._stride = 1 + int(per_s / config.ACTIVITY_SAMPLES_PER_S)
-        if len(last.keys) >= config.ACTIVITY_SAMPLES_MAX // 2:  # its requests had many keys each
-            self._stride = max(self._stride, 2 * last.requests // max(1, len(last.clients)))
         self._budget = config.ACTIVITY_SAMPLES_PER_S * 3 // 2
-        self._seconds.append(SampledSecond(now))
+        self._samples = []
+        self._seconds.append((now, self._samples))
         self._next_second = now + 1_000
         self._logged_before, self._slowest = self._logged, 0.0
         for client, requests in list(self.timed.items()):
@@ -177,18 +176,17 @@ class Activity:
         for client in sends:
             if client not in self.timed:
                 continue
-            requests, replies = self.timed[client], sends[client]
-            if len(replies) > config.TIMED_A_BATCH:
-                replies = list(compress(replies, map(requests.__contains__, map(_rid_of, replies))))
-            for reply in replies:
+            requests = self.timed[client]
+            for reply in sends[client]:
                 if reply.rid in requests:
                     began, request = requests.pop(reply.rid)
                     if self._node.now - began >= self._slow_ms:
                         self._log(client, request, reply, self._node.now - began)
                     if self._items and type(request) not in REQUESTS:
                         self._items.pop(request, None)
-            if not requests:
-                del self.timed[client]
+                    if not requests:
+                        del self.timed[client]
+                        break
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -275,17 +273,22 @@ class Activity:
     ) -> a.ActivityReport:
         """The rates of the last seconds. Only `AskActivity` gets the clients and the slow log."""
         now, window = self._node.now, config.ACTIVITY_WINDOW_S
-        seconds = [second for second in self._seconds if now - second.began < window * 1_000]
-        lasted = max(window - 1, (now - seconds[0].began) / 1_000 if seconds else 0)
-        samples = [sample for second in seconds for sample in second.keys if sample[0]]
+        seconds = [second for second in self._seconds if now - second[0] < window * 1_000]
+        lasted = max(window - 1, (now - seconds[0][0]) / 1_000 if seconds else 0)
         weights: dict[bytes, list[int]] = {}
-        for key, writes, weight in samples:
-            weights.setdefault(key, [0, 0])[writes] += weight
+        drawn: Counter[bytes] = Counter()
+        commands: Counter[a.ClientLabel] = Counter()
+        for _, samples in seconds:
+            for label, db, named, writes, stride, step in samples:
+                if label is not None:
+                    commands[label] += stride * step
+                if key := stored_key(db, named):
+                    weights.setdefault(key, [0, 0])[writes] += stride * step
+                    drawn[key] += 1
         partitions: Counter[int] = Counter()
         for key, both in weights.items():
             partitions[partition_of(key)] += sum(both)
         # A key that was drawn once or twice among many is chance, and its rate would be far too high.
-        drawn = Counter(key for key, _, _ in samples)
         known = [
             key for key, n in drawn.items() if n >= min(sum(weights[key]), config.HOT_KEY_SAMPLES)
         ]
@@ -294,21 +297,18 @@ class Activity:
         return a.ActivityReport(
             rid=ask.rid,
             wall_ms=self._node.cluster_wall,
-            samples=len(samples),
+            samples=drawn.total(),
             keys=tuple(a.KeyRate(key, *(n / lasted for n in weights[key])) for key in hottest),
             partitions={partition: n / lasted for partition, n in partitions.items()},
-            clients=self._clients(seconds, lasted) if whole else (),
+            clients=self._clients(commands, lasted) if whole else (),
             slow=tuple(self.slow) if whole else (),
             stalls=self._all_stalls() if whole else (),
         )
 
-    def _clients(self, seconds: list[SampledSecond], lasted: float) -> tuple[a.ClientRate, ...]:
+    def _clients(self, commands: Counter[a.ClientLabel], lasted: float) -> tuple[a.ClientRate, ...]:
         connections = Counter(self.directory.connected())
-        requests = Counter(dict.fromkeys(connections, 0))
-        for second in seconds:
-            for label, weight in second.clients:
-                requests[label] += weight
-        busiest = requests.most_common(config.ACTIVITY_ROWS)
+        commands.update(dict.fromkeys(connections, 0))
+        busiest = commands.most_common(config.ACTIVITY_ROWS)
         return tuple(a.ClientRate(label, n / lasted, connections[label]) for label, n in busiest)
 
     def check_invariants(self) -> None:
