@@ -15,22 +15,22 @@ GROUPS = {
         "convert": "keys.convert", "tables": "keys.tables", "backup": "keys.backup",
         "export": "keys.transfer", "import": "keys.transfer", "shell": "programs.shell",
     },
-    "Look": {
+    "Inspect": {
         "status": "nodes.status", "check": "nodes.status", "explain": "keys.values",
         "why": "keys.why", "activity": "programs.activity",
         "node": "nodes.node", "ring": "nodes.ring", "hints": "nodes.hints",
         "repair": "nodes.repair", "events": "nodes.events", "dashboard": "programs.dashboard",
         "serve": "programs.serve", "report": "programs.report",
     },
-    "Break": {"fault": "nodes.fault"},
-    "Change shape": {"cluster": "nodes.cluster", "autoscale": "nodes.autoscale"},
-    "Run": {
+    "Fault injection": {"fault": "nodes.fault"},
+    "Scale": {"cluster": "nodes.cluster", "autoscale": "nodes.autoscale"},
+    "Set up": {
         "up": "nodes.up", "down": "nodes.up", "wait": "nodes.status", "config": "line.config",
         "auth": "nodes.auth",
         "completion": "line.completion", "help": "line.about", "version": "line.about",
     },
     "Learn": {"learn": "programs.learn"},
-    "Prove": {
+    "Test and measure": {
         "demo": "programs.demo", "scenario": "programs.scenario", "simulate": "programs.simulate",
         "bench": "programs.bench", "load": "programs.load",
     },

@@ -28,14 +28,16 @@ if TYPE_CHECKING:
     from kvctl.backup.chain import BackupChain
     from kvctl.backup.file import BackupBase, Manifest
 
-app = group("Take a backup of one moment, check it, and restore it into an empty cluster.")
+app = group("Create, verify and restore backups.")
 
 REFUSES = "the cluster refuses clients until that is done"
 
-BackupPath = Annotated[str, typer.Argument(metavar="PATH", show_default=False, help="A file.")]
+BackupPath = Annotated[
+    str, typer.Argument(metavar="PATH", show_default=False, help="The backup file.")
+]
 Rate = Annotated[
     str,
-    typer.Option("--rate", metavar="RATE", help="Most bytes of keys and values a second, or none."),
+    typer.Option("--rate", metavar="RATE", help="Rate limit, such as 10MB/s, or none."),
 ]
 Since = Annotated[
     str | None,
@@ -57,10 +59,10 @@ def create(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Write all keys, as they are at one moment, into a file. The cluster serves meanwhile.
+    """Write a consistent snapshot of all data to a file, without downtime.
 
-    Exit 6, and no file, if some keys have no majority of their owners. Exit 8 if the changes
-    since FILE cannot be known.
+    Exits with 6 and writes no file if some keys have no quorum. With --since, exits with 8 if the
+    changes since that backup cannot be determined.
     """
     from kvctl.backup.chain import open_chain
     from kvctl.backup.create import ClusterSnapshot
@@ -117,10 +119,10 @@ def _base_of(chain: BackupChain, target: Path) -> BackupBase:
 
 @command(app, Reads(host=True))
 def verify(ctl: Ctl, path: BackupPath) -> None:
-    """Check every byte of a backup and of those that it follows, and say what it holds.
+    """Verify a backup and the earlier backups that it depends on.
 
-    It needs no cluster. Exit 9 if a file is missing from the chain, cut,
-    damaged, of a newer format, or no backup.
+    This needs no cluster. Exits with 9 if a file is missing, truncated, corrupt, in a newer format,
+    or not a backup.
     """
     from kvctl.backup.chain import open_chain
 
@@ -140,10 +142,10 @@ def verify(ctl: Ctl, path: BackupPath) -> None:
 def restore(
     ctl: Ctl, path: BackupPath, rate: Rate = "none", yes: Yes = False, dry_run: DryRun = False
 ) -> None:
-    """Load a backup into an empty cluster of any size. Every node must be up.
+    """Restore a backup into an empty cluster of any size.
 
-    The cluster refuses clients until the end. After an interruption the same command goes on. Exit 8
-    if the cluster has keys.
+    Every node must be up, and the cluster refuses clients until the restore is complete. Run the
+    same command again to resume it. Exits with 8 if the cluster is not empty.
     """
     from kvctl.backup import restore as restoring
     from kvctl.backup.chain import open_chain

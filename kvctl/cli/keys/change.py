@@ -39,11 +39,13 @@ def register(app: typer.Typer) -> None:
 def incr(
     ctl: Ctl,
     key: KeyArg,
-    by: Annotated[int, typer.Option("--by", metavar="N", help="What to add; may be negative.")] = 1,
+    by: Annotated[
+        int, typer.Option("--by", metavar="N", help="The amount to add. It may be negative.")
+    ] = 1,
 ) -> None:
-    """Add to a number and print the sum. A key without a value counts as 0.
+    """Add to a number and print the result.
 
-    This uses mode strong, in which each addition counts exactly once.
+    A missing key counts as 0. This uses mode strong, so each addition is applied exactly once.
     """
     from kvctl.output import Table, View, key_fields
 
@@ -54,7 +56,7 @@ def incr(
 
 
 def ttl(ctl: Ctl, key: KeyArg) -> None:
-    """Print how long a key still lives. Exit 5 if it has no value."""
+    """Print the remaining time to live of a key. Exits with 5 if it does not exist."""
     from kvctl.output import Table, View, key_fields, utc
 
     item = only_value(ctl, ctl.client().fetch(key_bytes(key)))
@@ -79,7 +81,7 @@ def expire(
         str, typer.Argument(metavar="TIME|never", show_default=False, help="60s, 5m, 1h or never.")
     ],
 ) -> None:
-    """Set when a key expires, counted from now. Its value stays as it is."""
+    """Set or remove the time to live of a key."""
     lifetime = None if after == "never" else seconds(after)
     item = ctl.client().fetch(key_bytes(key))
     (value,) = only_value(ctl, item).siblings
@@ -89,10 +91,11 @@ def expire(
 
 
 def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
-    """Change a value in $VISUAL or $EDITOR. Siblings are shown together, to be merged.
+    """Edit a value in $VISUAL or $EDITOR.
 
-    Nothing is written if the text is unchanged. If somebody else has written the key meanwhile, your
-    text is kept in a file. A hash, list, set or sorted set of a Redis client is edited as JSON.
+    The type, TTL and flags are kept. A hash, list, set or sorted set is edited as JSON, and
+    siblings are shown together so that you can merge them. If another client has written the key in
+    the meantime, nothing is written and your text is kept in a file.
     """
     item = ctl.client().fetch(key_bytes(key), mode=key_mode(mode))
     value = ValueDraft(item, mode)

@@ -34,14 +34,15 @@ def convert(
         str | None,
         typer.Option(
             metavar="SIDE",
-            help="Of different values keep that of mode strong, or the last one of mode eventual.",
+            help="If the values differ, keep the strong one or the latest eventual one.",
         ),
     ] = None,
 ) -> None:
-    """Give keys mode strong, which INCR, locks and transactions need. All owners must be up.
+    """Convert keys to mode strong.
 
-    The same command resolves a value or a delete of mode eventual that stands beside a strong key,
-    which `check` names. Exit 7 if a key has different values and --keep does not say which one stays.
+    INCR, locks and transactions need that mode. All replicas must be up. This also fixes the keys
+    that `check` reports as having values in both modes. Exits with 7 if those values differ and
+    --keep is not given.
     """
     if bool(keys) == (prefix is not None):
         raise Usage("convert takes keys, or --prefix P", "kvctl convert KEY")

@@ -14,8 +14,8 @@ W = Annotated[
     typer.Option(
         "-w",
         metavar="N",
-        help="Copies that must be on disk first: a number, one, quorum or all. In mode eventual a "
-        "hint for an owner that is out of reach counts as its copy.",
+        help="Replicas that must store the write: a number, one, quorum or all. In mode "
+        "eventual, a hint for an unreachable replica counts too.",
         show_default="quorum",
     ),
 ]
@@ -24,7 +24,7 @@ R = Annotated[
     typer.Option(
         "-r",
         metavar="N",
-        help="Owners that must answer: a number, one, quorum or all.",
+        help="Replicas that must answer: a number, one, quorum or all.",
         show_default="quorum",
     ),
 ]
@@ -36,8 +36,8 @@ Context = Annotated[
     str | None,
     typer.Option(
         metavar="C",
-        help="The context that `get -o wide` showed: replace what that get saw, and keep anything "
-        "newer.",
+        help="A context from `get -o wide`. Replaces the versions that this read returned, and"
+        " keeps newer ones.",
     ),
 ]
 IfMatch = Annotated[
@@ -56,10 +56,12 @@ KeyMode = Annotated[
 Via = Annotated[
     str | None,
     typer.Option(
-        metavar="NODE", help="Ask this node (default: the first owner that can be reached)."
+        metavar="NODE", help="Send the request to this node (default: the first reachable replica)."
     ),
 ]
-Explain = Annotated[bool, typer.Option("--explain", help="Show on stderr how the request went.")]
+Explain = Annotated[
+    bool, typer.Option("--explain", help="Show on stderr which nodes answered, and when.")
+]
 InTable = Annotated[
     str | None,
     typer.Option(

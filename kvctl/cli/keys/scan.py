@@ -45,14 +45,16 @@ def scan(
         typer.Option(
             metavar="N",
             min=0,
-            help="The most keys to list.",
+            help="Maximum number of keys.",
             show_default="100 on a terminal, otherwise all",
         ),
     ] = None,
     after: Annotated[
         str, typer.Option(metavar="KEY", help="Begin with the first key after this one.")
     ] = "",
-    keys_only: Annotated[bool, typer.Option("--keys-only", help="List no values.")] = False,
+    keys_only: Annotated[
+        bool, typer.Option("--keys-only", help="List keys without their values.")
+    ] = False,
     count: Annotated[
         bool, typer.Option("--count", help="Print only how many keys there are.")
     ] = False,
@@ -64,7 +66,10 @@ def scan(
         str | None, typer.Option(metavar="NAME", help="List the items of a DynamoDB table.")
     ] = None,
 ) -> None:
-    """List keys and values in byte order. Writes during the scan may or may not show."""
+    """List keys and values in byte order.
+
+    A scan is not a snapshot: it may miss concurrent writes.
+    """
     if count and (keys_only or limit is not None):
         raise Usage("--count cannot be used with --keys-only or --limit")
     short = limit is None and not count and ctl.form == "table" and sys.stdout.isatty()
@@ -138,7 +143,7 @@ def watch(
     prefix: Annotated[
         str | None, typer.Option(metavar="P", help="Watch every key that begins with P.")
     ] = None,
-    every: Annotated[str, typer.Option(metavar="TIME", help="How often to look.")] = "500ms",
+    every: Annotated[str, typer.Option(metavar="TIME", help="Polling interval.")] = "500ms",
     for_: Annotated[
         str | None,
         typer.Option(
@@ -147,9 +152,7 @@ def watch(
     ] = None,
     mode: KeyMode = None,
 ) -> None:
-    """Print what keys hold now, and then each change. Of several changes between two looks, only
-    the last one is seen.
-    """
+    """Print values as they change. This polls, so it can miss a value that is quickly replaced."""
     from kvctl.render.keys import change_view
 
     if (key is None) == (prefix is None):

@@ -25,7 +25,7 @@ def register(app: typer.Typer) -> None:
 
 
 def tables(ctl: Ctl) -> None:
-    """List the tables of DynamoDB clients, with their keys and indexes."""
+    """List the DynamoDB tables, with their keys and indexes."""
     from kvctl.operate.tables import list_tables
     from kvctl.output import Table, View, show, utc
 

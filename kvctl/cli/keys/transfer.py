@@ -52,7 +52,7 @@ def export(
             "--file",
             "-f",
             metavar="FILE",
-            help="Write this file, whole or not at all, with a checksum. FILE.gz is compressed.",
+            help="Write to this file atomically, with a checksum. FILE.gz is compressed.",
         ),
     ] = None,
     keep_permissions: Annotated[
@@ -63,9 +63,9 @@ def export(
         ),
     ] = False,
 ) -> None:
-    """Print keys and values as JSON Lines, for `kvctl import`. They are in byte order.
+    """Write keys and values as JSON Lines, for `kvctl import`.
 
-    Without --db it prints all databases, one after the other.
+    Keys are in byte order. Without --db, all databases are exported.
     """
     from kvctl.cli.keys.exportfile import exported, write_export
     from kvctl.operate.modes import databases
@@ -133,11 +133,11 @@ def import_(
         bool, typer.Option("--dry-run", help="Read every line, report bad ones, write nothing.")
     ] = False,
 ) -> None:
-    """Write the keys of an export, a JSON array, or a CSV or TSV file. It may be gzipped.
+    """Load keys from an export, or a JSON, CSV or TSV file.
 
-    Bad lines are reported and skipped: exit 9. What has expired is not written. After Ctrl-C,
-    --from goes on. Each key goes to the database that its line names; with --db the keys of one
-    database go to that one.
+    The file may be gzipped. Invalid lines are reported and skipped, and the exit code is then 9.
+    Expired keys are skipped. Use --from to resume after Ctrl-C. Each key goes to the database that
+    its line names; --db redirects a file that has the keys of one database.
     """
     from kvctl.cli.keys.importfile import entries
 

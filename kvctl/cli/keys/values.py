@@ -71,15 +71,17 @@ def get(
     siblings: Annotated[
         bool, typer.Option("--siblings", help="Print each sibling on its own line.")
     ] = False,
-    raw: Annotated[bool, typer.Option("--raw", help="Print no newline.")] = False,
+    raw: Annotated[
+        bool, typer.Option("--raw", help="Print the exact bytes, without a newline.")
+    ] = False,
     via: Via = None,
     explain: Explain = False,
     table: InTable = None,
 ) -> None:
-    """Print the value of a key, or a row for each of several keys.
+    """Print the value of one or more keys.
 
-    Siblings are values of several people, none of whom had seen the others'. Exit 5 if a key has no
-    value, and 7 if it has siblings and --siblings is not given.
+    Siblings are concurrent writes to one key. Exits with 5 if a key does not exist, and with 7 if
+    it has siblings and --siblings is not given.
     """
     how = Reading(count(r, "r"), key_mode(mode), siblings, raw, via, explain)
     if table is None:
@@ -111,18 +113,19 @@ def put(
     ] = False,
     if_match: IfMatch = None,
     siblings: Annotated[
-        bool, typer.Option("--siblings", help="Add the value beside the present ones.")
+        bool, typer.Option("--siblings", help="Add the value as a sibling of the existing ones.")
     ] = False,
     ttl: Annotated[
-        str | None, typer.Option(metavar="TIME", help="The value expires after 60s, 5m, 1h.")
+        str | None, typer.Option(metavar="TIME", help="Time to live, such as 60s, 5m or 1h.")
     ] = None,
     via: Via = None,
     explain: Explain = False,
 ) -> None:
-    """Write a value, and say which nodes have it. Write -- before a VALUE that begins with -.
+    """Write a value.
 
-    Without --context it replaces what the node that takes it knows, and all that you wrote to the key
-    before, also on the other side of a split. You are whoever uses this KVCTL_HOME.
+    Put -- before a VALUE that begins with a dash. Without --context, the write replaces the
+    versions that the coordinating node has, and all earlier writes made with this KVCTL_HOME, even
+    on the other side of a network partition.
     """
     mode, w, lifetime = key_mode(mode), count(w, "w"), some_seconds(ttl)
     refuse_contradiction(context=context, if_absent=if_absent, if_match=if_match, siblings=siblings)
@@ -198,7 +201,10 @@ def delete(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Delete keys. Without --context, that covers every version that R owners hold."""
+    """Delete keys.
+
+    Without --context, this deletes every version that R replicas hold.
+    """
     mode, w = key_mode(mode), count(w, "w")
     refuse_contradiction(context=context, if_match=if_match)
     if bool(keys) == (prefix is not None):
@@ -286,7 +292,7 @@ def delete_all(
 
 
 def exists(ctl: Ctl, keys: Keys, r: R = None, mode: KeyMode = None) -> None:
-    """Say for each key whether it has a value. Exit 5 if one has none."""
+    """Check whether keys exist. Exits with 5 if one does not."""
     from kvctl.output import Table, View, key_fields, show
 
     found = dict(each(ctl, keys, count(r, "r"), key_mode(mode)))
@@ -327,7 +333,7 @@ def cp(
         ),
     ] = None,
 ) -> None:
-    """Copy a value to another key, with its expiry. A hash stays a hash, and flags are kept."""
+    """Copy a value to another key. The copy has the same type, TTL and flags."""
     client, given = ctl.writer(), key_mode(mode)
     item, mode = to_change(ctl, source, given)
     (only,) = only_value(ctl, item).siblings
@@ -370,13 +376,15 @@ def explain(
     partition: Annotated[
         int | None,
         typer.Option(
-            "--partition", metavar="P", help="Explain a partition: do its owners differ, and why?"
+            "--partition",
+            metavar="P",
+            help="Show whether the replicas of a partition differ, and why.",
         ),
     ] = None,
     sort_key: SortKey = None,
     table: InTable = None,
 ) -> None:
-    """Show the owners of a key, and what each of them holds. Also what a read would return."""
+    """Show what each replica of a key holds. It also shows what a read would return."""
     from kvctl.local.dotlog import remember_dots
     from kvctl.render.explain import dots_of, explain_view
 

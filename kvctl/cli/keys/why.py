@@ -23,10 +23,10 @@ def register(app: typer.Typer) -> None:
 
 
 def why(ctl: Ctl, key: KeyArg, sort_key: SortKey = None, table: InTable = None) -> None:
-    """Say why a key has its value, with the evidence.
+    """Explain why a key has its value or its siblings.
 
-    Also why it has siblings, with its versions as a graph; which owner is behind; why a tombstone is
-    still there; and what a read with R=1 would return. It repairs nothing.
+    This shows the versions as a graph, which replicas are behind, why a tombstone still exists, and
+    what a read with R=1 would return. It does not repair anything.
     """
     import shutil
 

@@ -24,7 +24,7 @@ def help_(
         list[str] | None, typer.Argument(metavar="[COMMAND...]", show_default=False)
     ] = None,
 ) -> None:
-    """Show what a command does, with examples."""
+    """Show the options and examples of a command."""
     raise typer.Exit(invoke([*(words or ()), "--help"], ctl.shared))
 
 

@@ -36,18 +36,24 @@ OUTPUT = Annotated[
 ]
 JSON = Annotated[bool, typer.Option("--json", help="The same as -o json.")]
 CONNECT = Annotated[
-    str | None, typer.Option("--connect", metavar="HOST:PORT,...", help="Where the cluster is.")
+    str | None,
+    typer.Option("--connect", metavar="HOST:PORT,...", help="Addresses of one or more nodes."),
 ]
 TIMEOUT = Annotated[
-    str | None, typer.Option("--timeout", metavar="TIME", help="Deadline of a request: 2s, 500ms.")
+    str | None,
+    typer.Option("--timeout", metavar="TIME", help="Timeout of each request: 2s, 500ms."),
 ]
-DB = Annotated[str | None, typer.Option("--db", metavar="N", help="The database of keys: 0 to 15.")]
+DB = Annotated[
+    str | None, typer.Option("--db", metavar="N", help="The database number, from 0 to 15.")
+]
 HEADER = Annotated[
     bool | None,
-    typer.Option("--header/--no-header", help="Name the columns (default: on a terminal)."),
+    typer.Option("--header/--no-header", help="Print column names (default: on a terminal)."),
 ]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Say what would be done, and do nothing.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="Show what would happen, and change nothing.")
+]
 
 SHARED = {
     "output": OUTPUT,

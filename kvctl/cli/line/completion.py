@@ -74,7 +74,7 @@ def completion(
     ctl: Ctl,
     shell: Annotated[str, typer.Argument(metavar="bash|zsh|fish", show_default=False)],
 ) -> None:
-    """Print the script that completes commands, nodes, keys and more in your shell."""
+    """Print the tab completion script for your shell."""
     if shell not in SCRIPTS:
         raise Usage(f"the shell must be one of {', '.join(SCRIPTS)}; not {shell!r}")
     print(SCRIPTS[shell], end="")

@@ -25,7 +25,7 @@ from kvnode.protocol.names import name_problem
 if TYPE_CHECKING:
     from kvctl.output import Object
 
-app = group("Contexts: named settings, such as where a cluster is.")
+app = group("Manage contexts, which hold a cluster's address and credentials.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -51,7 +51,7 @@ def view(
         bool, typer.Option("--origin", help="Show where each value came from.")
     ] = False,
 ) -> None:
-    """Show the settings that are in force."""
+    """Show the current settings."""
     from kvctl.output import Table, View, show
 
     endpoints.read_config().in_use()
@@ -95,7 +95,7 @@ def set_(
     value: Annotated[
         str,
         typer.Argument(
-            metavar="VALUE", show_default=False, help="Without it the setting is removed."
+            metavar="VALUE", show_default=False, help="An empty value removes the setting."
         ),
     ],
     context: Annotated[
@@ -103,7 +103,7 @@ def set_(
         typer.Option("--context", metavar="NAME", help="The context (default: the current one)."),
     ] = None,
 ) -> None:
-    """Set something in a context. If none is in use, a context `default` is made."""
+    """Change a setting of a context. If no context is in use, this creates `default`."""
     if name not in settings.KEYS:
         raise Usage(f"there is no setting {name!r}: {', '.join(settings.KEYS)}")
     if value:
@@ -130,7 +130,7 @@ def use(
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", show_default=False)] = None,
     none: Annotated[bool, typer.Option("--none", help="Use no context.")] = False,
 ) -> None:
-    """Use a context, or a local cluster by its name."""
+    """Switch to a context or a local cluster."""
     if (name is None) != none:
         raise Usage("name either a context or --none", "kvctl config view")
     every = settings.contexts()

@@ -9,18 +9,18 @@ EXAMPLES = {
     "get": """
         kvctl get cart:1
         kvctl get cart:1 cart:2 cart:3 -o json
-        kvctl get cart:1 -r all --explain           # every owner answers; which ones, and when
+        kvctl get cart:1 -r all --explain           # reads all replicas, and shows their timing
     """,
     "put": """
         kvctl put cart:1 milk
         kvctl put session:7 open --ttl 30m          # gone after half an hour
         kvctl put leader n1 --if-absent --mode strong
         kvctl put note --file note.txt              # key and value: at most 10,000 bytes
-        kvctl put cart:1 bread --via n4             # n4 takes it: to try the sides of a split
+        kvctl put cart:1 bread --via n4             # to try one side of a network partition
     """,
     "delete": """
         kvctl delete cart:1 cart:2
-        kvctl delete --prefix session: --dry-run    # how many keys that would be
+        kvctl delete --prefix session: --dry-run    # counts the keys
     """,
     "exists": """
         kvctl exists cart:1
@@ -114,7 +114,7 @@ EXAMPLES = {
     """,
     "node ls": """
         kvctl node ls
-        kvctl node ls --matrix                      # who sees whom
+        kvctl node ls --matrix                      # which nodes reach each other
     """,
     "node info": """
         kvctl node info n1
@@ -266,7 +266,7 @@ EXAMPLES = {
     """,
     "fault heal": """
         kvctl fault heal f1
-        kvctl fault heal n3                         # all that was done to n3
+        kvctl fault heal n3                         # all faults of n3
         kvctl fault heal --all
     """,
     "fault partition": """
@@ -343,13 +343,13 @@ EXAMPLES = {
         kvctl auth aws app --dir keys
     """,
     "auth password": """
-        kvctl auth password shop --dir keys             # the old one counts, too
+        kvctl auth password shop --dir keys             # the old one stays valid
         kvctl auth password shop --drop-old --dir keys
     """,
     "auth rekey": """
-        kvctl auth rekey trust --dir keys       # everybody learns the next key
+        kvctl auth rekey trust --dir keys       # nodes and clients accept the new key
         kvctl auth rekey switch --dir keys      # nodes answer with it after a restart
-        kvctl auth rekey finish --dir keys      # the old one counts no more
+        kvctl auth rekey finish --dir keys      # revokes the old one
     """,
     "config view": """
         kvctl config view
@@ -358,7 +358,7 @@ EXAMPLES = {
     "config set": """
         kvctl config set connect 10.0.0.1:7001,10.0.0.2:7001 --context prod
         kvctl config set output json
-        kvctl config set key keys/ann.key           # for a cluster with keys
+        kvctl config set key keys/ann.key           # for a secured cluster
     """,
     "config use": """
         kvctl config use prod
@@ -371,7 +371,7 @@ EXAMPLES = {
     "bench": """
         kvctl bench --op put --duration 5s
         kvctl bench --workload a --in-flight 100
-        kvctl bench --op get --rate 500             # latency at a steady 500 requests a second
+        kvctl bench --op get --rate 500             # latency at a steady 500 requests/s
     """,
     "load": """
         kvctl load --for 2s                         # exit 1 if an acknowledged write is lost
@@ -395,9 +395,9 @@ EXAMPLES = {
         kvctl learn mine.toml --check               # a lab of your own: see docs/labs.md
     """,
     "demo": """
-        kvctl demo                                  # lists the stories
+        kvctl demo                                  # lists the demos
         kvctl demo hints
-        kvctl demo partition --step                 # enter goes on to the next command
+        kvctl demo partition --step                 # Enter runs the next command
     """,
     "dashboard": """
         kvctl dashboard

@@ -28,6 +28,13 @@ SETTINGS: dict[str, Any] = {"help_option_names": ["-h", "--help"], "max_content_
 """What every context of the command tree begins with."""
 HARMFUL = {"fault": ("wipe",)}
 """In these groups only these commands do what cannot be undone."""
+FIRST_STEPS = (
+    ("kvctl up", "Start a cluster of five nodes on this machine."),
+    ("kvctl put KEY VALUE", "Write a value."),
+    ("kvctl get KEY", "Read it."),
+    ("kvctl dashboard", "Watch the cluster and browse its data."),
+    ("kvctl down", "Stop the cluster. Its data is kept."),
+)
 PATH, SUMMARY = 30, re.compile(r".*?[.](?=\s|$)", re.DOTALL)
 
 
@@ -123,9 +130,19 @@ class Group(TyperGroup):
 class Root(Group):
     """`kvctl` itself: its commands stand in groups."""
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Note whether anything was typed: `kvctl` alone gets only the first steps."""
+        ctx.meta["bare"] = not args
+        return super().parse_args(ctx, args)
+
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Write the page."""
         formatter.write_text(self.help or "")
+        with formatter.section("Get started"):
+            formatter.write_dl(FIRST_STEPS)
+        if ctx.meta.get("bare"):
+            formatter.write("\nkvctl --help lists all commands.\n")
+            return
         for title, homes in GROUPS.items():
             with formatter.section(title):
                 there = [name for name in homes if name in self.commands]
@@ -134,7 +151,7 @@ class Root(Group):
         with formatter.section("Options that every command takes"):
             formatter.write_dl([record for record in options if record is not None])
         formatter.write("\nkvctl help COMMAND shows a command, with examples.\n")
-        formatter.write("Words of redis-cli work, too: set, del, keys.\n")
+        formatter.write("The redis-cli names set, del and keys work too.\n")
 
     def list_commands(self, ctx: Any) -> list[str]:
         """The commands in the order in which one needs them."""

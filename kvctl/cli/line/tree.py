@@ -53,7 +53,7 @@ def tree_of(modules: Collection[str] = MODULES, *, typer_completes: bool = False
     app = typer.Typer(
         cls=Root,
         context_settings=SETTINGS,
-        help="kvctl runs a leaderless key-value cluster, uses it, breaks it and watches it.",
+        help="kvctl runs and operates a leaderless key-value cluster.",
         no_args_is_help=True,
         add_completion=typer_completes,
         pretty_exceptions_enable=False,

@@ -28,7 +28,9 @@ HOME, REST_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 
 Watch = Annotated[
     bool,
-    typer.Option("--watch", help=f"Repeat until Ctrl-C, every {EVERY}. --watch=10s: less often."),
+    typer.Option(
+        "--watch", help=f"Repeat until Ctrl-C, every {EVERY}. --watch=10s sets the interval."
+    ),
 ]
 Every = Annotated[str, typer.Option("--every", metavar="TIME", hidden=True)]
 

@@ -24,13 +24,15 @@ if TYPE_CHECKING:
     from kvctl.output import Object
     from kvnode.auth.identities import Principal
 
-app = group("Keys and roles: who may use a cluster, and for what.")
+app = group("Manage authentication: identities, credentials and roles.")
 
 IdentityName = Annotated[str, typer.Argument(metavar="NAME", show_default=False)]
 Directory = Annotated[
     str | None,
     typer.Option(
-        "--dir", metavar="DIR", help="Where the keys are; default: those of `kvctl up --secure`."
+        "--dir",
+        metavar="DIR",
+        help="The credentials directory (default: that of `kvctl up --secure`).",
     ),
 ]
 
@@ -48,15 +50,20 @@ def new(
         str, typer.Option("--role", metavar="ROLE", help="read, write, admin or node.")
     ] = "read",
     password: Annotated[
-        bool, typer.Option("--password", help="Draw a password for Redis clients, too.")
+        bool,
+        typer.Option(
+            "--password", help="Also generate a password, for Redis and DynamoDB clients."
+        ),
     ] = False,
     cert: Annotated[
         str | None,
-        typer.Option("--cert", metavar="FILE", help="List a memcached client's certificate (PEM)."),
+        typer.Option(
+            "--cert", metavar="FILE", help="Register a memcached client's certificate (PEM)."
+        ),
     ] = None,
     directory: Directory = None,
 ) -> None:
-    """Make the key of a new identity, and add it to the list."""
+    """Create an identity and its key file."""
     from kvctl.output import Table, View, show
     from kvnode.auth.roles import ROLES
     from kvnode.protocol.names import name_problem
@@ -79,7 +86,7 @@ def new(
 
 @command(app, Reads(host=True))
 def ls(ctl: Ctl, directory: Directory = None) -> None:
-    """Show the identities of the list, with their roles and credentials."""
+    """List the identities, with their roles and credentials."""
     from kvctl.output import Table, View, show
 
     keys, _ = keys_of(ctl, directory)
@@ -112,7 +119,7 @@ def rm(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Revoke an identity: take it off the list, and delete its key."""
+    """Revoke an identity and delete its key file."""
     from kvctl.local.cluster import NODES_IDENTITY
     from kvctl.output import Table, View, show
 
@@ -131,7 +138,7 @@ def rm(
 
 @command(app, Changes(host=True))
 def aws(ctl: Ctl, name: IdentityName, directory: Directory = None) -> None:
-    """Write the AWS credentials of an identity with a password, for DynamoDB clients."""
+    """Write AWS credentials for DynamoDB clients. The identity must have a password."""
     from kvctl.output import Table, View, show, suggest
 
     file = str(keys_of(ctl, directory)[0].write_aws_credentials(name))
@@ -144,12 +151,10 @@ def aws(ctl: Ctl, name: IdentityName, directory: Directory = None) -> None:
 def change_password(
     ctl: Ctl,
     name: IdentityName,
-    drop_old: Annotated[
-        bool, typer.Option("--drop-old", help="End the old password, once no client uses it.")
-    ] = False,
+    drop_old: Annotated[bool, typer.Option("--drop-old", help="Revoke the old password.")] = False,
     directory: Directory = None,
 ) -> None:
-    """Draw a new password for an identity. The old one counts until it is dropped."""
+    """Generate a new password for an identity. The old one stays valid until --drop-old."""
     from kvctl.output import Table, View, show
 
     keys, cluster = keys_of(ctl, directory)
@@ -180,7 +185,7 @@ def rekey(
     ],
     directory: Directory = None,
 ) -> None:
-    """Change the cluster's own key in three steps, while it serves."""
+    """Rotate the cluster's secret key in three steps, without downtime."""
     from kvctl.local.keydir import REKEY_STEPS
     from kvctl.output import Table, View, show
 

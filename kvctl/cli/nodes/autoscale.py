@@ -39,41 +39,50 @@ def register(app: typer.Typer) -> None:
 
 def autoscale(
     ctl: Ctl,
-    least: Annotated[int, typer.Option("--min", metavar="N", help="The fewest members.")],
-    most: Annotated[int, typer.Option("--max", metavar="N", help="The most members.")],
+    least: Annotated[int, typer.Option("--min", metavar="N", help="Minimum number of members.")],
+    most: Annotated[int, typer.Option("--max", metavar="N", help="Maximum number of members.")],
     high_bytes: Annotated[
         str, typer.Option(metavar="SIZE", help="Grow if members have more bytes than this.")
     ],
     low_bytes: Annotated[
         str | None,
-        typer.Option(metavar="SIZE", help="Shrink if they have fewer (default: a quarter)."),
+        typer.Option(
+            metavar="SIZE", help="Shrink below this size (default: a quarter of --high-bytes)."
+        ),
     ] = None,
     high_ops: Annotated[
         float | None,
-        typer.Option(metavar="N", min=0, help="Grow if a member gets more requests a second."),
+        typer.Option(metavar="N", min=0, help="Grow above this many requests/s per member."),
     ] = None,
     low_ops: Annotated[
-        float | None, typer.Option(metavar="N", min=0, help="Shrink only if it gets fewer.")
+        float | None,
+        typer.Option(metavar="N", min=0, help="Shrink only below this many requests/s per member."),
     ] = None,
-    cooldown: Annotated[str, typer.Option(metavar="TIME", help="Wait after a change.")] = "60s",
-    every: Annotated[str, typer.Option(metavar="TIME", help="How often to look.")] = "5s",
+    cooldown: Annotated[
+        str, typer.Option(metavar="TIME", help="Time to wait after a change.")
+    ] = "60s",
+    every: Annotated[str, typer.Option(metavar="TIME", help="Polling interval.")] = "5s",
     apply: Annotated[
         bool,
-        typer.Option("--apply", help="Make the changes, until Ctrl-C. Without it, only say them."),
+        typer.Option("--apply", help="Apply the changes, and keep running until Ctrl-C."),
     ] = False,
     launcher: Annotated[
-        str, typer.Option(metavar="local|command='...'", help="How nodes are started and ended.")
+        str,
+        typer.Option(
+            metavar="local|command='...'", help="How to start and stop nodes: local, or a command."
+        ),
     ] = "local",
     watch: Annotated[
-        bool, typer.Option("--watch", help="Go on looking, and print new decisions.")
+        bool, typer.Option("--watch", help="Keep running, and print new decisions.")
     ] = False,
     once: Annotated[
-        bool, typer.Option("--once", help="Look once, also with --apply.", show_default=False)
+        bool,
+        typer.Option("--once", help="Decide once and exit, even with --apply.", show_default=False),
     ] = False,
 ) -> None:
-    """Add nodes under load, and remove them without it.
+    """Add and remove nodes as the load changes.
 
-    Without --apply it prints what it would do now, and ends. One change is made at a time.
+    Without --apply, this prints what it would do and exits. It makes one change at a time.
     """
     from kvctl.facts.autoscale import Limits
     from kvctl.operate.scaler import Scaler

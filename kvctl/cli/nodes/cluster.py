@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
     from kvnode.protocol.ring import Ring
 
-app = group("Change the members: stage changes, look at the plan, commit it.")
+app = group("Add, remove and replace members without downtime.")
 DECIDE_S = 10.0
 """How long a commit may take at least: a majority has to agree and write that to disk."""
 
@@ -41,7 +41,7 @@ def register(parent: typer.Typer) -> None:
 
 @command(app, Changes(result="the join of {0} is staged; screen 0 shows the plan"))
 def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
-    """Stage that a node joins. It becomes a member with the commit."""
+    """Stage the addition of a node. It becomes a member when the plan is committed."""
     from kvctl.facts.guards import newcomer_problem
     from kvnode.protocol.requests import ChangeKind
 
@@ -58,7 +58,7 @@ def join(ctl: Ctl, node: Id, dry_run: DryRun = False) -> None:
     ),
 )
 def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None:
-    """Stage that a member leaves. It hands over all it has before it goes."""
+    """Stage the removal of a member. It hands over its data before it leaves."""
     from kvctl.facts.guards import leaving_risk, member_problem
     from kvnode.protocol.requests import ChangeKind
 
@@ -72,15 +72,15 @@ def leave(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None
 def replace(
     ctl: Ctl,
     old: Annotated[
-        str, typer.Argument(metavar="OLD", show_default=False, help="The member that goes.")
+        str, typer.Argument(metavar="OLD", show_default=False, help="The member to remove.")
     ],
     new: Annotated[
         str,
-        typer.Argument(metavar="NEW", show_default=False, help="The node that takes its places."),
+        typer.Argument(metavar="NEW", show_default=False, help="The node that replaces it."),
     ],
     dry_run: DryRun = False,
 ) -> None:
-    """Stage that a new node takes the place of a member."""
+    """Stage the replacement of a member by a new node."""
     from kvctl.facts.guards import member_problem, newcomer_problem
     from kvnode.protocol.requests import ChangeKind
 
@@ -104,8 +104,9 @@ def replace(
     ),
 )
 def force_remove(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) -> None:
-    """Stage the removal of a member that will never come back. This is the last resort, because
-    writes may be lost.
+    """Stage the removal of a member that is permanently lost.
+
+    Use this as a last resort, because it can lose writes.
     """
     from kvctl.facts.guards import removal_problem, removal_risk
     from kvnode.protocol.requests import ChangeKind
@@ -149,7 +150,7 @@ def _raise(problem: KvError | None) -> None:
 
 @command(app, Changes())
 def clear(ctl: Ctl) -> None:
-    """Drop every staged change."""
+    """Discard all staged changes."""
     from kvctl.render.shape import staged_view
 
     staged = ctl.client().admin.clear_staged()
@@ -161,7 +162,7 @@ def clear(ctl: Ctl) -> None:
 
 @command(app, Reads())
 def plan(ctl: Ctl) -> None:
-    """Show what a commit would do. That is moves, bytes, time, balance and the margin."""
+    """Show what the staged changes would move, and how long that would take."""
     from kvctl.cli.nodes import printedplan
     from kvctl.facts.shape import cost, progress
     from kvctl.render.shape import plan_view
@@ -197,7 +198,7 @@ def commit(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Carry out a printed plan. Returns once the members have agreed; the transfers go on."""
+    """Apply a plan. This returns when the members have agreed, and the transfers continue."""
     from kvctl.cli.nodes import printedplan
     from kvctl.facts.shape import transfers
     from kvctl.render.shape import change_text
@@ -261,7 +262,7 @@ def _losses(cluster: ClusterReport, found: Plan) -> list[str]:
     Destroys(question="Cancel the pending moves. Partitions that have moved stay where they are."),
 )
 def cancel(ctl: Ctl) -> None:
-    """Cancel the pending moves. What has moved already stays where it is."""
+    """Cancel the pending moves. Completed moves are not undone."""
     begun = time.monotonic()
     epoch = ctl.client().admin.cancel(max(DECIDE_S, ctl.timeout_s))
     _decided(ctl, "cluster.cancel", epoch, begun)
@@ -286,11 +287,11 @@ def throttle(
         typer.Argument(
             metavar="RATE",
             show_default=False,
-            help="Bytes a second for each node: 10MB/s, or none.",
+            help="The limit for each node, such as 10MB/s, or none.",
         ),
     ],
 ) -> None:
-    """Limit how many bytes a second nodes receive by transfers."""
+    """Limit the transfer rate of each node."""
     from kvctl.operate.orders import obeyed, obeyed_view
     from kvnode.protocol.requests import ThrottleMoves
 

@@ -56,7 +56,7 @@ def events(
     ] = None,
     every: Every = FOLLOW,
 ) -> None:
-    """Show what happened on the nodes, one line for each fact."""
+    """Show the event log of the cluster."""
     from kvctl.facts.happenings import LEVELS, Filter
     from kvctl.render.cluster import events_view
 

@@ -35,9 +35,7 @@ from kvctl.cli.nodes.localcluster import (
 from kvctl.client.errors import NoEndpoint
 from kvctl.effects import Changes, Destroys, Reads
 
-app = group(
-    "Break nodes on purpose, and heal them. Faults are of processes, links, disks or clocks."
-)
+app = group("Inject and heal process, network, disk and clock faults.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -125,7 +123,7 @@ def stop(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Stop nodes (SIGTERM): they finish what they acknowledged, and stay down until healed."""
+    """Stop nodes gracefully (SIGTERM). They stay down until the fault is healed."""
     _inflict(ctl, "stop", nodes, some_seconds(for_), yes=yes, dry_run=dry_run, name=name)
 
 
@@ -144,7 +142,7 @@ def pause(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Pause nodes (SIGSTOP) for 10 s, or as long as --for says. Their connections stay open."""
+    """Pause nodes (SIGSTOP), for 10 s by default. Their connections stay open."""
     for_s = PAUSE_S if for_ is None else seconds(for_)
     _inflict(ctl, "pause", nodes, for_s, yes=yes, dry_run=dry_run, name=name)
 
@@ -173,7 +171,7 @@ def wipe(
 def restart(
     ctl: Ctl, target: NodeArg, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
-    """Start a node, whatever ended it. One that runs is stopped first."""
+    """Restart a node, or start it if it is down."""
     from kvctl.local import procfaults
     from kvctl.render.node import started_view
 
@@ -188,7 +186,7 @@ def restart(
 
 @command(app, Reads())
 def ls(ctl: Ctl, name: ClusterName = None) -> None:
-    """List all faults: those of processes and those inside nodes."""
+    """List the active faults."""
     from kvctl.operate.nodefaults import gather
     from kvctl.render.faults import faults_view, of_nodes, of_process
 

@@ -30,7 +30,7 @@ def heal(
     every: Annotated[bool, typer.Option("--all", help="Heal every fault.")] = False,
     name: ClusterName = None,
 ) -> None:
-    """End a fault, or all faults of a node: it continues, starts again, and its links work."""
+    """End a fault, or all faults of a node. A killed or stopped node is started again."""
     from kvctl.render.faults import faults_view
 
     if (fault is None) != every or fault == "":

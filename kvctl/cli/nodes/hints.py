@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kvctl.operate.orders import Obeyed
     from kvnode.protocol.requests import ClusterReport
 
-app = group("Writes that members keep for owners which could not take them.")
+app = group("Manage the writes that are kept for unreachable replicas.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -33,7 +33,7 @@ def register(parent: typer.Typer) -> None:
 
 @command(app, Reads())
 def ls(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
-    """Show which members keep hints, for whom, and how fast they are delivered."""
+    """List the hints on each node, and their delivery rate."""
     from kvctl.render.repair import hints_view
 
     shown(ctl, lambda: hints_view(ctl.look()), watch, every)
@@ -43,7 +43,8 @@ def ls(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 def deliver(
     ctl: Ctl,
     owner: Annotated[
-        str, typer.Argument(metavar="[ID]", show_default=False, help="Those for this owner.")
+        str,
+        typer.Argument(metavar="[ID]", show_default=False, help="Only the hints for this node."),
     ] = "",
 ) -> None:
     """Deliver hints now, as fast as the throttle allows."""
@@ -70,7 +71,7 @@ def drop(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Drop the hints for an owner, whose writes may then be lost."""
+    """Delete the hints for a node. This can lose acknowledged writes."""
     from kvctl.facts.health import held, silent, uncounted
     from kvctl.operate.orders import obeyed_view
     from kvnode.protocol.requests import DropHints
@@ -96,10 +97,10 @@ def throttle(
     ctl: Ctl,
     rate: Annotated[
         str,
-        typer.Argument(metavar="RATE", show_default=False, help="Hints a second: 500 or 500/s."),
+        typer.Argument(metavar="RATE", show_default=False, help="Hints per second: 500 or 500/s."),
     ],
 ) -> None:
-    """Set how many hints a node delivers in a second."""
+    """Limit how many hints per second a node delivers."""
     from kvctl.operate.orders import obeyed_view
     from kvnode.protocol.requests import ThrottleHints
 

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from kvnode.protocol.requests import ClusterReport
     from kvnode.protocol.ring import Member
 
-app = group("Look at nodes, and start or stop those of `kvctl up`.")
+app = group("Inspect nodes, and start or stop local ones.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -111,7 +111,7 @@ def _local_node(
 
 @command(app, Reads())
 def info(ctl: Ctl, node: NodeArg) -> None:
-    """Show everything that a node reports of itself."""
+    """Show the full status report of a node."""
     from kvctl.render.node import info_json, info_view
 
     told, member, report = _one(ctl, node)
@@ -156,9 +156,9 @@ def _one(ctl: Ctl, node: str) -> tuple[ClusterReport, Member, NodeReport | None]
 
 @command(app, Reads(), name="can-stop")
 def can_stop(ctl: Ctl, nodes: NodesOrRack = None, rack: WholeRack = None) -> None:
-    """Tell whether nodes can be stopped now without the loss of a quorum.
+    """Check whether nodes can be stopped without losing a quorum.
 
-    Exit 0 if so, and 8 if not. It stops nothing, and works for any cluster.
+    Exits with 0 if they can, and with 8 if not. It does not stop them, and works for any cluster.
     """
     from kvctl.client.errors import NoSuchObject, Refused
     from kvctl.facts.shape import known
@@ -185,7 +185,7 @@ def start(
     nodes: NodeArgs,
     name: ClusterName = None,
 ) -> None:
-    """Start nodes that are down, with their data."""
+    """Start stopped nodes with their data."""
     from kvctl.local import procfaults
     from kvctl.render.node import started_view
 
@@ -201,7 +201,7 @@ def start(
 def stop(
     ctl: Ctl, nodes: NodeArgs, yes: Yes = False, dry_run: DryRun = False, name: ClusterName = None
 ) -> None:
-    """Stop nodes. They finish what they have acknowledged."""
+    """Stop nodes gracefully."""
     cluster = own_cluster(ctl, name)
     targets = distinct(cluster, nodes)
     risks = quorum_risks(loss_of(cluster, targets), targets)

@@ -23,13 +23,22 @@ def register(app: typer.Typer) -> None:
 
 
 Weight = Annotated[
-    int, typer.Option(metavar="W", min=0, max=1000, help="Its share, compared with other nodes.")
+    int,
+    typer.Option(
+        metavar="W", min=0, max=1000, help="Its share of the data, relative to other nodes."
+    ),
 ]
 HostLabel = Annotated[
-    str, typer.Option("--host-label", metavar="H", help="Copies are kept on different hosts.")
+    str,
+    typer.Option(
+        "--host-label", metavar="H", help="Its host. Replicas are placed on different hosts."
+    ),
 ]
 Rack = Annotated[
-    str, typer.Option(metavar="R", help="...and on different racks, where there are enough.")
+    str,
+    typer.Option(
+        metavar="R", help="Its rack. Replicas are placed on different racks if there are enough."
+    ),
 ]
 
 
@@ -44,7 +53,7 @@ def add(
     rack: Rack = "",
     name: ClusterName = None,
 ) -> None:
-    """Start one more node. It waits outside the cluster until `cluster join` is committed."""
+    """Start another local node. It becomes a member when `cluster join` is committed."""
     from kvctl.local import addnode
     from kvctl.render.node import started_view
 

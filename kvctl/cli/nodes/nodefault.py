@@ -53,27 +53,30 @@ SIGNED: dict[str, Any] = {"context_settings": {"ignore_unknown_options": True}}
 
 
 SHARES = {
-    "drop": ("Lose a share of what a node sends.", "Drop {1} of the messages that {0} sends."),
+    "drop": (
+        "Drop a share of the messages that a node sends.",
+        "Drop {1} of the messages that {0} sends.",
+    ),
     "duplicate": (
-        "Send a share of what a node sends twice. Forwarded puts are excepted.",
+        "Send a share of a node's messages twice. Forwarded writes are not affected.",
         "Send {1} of the messages of {0} twice.",
     ),
     "reorder": (
-        "Hold back a share of what a node sends. Later batches pass it.",
+        "Deliver a share of a node's messages out of order.",
         "Deliver {1} of the messages of {0} after later ones.",
     ),
     "corrupt": (
-        "Damage a share of what a node sends. Peers must drop and count it.",
+        "Corrupt a share of a node's messages. The receivers drop and count them.",
         "Damage {1} of the messages that {0} sends.",
     ),
 }
 DISKS = {
     "full-disk": (
-        "Let the disk of a node be full. The next write stops the node.",
+        "Simulate a full disk. The next write stops the node.",
         "Fail the next write of {0} as on a full disk. The node then stops.",
     ),
     "fail-fsync": (
-        "Let the next fsync of a node fail, which stops the node.",
+        "Make the next fsync of a node fail, which stops the node.",
         "Fail the next fsync of {0}. The node then stops.",
     ),
 }
@@ -196,7 +199,7 @@ def partition(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Split the network: cut the links between two groups of nodes. Clients still reach them all."""
+    """Partition the network between two groups of nodes. Clients still reach both groups."""
     order = Order("partition", names(one), names(other), one_way=one_way)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
 
@@ -213,7 +216,7 @@ def delay(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Delay what a node sends to another one, or to all: 100ms. The order is kept."""
+    """Delay the messages that a node sends, for example by 100ms. Their order is kept."""
     order = Order(
         "delay", *link(target), amount=seconds(by) * 1000, jitter_ms=seconds(jitter) * 1000
     )
@@ -267,7 +270,7 @@ def slow_disk(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Delay every commit of a node: 200ms."""
+    """Slow down every disk commit of a node, for example by 200ms."""
     order = Order("slow-disk", (node,), amount=seconds(by) * 1000)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
 
@@ -295,7 +298,7 @@ def lag(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Make DynamoDB reads without ConsistentRead stale: by 2s."""
+    """Make DynamoDB reads without ConsistentRead stale, for example by 2s."""
     order = Order("lag", names(nodes), amount=seconds(by) * 1000)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)
 
@@ -309,6 +312,6 @@ def throttle(
     dry_run: DryRun = False,
     name: ClusterName = None,
 ) -> None:
-    """Admit only so many DynamoDB items a second at a node: 20."""
+    """Limit how many DynamoDB items per second a node accepts."""
     order = Order("throttle", names(nodes), amount=rate)
     order.carry_out(ctl, for_, yes=yes, dry_run=dry_run, name=name)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from kvctl.facts.repair import Run
     from kvnode.protocol.requests import ClusterReport
 
-app = group("Compare the copies of partitions, and make them equal.")
+app = group("Compare replicas and repair their differences.")
 POLL_S, WATCH_S = 0.1, 1.0
 
 Show = Callable[["Run", "ClusterReport"], None]
@@ -40,7 +40,7 @@ def register(parent: typer.Typer) -> None:
 
 @command(app, Reads())
 def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
-    """Show what each node has compared, and what it compares now."""
+    """Show the progress of repair on each node."""
     from kvctl.render.repair import repair_view
 
     shown(ctl, lambda: repair_view(ctl.look()), watch, every)
@@ -50,15 +50,13 @@ def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
 def run(
     ctl: Ctl,
     partition: Annotated[int | None, typer.Option(metavar="P", help="This partition only.")] = None,
-    watch: Annotated[
-        bool, typer.Option("--watch", help="Show the exchanges while they run.")
-    ] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Show the progress.")] = False,
     timeout: Annotated[
         str,
         typer.Option("--timeout", metavar="TIME", help="Give up after this time, with exit 4."),
     ] = "10m",
 ) -> None:
-    """Compare all copies now, and repair what differs."""
+    """Compare all replicas now, and repair their differences."""
     from kvctl.facts.health import reports_of
     from kvctl.facts.repair import Run
     from kvctl.operate.orders import obeyed
@@ -154,13 +152,13 @@ def watching(watch: bool) -> Iterator[Show]:
 
 @command(app, Changes())
 def pause(ctl: Ctl) -> None:
-    """Begin no more exchanges, on all members."""
+    """Pause background repair on all nodes."""
     _set(ctl, paused=True)
 
 
 @command(app, Changes())
 def resume(ctl: Ctl) -> None:
-    """Begin exchanges again, on all members."""
+    """Resume background repair on all nodes."""
     _set(ctl, paused=False)
 
 
@@ -180,9 +178,9 @@ def _set(ctl: Ctl, *, paused: bool) -> None:
 
 @command(app, Destroys(question="Give up what lost disks and dead members held.", loses_data=True))
 def waive(ctl: Ctl, yes: Yes = False, dry_run: DryRun = False) -> None:
-    """Give up what lost disks and nodes that are down held.
+    """Accept the loss of data that only lost disks or dead nodes held.
 
-    The other nodes then count and vote again.
+    The remaining nodes then count towards quorums again.
     """
     from kvctl.facts.health import reports_of, silent, waivable
     from kvctl.operate.orders import obeyed, obeyed_view

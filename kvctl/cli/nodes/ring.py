@@ -10,7 +10,7 @@ import typer
 from kvctl.cli.line.command import Ctl, command, group
 from kvctl.effects import Reads
 
-app = group("The ring: members, and the owners of every partition.")
+app = group("Show which nodes store which partitions.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -20,7 +20,7 @@ def register(parent: typer.Typer) -> None:
 
 @command(app, Reads())
 def show(ctl: Ctl) -> None:
-    """Show the members, what each of them owns, and what is on its way."""
+    """Show the members, their share of the partitions, and pending moves."""
     from kvctl.render.shape import ring_view
 
     ctl.show(ring_view(ctl.look()))
@@ -28,7 +28,7 @@ def show(ctl: Ctl) -> None:
 
 @command(app, Reads())
 def owners(ctl: Ctl) -> None:
-    """Show the owners of every partition, and its next owners."""
+    """Show the current and planned replicas of every partition."""
     from kvctl.render.shape import owners_view
 
     ctl.show(owners_view(ctl.look().ring))

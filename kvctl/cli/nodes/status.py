@@ -37,14 +37,14 @@ def register(app: typer.Typer) -> None:
 
 
 def status(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
-    """Show the nodes, and what the cluster can serve."""
+    """Show the nodes and the availability of the cluster."""
     from kvctl.render.cluster import status_view
 
     shown(ctl, lambda: status_view(ctl.look(), process_faults(ctl), ended_nodes(ctl)), watch, every)
 
 
 def check(ctl: Ctl, watch: Watch = False, every: Every = EVERY) -> None:
-    """Check the cluster, failures first. Exit 0, 10 (degraded) or 11 (critical)."""
+    """Run the health checks. Exits with 0, 10 (degraded) or 11 (critical)."""
     from kvctl.render.cluster import check_lines, check_view, exit_of
 
     if watch:
@@ -76,7 +76,7 @@ def wait(
         typer.Option("--timeout", metavar="TIME", help="Give up after this time, with exit 11."),
     ] = "60s",
 ) -> None:
-    """Wait until a condition holds. Exit 11 if it does not in time."""
+    """Wait until a condition is met. Exits with 11 on a timeout."""
     from kvctl.facts.conditions import SETTLE_S
     from kvctl.output import Table, View
 

@@ -52,31 +52,41 @@ def register(app: typer.Typer) -> None:
 def up(
     ctl: Ctl,
     nodes: Annotated[
-        int | None, typer.Option(metavar="K", min=1, max=99, help=f"How many nodes ({NODES}).")
+        int | None,
+        typer.Option(metavar="K", min=1, max=99, help=f"Number of nodes (default: {NODES})."),
     ] = None,
     name: Name = "local",
     n: Annotated[
-        int | None, typer.Option("-n", min=1, max=16, help=f"Copies of each key ({N}).")
+        int | None, typer.Option("-n", min=1, max=16, help=f"Replicas of each key (default: {N}).")
     ] = None,
     q: Annotated[
-        int | None, typer.Option("-q", help=f"Partitions, a power of two, 16..16384 ({Q}).")
+        int | None,
+        typer.Option("-q", help=f"Partitions, a power of two, 16..16384 (default: {Q})."),
     ] = None,
     base_port: Annotated[
         int | None,
-        typer.Option(metavar="PORT", min=1, max=65535, help=f"Port of n1 ({BASE_PORT})."),
+        typer.Option(metavar="PORT", min=1, max=65535, help=f"Port of n1 (default: {BASE_PORT})."),
     ] = None,
     durability: Annotated[
         str | None, typer.Option(metavar="LEVEL", help="fsync (default), os or none.")
     ] = None,
     engine: Annotated[
-        str | None, typer.Option(metavar="NAME", help="sqlite (default) or rocksdb, an extra.")
+        str | None,
+        typer.Option(
+            metavar="NAME", help="sqlite (default), or rocksdb if that extra is installed."
+        ),
     ] = None,
     settings: Annotated[
-        str | None, typer.Option("--config", metavar="FILE.toml", help="Settings for every node.")
+        str | None,
+        typer.Option(
+            "--config", metavar="FILE.toml", help="A TOML file with settings for every node."
+        ),
     ] = None,
     max_pair: Annotated[
         str | None,
-        typer.Option(metavar="SIZE", help="Most bytes of a key and its value: 10KB, up to 1MB."),
+        typer.Option(
+            metavar="SIZE", help="Maximum size of a key and its value, up to 1MB (default: 10KB)."
+        ),
     ] = None,
     allow_flush: Annotated[
         bool | None,
@@ -88,14 +98,15 @@ def up(
     allow_faults: Annotated[
         bool | None,
         typer.Option(
-            "--allow-faults/--no-allow-faults", help="Let `kvctl fault` break nodes (default: yes)."
+            "--allow-faults/--no-allow-faults", help="Allow fault injection (default: yes)."
         ),
     ] = None,
     fronts: Annotated[
         bool | None,
         typer.Option(
             "--fronts/--no-fronts",
-            help="Let Redis, memcached and DynamoDB clients in, 1000 to 3000 ports above (default: yes).",
+            help="Open the Redis, memcached and DynamoDB ports, 1000 to 3000 above each node's "
+            "port (default: yes).",
         ),
     ] = None,
     redis: Annotated[
@@ -114,31 +125,32 @@ def up(
         int | None,
         typer.Option(metavar="PORT", min=0, max=65535, help="Port of n1 for Prometheus; 0: none."),
     ] = None,
-    no_redis: Annotated[bool, typer.Option("--no-redis", help="Keep Redis clients out.")] = False,
+    no_redis: Annotated[bool, typer.Option("--no-redis", help="Disable the Redis port.")] = False,
     no_memcached: Annotated[
-        bool, typer.Option("--no-memcached", help="Keep memcached clients out.")
+        bool, typer.Option("--no-memcached", help="Disable the memcached port.")
     ] = False,
     no_dynamodb: Annotated[
-        bool, typer.Option("--no-dynamodb", help="Keep DynamoDB clients out.")
+        bool, typer.Option("--no-dynamodb", help="Disable the DynamoDB port.")
     ] = False,
     secure: Annotated[
-        bool, typer.Option("--secure", help="Let only those in who have a key: see `kvctl auth`.")
+        bool, typer.Option("--secure", help="Require authentication; see `kvctl auth`.")
     ] = False,
     tls_cert: Annotated[
         str | None,
-        typer.Option(metavar="FILE", help="With --secure: the doors' TLS certificate (PEM)."),
+        typer.Option(
+            metavar="FILE",
+            help="With --secure: the TLS certificate (PEM) of the Redis, memcached and DynamoDB "
+            "ports.",
+        ),
     ] = None,
     tls_key: Annotated[
-        str | None, typer.Option(metavar="FILE", help="The key of that certificate.")
+        str | None, typer.Option(metavar="FILE", help="The private key of that certificate.")
     ] = None,
     wait: Annotated[
-        bool, typer.Option("--wait/--no-wait", help="Wait until all nodes agree.")
+        bool, typer.Option("--wait/--no-wait", help="Wait until the cluster is ready.")
     ] = True,
 ) -> None:
-    """Start a cluster on this machine.
-
-    If there is one of this name, it starts again with its data.
-    """
+    """Start a cluster on this machine. An existing cluster restarts with its data."""
     import msgspec
 
     from kvctl.local import cluster as local
@@ -500,7 +512,7 @@ def down(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Stop the nodes that `kvctl up` started."""
+    """Stop a cluster that `kvctl up` started."""
     from kvctl.local import cluster as local
     from kvctl.output import Table, View, show
 

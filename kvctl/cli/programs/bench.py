@@ -38,13 +38,15 @@ def bench(
     workload: Annotated[
         str | None, typer.Option(metavar="W", help="YCSB's a, b, c, d or f, instead of --op.")
     ] = None,
-    in_flight: Annotated[int, typer.Option(metavar="N", help="Requests in flight.")] = 50,
+    in_flight: Annotated[
+        int, typer.Option(metavar="N", help="Number of concurrent requests.")
+    ] = 50,
     duration: Annotated[str, typer.Option(metavar="TIME", help="How long to measure.")] = "10s",
     value_size: Annotated[int, typer.Option(metavar="BYTES", help="Size of a value.")] = 100,
     keys: Annotated[int, typer.Option(metavar="N", help="How many keys to use.")] = 10_000,
     rate: Annotated[
         float | None,
-        typer.Option(metavar="N", help="Requests a second (default: no limit)."),
+        typer.Option(metavar="N", help="Requests/s (default: no limit)."),
     ] = None,
     mode: Mode = "eventual",
     r: R = None,
@@ -53,11 +55,11 @@ def bench(
         bool, typer.Option("--keep", help="Leave the keys of this run in the cluster.")
     ] = False,
 ) -> None:
-    """Measure how many requests a second the cluster answers, and how long each takes.
+    """Measure throughput and latency.
 
-    The bench writes keys of its own first, warms up for a second, and then sends requests from one
-    process. The time of a request runs from when it was due until its answer is here. Every value
-    that is read is checked. In the end the keys are deleted.
+    The benchmark writes its own keys, warms up for a second, and then sends requests from one
+    process. Latency is measured from when a request was due. Every value that is read is verified,
+    and the keys are deleted at the end.
     """
     from kvctl.client.requests import count_of
     from kvctl.operate.bench import Bench, Plan

@@ -31,17 +31,17 @@ def register(app: typer.Typer) -> None:
 
 def dashboard(
     ctl: Ctl,
-    readonly: Annotated[bool, typer.Option("--readonly", help="Look, and change nothing.")] = False,
+    readonly: Annotated[bool, typer.Option("--readonly", help="Refuse all changes.")] = False,
     record: Annotated[
         Path | None,
-        typer.Option("--record", metavar="FILE", help="Write what is seen to a new file."),
+        typer.Option("--record", metavar="FILE", help="Save a recording to a new file."),
     ] = None,
     replay: Annotated[
         Path | None,
-        typer.Option("--replay", metavar="FILE", help="Show such a file instead of a cluster."),
+        typer.Option("--replay", metavar="FILE", help="Play a recording."),
     ] = None,
 ) -> None:
-    """Open the console: see everything, and change it."""
+    """Open the full-screen console."""
     if record is not None and replay is not None:
         raise Usage("--record and --replay cannot be used together")
     need_terminal()

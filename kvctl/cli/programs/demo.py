@@ -30,7 +30,7 @@ def demo(
     ctl: Ctl,
     name: Annotated[
         str | None,
-        typer.Argument(metavar="[NAME]", help="A story, or `tour` for all about failures."),
+        typer.Argument(metavar="[NAME]", help="A demo, or `tour` for all failure demos."),
     ] = None,
     dashboard: Annotated[
         bool, typer.Option("--dashboard", help="Show the cluster in the console meanwhile.")
@@ -38,9 +38,9 @@ def demo(
     step: Annotated[
         bool, typer.Option("--step", help="Wait for enter before each command.")
     ] = False,
-    list_them: Annotated[bool, typer.Option("--list", help="List the stories.")] = False,
+    list_them: Annotated[bool, typer.Option("--list", help="List the demos.")] = False,
 ) -> None:
-    """List the stories, or tell one."""
+    """List or run the failure demos."""
     from kvctl_demo import STORIES, TOUR, run
 
     from kvctl.output import Table, View

@@ -46,16 +46,18 @@ def learn(
     plain: Annotated[bool, typer.Option("--plain", help="As text, without the console.")] = False,
     list_them: Annotated[bool, typer.Option("--list", help="List the labs.")] = False,
     check: Annotated[
-        bool, typer.Option("--check", help="Only read the file, and tell its mistakes.")
+        bool, typer.Option("--check", help="Validate the lab file without running it.")
     ] = False,
     auto: Annotated[
         bool,
-        typer.Option("--auto", help="Run it through; exit 1 if it goes otherwise than it says."),
+        typer.Option(
+            "--auto", help="Run without questions. Exits with 1 on an unexpected outcome."
+        ),
     ] = False,
 ) -> None:
-    """Take a lab: predict what a cluster will do, and try it.
+    """List or run the interactive labs.
 
-    Each lab has a cluster of its own, which is gone afterwards. Without LAB it lists the labs.
+    In a lab you predict what a cluster will do, and then try it on a temporary cluster.
     """
     from kvctl import labs
 

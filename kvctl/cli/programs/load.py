@@ -37,20 +37,20 @@ def register(app: typer.Typer) -> None:
 def load(
     ctl: Ctl,
     rate: Annotated[
-        int, typer.Option(metavar="N", min=1, max=RATE_MAX, help="Writes a second, at most.")
+        int, typer.Option(metavar="N", min=1, max=RATE_MAX, help="Maximum writes/s.")
     ] = RATE,
     keys: Annotated[
         int, typer.Option(metavar="N", min=1, max=KEYS_MAX, help="How many keys to use.")
     ] = KEYS,
     for_: Annotated[
         str | None,
-        typer.Option("--for", metavar="TIME", help="How long.", show_default="until Ctrl-C"),
+        typer.Option("--for", metavar="TIME", help="How long to run.", show_default="until Ctrl-C"),
     ] = None,
 ) -> None:
-    """Write steadily, read it back, and count what was acknowledged, read back and lost.
+    """Generate test traffic and count lost writes.
 
-    The keys begin with `load:` and a random name, and expire after an hour. A write is lost when
-    none of its owners has it, although every member answers and no hint is left.
+    Every write is read back. The keys begin with `load:` and expire after an hour. A write counts
+    as lost if no replica has it while all nodes answer and no hints are left.
     """
     from kvctl.operate.load import CheckedLoad
 

@@ -39,7 +39,7 @@ def report(
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite OUT.")] = False,
 ) -> None:
-    """Sum up a recording, with plots, as one HTML file."""
+    """Turn a console recording into an HTML page."""
     from kvctl.console.model.recording import Recording
     from kvctl.console.text.report import html_of
     from kvctl.console.text.summary import summarise

@@ -24,7 +24,7 @@ PLACES = ("sim", "cluster")
 
 def register(app: typer.Typer) -> None:
     """Add the group."""
-    scenario = group("Run stories of work and faults, and judge them.")
+    scenario = group("Run scripted workloads with faults, and check the results.")
     command(scenario, Reads(), "ls")(ls)
     effect = Destroys(
         question="Run the scenario {0} on this cluster, with its load and its faults.", reports=True
@@ -34,7 +34,7 @@ def register(app: typer.Typer) -> None:
 
 
 def ls(ctl: Ctl) -> None:
-    """List the scenarios that come with kvctl."""
+    """List the built-in scenarios."""
     from kvctl.output import Json, Table, View
     from kvctl.scenarios import shipped
 
@@ -61,7 +61,7 @@ def ls(ctl: Ctl) -> None:
 def run(
     ctl: Ctl,
     file: Annotated[
-        str, typer.Argument(metavar="FILE", help="A TOML file, or the name of a shipped scenario.")
+        str, typer.Argument(metavar="FILE", help="A TOML file, or the name of a built-in scenario.")
     ],
     seed: Annotated[
         int | None, typer.Option(metavar="N", help="Use this seed, not the one in the file.")
@@ -79,7 +79,7 @@ def run(
     yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Run a scenario and judge it. Exit 0 if it passes, 1 if it fails."""
+    """Run a scenario. Exits with 0 if it passes, and with 1 if it fails."""
     from kvctl.scenarios.running import outline, run_in_sim, run_on_cluster
 
     if on not in PLACES:

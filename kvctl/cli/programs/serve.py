@@ -32,17 +32,20 @@ def register(app: typer.Typer) -> None:
 def serve(
     ctl: Ctl,
     port: Annotated[
-        int, typer.Option(metavar="PORT", min=1, max=65535, help="On 127.0.0.1.")
+        int,
+        typer.Option(metavar="PORT", min=1, max=65535, help="The port to listen on, at 127.0.0.1."),
     ] = PORT,
     allow_writes: Annotated[
-        bool, typer.Option("--allow-writes", help="Let the browser do what the console can.")
+        bool, typer.Option("--allow-writes", help="Allow changes to the cluster from the browser.")
     ] = False,
     lab: Annotated[
         str | None,
-        typer.Option("--lab", metavar="LAB", help="Show this lab: a cluster for each tab."),
+        typer.Option(
+            "--lab", metavar="LAB", help="Serve this lab, with a temporary cluster for each tab."
+        ),
     ] = None,
 ) -> None:
-    """Show the console in a browser. It is read-only unless told otherwise. Ctrl-C ends it."""
+    """Serve the console to a browser. It is read-only unless --allow-writes is given."""
     try:
         from kvctl.console.web import serve_console
     except ModuleNotFoundError as error:

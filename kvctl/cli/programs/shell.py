@@ -44,7 +44,7 @@ def register(app: typer.Typer) -> None:
 
 
 def shell(ctl: Ctl) -> None:
-    """Type one command after the other, with completion and history, over one connection."""
+    """Run commands at a prompt, with completion and history."""
     from kvctl.output import plain
 
     lines = Lines(ctl.shared)

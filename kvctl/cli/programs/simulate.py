@@ -41,7 +41,7 @@ def register(app: typer.Typer) -> None:
 def simulate(
     ctl: Ctl,
     seed: Annotated[str, typer.Option(metavar="N|A..B", help="A seed, or a range of seeds.")] = "1",
-    nodes: Annotated[int, typer.Option(metavar="N", help="Nodes of the cluster.")] = 5,
+    nodes: Annotated[int, typer.Option(metavar="N", help="Number of nodes.")] = 5,
     minutes: Annotated[
         int | None, typer.Option(metavar="N", help="Simulated minutes of work (default: 10).")
     ] = None,
@@ -60,7 +60,7 @@ def simulate(
     rate: Annotated[
         int | None,
         typer.Option(
-            metavar="N", help="Operations a second (20; transactions, dynamodb, mixed: 32)."
+            metavar="N", help="Operations/s (default: 20; transactions, dynamodb, mixed: 32)."
         ),
     ] = None,
     reshape: Annotated[
@@ -78,10 +78,10 @@ def simulate(
         typer.Option("--ops", metavar="LIST", help="Keep only these operations: 12,40-80."),
     ] = None,
     shrink: Annotated[
-        bool, typer.Option("--shrink", help="Cut a failing run down to a small one.")
+        bool, typer.Option("--shrink", help="Reduce a failing run to a minimal one.")
     ] = False,
 ) -> None:
-    """Break simulated clusters, and check every promise. Exit 1 if any seed fails."""
+    """Test the guarantees on simulated clusters with random faults. Exits with 1 on a violation."""
     from kvctl.scenarios.simulating import Wanted
 
     seeds = _seeds(seed)

@@ -484,7 +484,7 @@ CLUSTER = [
     ),
 ]
 USAGE = [
-    Row("", 2, silent, says("Data:", "kvctl help COMMAND")),
+    Row("", 2, silent, says("kvctl up", "kvctl --help")),
     Row("--help", 0, lambda ran: b"status" in ran.out),
     Row("--version", 0, lambda ran: ran.out.startswith(b"kvctl ")),
     Row("nonsense", 2, silent, says("nonsense")),

@@ -93,7 +93,7 @@ KEY_ROWS = [
     Row("bench --keys 5 --duration 100ms --in-flight 2 -o json", 0, data("bench", lambda d: d["keys"] == 5)),
     Row("version", 0, lambda ran: ran.text.count("\t") == 1),
     Row("help put", 0, lambda ran: "Examples:" in ran.text),
-    Row("-h", 0, lambda ran: "Change shape:" in ran.text),
+    Row("-h", 0, lambda ran: "Scale:" in ran.text),
     Row("get -h", 0, lambda ran: "kvctl get cart:1" in ran.text),
     Row("completion bash", 0, lambda ran: "complete -o nosort" in ran.text),
     Row("completion tcsh", 2, silent, says("bash, zsh, fish")),

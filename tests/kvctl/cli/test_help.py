@@ -91,3 +91,11 @@ def test_limits_are_said_in_words(tree: Any, capsys: pytest.CaptureFixture[str])
         text = page(capsys, *words.split(), "-h")
         assert "x<" not in text and "x>" not in text, f"kvctl {words} -h"
     assert "1 to 99" in page(capsys, "up", "-h")
+
+
+def test_kvctl_alone_shows_five_commands_and_the_help_begins_with_them(capsys) -> None:
+    assert cli.run([]) == 2
+    first = capsys.readouterr().err.rpartition("\n\n")[0]
+    shown = [line.split()[1] for line in first.splitlines() if line.startswith("  kvctl")]
+    assert shown == ["up", "put", "get", "dashboard", "down"]
+    assert page(capsys, "--help").startswith(first)
