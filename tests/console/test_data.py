@@ -16,6 +16,7 @@ from textual.widgets import TextArea
 from kvctl import Client
 from kvctl.client.items import Sibling
 from kvctl.console.app import Console
+from kvctl.console.keymap import SCREEN_TABS
 from kvctl.console.model.asker import Asker
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.target import Target
@@ -213,3 +214,16 @@ async def test_a_read_only_console_opens_no_editor(kv):
             await pilot.press("enter")
         assert not isinstance(app.screen, ValueEditor)
         assert not app.check_action("suspend_process", ())
+
+
+@awaited
+async def test_markup_and_long_texts_do_no_harm_in_any_prompt(kv):
+    async with browsing(kv) as (app, pilot):
+        await pilot.press("2", "v")
+        for text in ("[/b]\\", "a{99999999999}" + "é" * 1_500):
+            pages = [f"{tab.name} /{text}" for tab in SCREEN_TABS]
+            for line in (*pages, *(f"{word} {text}" for word in ("key", "item", "table", "db"))):
+                app.command(line)
+                await pilot.press("y")
+                assert app.is_running and screen_text(app).startswith(" kvctl"), line
+            await pilot.press("2", "v")

@@ -34,7 +34,7 @@ STATE_WORDS = {DOWN: "down", SUSPECT: "suspected"}
 WORDING = {
     "ring agreed": ("the ring is changing", "when all nodes agree on it"),
     "members": ("members are unreachable", "when they answer"),
-    "coverage": ("replicas are unreachable", "when their nodes are back"),
+    "coverage": ("fewer replicas", "when nodes are back"),
     "r and w available": ("partitions have no quorum", "when enough owners are back"),
     "writable": ("nodes accept no writes", "when the cause is gone"),
     "clock skew": ("the clocks differ", "when you set the clocks"),

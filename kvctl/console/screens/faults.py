@@ -12,6 +12,7 @@ from typing import ClassVar
 
 from textual import work
 from textual.binding import BindingType
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
@@ -109,7 +110,7 @@ class Faults(Page):
         """Show what the selected fault costs, and what can be injected."""
         fault = self._selected()
         pane = self.query_one("#kinds", Text)
-        pane.border_title = CAN_INJECT if fault is None else f"Fault {clean(fault.id)}"
+        pane.border_title = CAN_INJECT if fault is None else Content(f"Fault {clean(fault.id)}")
         facts: list[Line] = []
         if fault is not None:
             facts = fault_lines(fault, self.board.view, self.size.width - FRAMES)

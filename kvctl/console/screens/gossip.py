@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.model.view import ClusterView
@@ -64,7 +65,7 @@ class GossipPage(Page):
             rounds.show(wrapped(((NO_NEWS, "dim"),), rounds.room))
             return
         nodes, ago = [str(row.id) for row in view.rows], span(max(0, now_ms - news.steps[0].at_ms))
-        rounds.border_title = f"Gossip: {show(news.text)}, {ago} ago".replace("[", "\\[")
+        rounds.border_title = Content(f"Gossip: {show(news.text)}, {ago} ago")
         rounds.border_subtitle = f"nodes pass news on every {took(news.round_ms(len(nodes)))}"
         rounds.show(round_lines(news, nodes, rounds.room))
 

@@ -14,6 +14,7 @@ from typing import ClassVar
 
 from textual.binding import BindingType
 from textual.containers import Horizontal
+from textual.content import Content
 from textual.widget import Widget
 
 from kvctl.console.actions import Action
@@ -53,7 +54,7 @@ class NodePage(Page):
 
     def on_mount(self) -> None:
         """Set the titles."""
-        self.query_one("#facts").border_title = f"Node {show(self.node)}".replace("[", "\\[")
+        self.query_one("#facts").border_title = Content(f"Node {show(self.node)}")
         self.query_one("#figures").border_title = "Last minute"
         log = self.query_one("#log", Pane)
         log.border_title = "Events" if self.board.cluster is None else "Log"
@@ -93,7 +94,7 @@ def glance(pane: Pane, board: Board, node: str) -> None:
     row = board.view.row(node)
     if not pane.display or row is None:
         return
-    pane.border_title = f"Node {show(row.id)}".replace("[", "\\[")
+    pane.border_title = Content(f"Node {show(row.id)}")
     facts = fact_lines(row, board.now_ms(), pane.room)
     pane.show([*figure_lines(board.view, row, pane.room), (), *facts])
 

@@ -14,6 +14,7 @@ from typing import ClassVar
 from textual import work
 from textual.binding import BindingType
 from textual.containers import Horizontal
+from textual.content import Content
 from textual.events import ScreenResume
 from textual.widget import Widget
 from textual.widgets import Input
@@ -39,7 +40,7 @@ from kvctl.console.widgets.drawing import RingDrawing
 from kvctl.console.widgets.grid import Cells, PartitionCell
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.prompt import FILTER
-from kvctl.console.widgets.tones import Cell, Line, text_of, wrapped
+from kvctl.console.widgets.tones import Cell, Line, clean, text_of, wrapped
 from kvctl.operate.activity import ActivityReader
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
@@ -191,7 +192,7 @@ class RingScreen(Page):
         else:
             tones = cells.colours([row.id for row in view.rows]) if colour else {}
             grid.show(tuple(cell_of(view, ring, p, self._only, tones) for p in range(ring.q)))
-            grid.border_subtitle = grid.seen + self._caption(view, ring)
+            grid.border_subtitle = Content(clean(grid.seen + self._caption(view, ring)))
         about = self.query_one("#about", Text)
         lines = preview_lines if self._share_out(grid) else about_lines
         marks: Line = ((BLOCK_MARKS if colour else MARKS, "dim"),)
