@@ -83,6 +83,7 @@ SHOULD_AGREE = (
     "deadline_ms",
     "durability",
     "allow_flush",
+    "allow_unenforced_settings",
     "redis_mode",
     "identities_digest",
 )

@@ -178,6 +178,11 @@ class Login:
         self.refuse("password", f"got {f'the secret of {known.name}' if known else 'a name'} wrong")
         return None
 
+    def has_password(self, name: bytes) -> bool:
+        """Whether an identity of this name could sign a request."""
+        known = self._guard.identities.by_name.get(name.decode("latin-1"))
+        return bool(known and known.password)
+
     def by_certificate(self, cert: bytes) -> bool:
         """Take the identity with this certificate, whose key the client has proved to have."""
         self.identity = self._guard.identities.by_fingerprint.get(fingerprint(cert))

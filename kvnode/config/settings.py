@@ -82,6 +82,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     allow_flush: bool = False
     """Whether clients of Redis and memcached may delete all keys with FLUSHALL and `flush_all`."""
 
+    allow_unenforced_settings: bool = False
+    """Whether a cluster with keys stores the encryption, point-in-time recovery and policy of a DynamoDB
+    table, which have no effect. One without keys always does."""
+
     redis_mode: str = "strong"
     """The mode in which connections of Redis clients begin: strong, quorum or eventual."""
 

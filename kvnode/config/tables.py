@@ -10,6 +10,9 @@ from __future__ import annotations
 ITEM_BYTES_MAX, ITEM_DEPTH_MAX = 400 * 1024, 32
 """An item's size by DynamoDB's rules, and the levels of lists and maps in it."""
 
+ATTRIBUTE_NAME_BYTES_MAX = 65_535
+"""A name in a request. Stored items may have longer ones."""
+
 KEY_PART_BYTES_MAX = 2_048, 1_024
 """The value of a partition key, and of a sort key."""
 
@@ -23,6 +26,9 @@ BATCH_WRITES_MAX, BATCH_GETS_MAX, TRANSACT_ITEMS_MAX = 25, 100, 100
 TRANSACT_BYTES_MAX = 4 * 1024 * 1024
 GLOBAL_INDEXES_MAX, LOCAL_INDEXES_MAX, PROJECTED_MAX, TABLE_TAGS_MAX = 20, 5, 100, 50
 SEGMENTS_MAX, TABLE_NAMES_PAGE = 1_000_000, 100
+
+POLICY_BYTES_MAX = 20 * 1024
+"""The text of a resource policy."""
 
 QUERY_BYTES = 1024 * 1024
 """Bytes of items after which a page of a Query or Scan ends."""
@@ -43,6 +49,9 @@ TABLE_HEAD_BYTES_MAX, TABLE_BODY_BYTES_MAX = 16 * 1024, 16 * 1024 * 1024
 
 TABLE_BODY_MARKS_MAX, MARK_BYTES = 600_000, 100
 """Objects, arrays and commas in a body, and about the memory that each takes once it is decoded."""
+
+LEGACY_PARTS_MAX = 4_096
+"""Names and values in the legacy conditions and updates of a request, and names in `AttributesToGet`."""
 
 TABLE_BODIES_BYTES_MAX = 64 * 1024 * 1024
 """Bodies that a node keeps until their replies. Further large requests are throttled."""

@@ -38,7 +38,7 @@ LINKS = (PARTITION, DELAY, *SHARES)
 DISKS = (SLOW_DISK, FULL_DISK, FAIL_FSYNC)
 KINDS = (*LINKS, *DISKS, SKEW)
 LAG, THROTTLE = OF_TABLES = "lag", "throttle"
-"""Kinds that only DynamoDB clients meet (`core/tables`). Scenarios have no such clients."""
+"""Kinds that only DynamoDB clients meet (`fronts/dynamodb`). Scenarios have no such clients."""
 
 NodeNames = Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)]
 

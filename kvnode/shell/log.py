@@ -37,7 +37,10 @@ EVENT_LEVELS = (
         logging.WARNING,
         re.compile(r"liveness: .*-> down|hints: .*(damaged|dropped)|moves: .*is down"),
     ),
-    (logging.WARNING, re.compile(r"(address|amnesia|branch|decree|nonsense|overloaded|scrub):")),
+    (
+        logging.WARNING,
+        re.compile(r"(address|amnesia|branch|decree|nonsense|overloaded|scrub|table):"),
+    ),
     (
         logging.WARNING,
         re.compile(r"(oversized|script|stall|unread|unreadable):|votes: an operator|disk: is full"),

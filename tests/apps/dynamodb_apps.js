@@ -61,7 +61,28 @@ async function electrodb() {
   }
 }
 
+async function sessions() {
+  const { promisify } = require("node:util");
+  const Store = require("connect-dynamodb")(require("express-session"));
+  const table = `${TableName}-sessions`;
+  const store = new Store({ client: plain, table });
+  const [set, get, reap] = [store.set, store.get, store.reap].map((method) => promisify(method).bind(store));
+  await store.initialize();
+  await set("old", { cookie: { maxAge: -60_000 }, user: "ann" });
+  await set("new", { cookie: { maxAge: 600_000 }, user: "bob" });
+  const ids = async () =>
+    (await client.scan({ TableName: table, ConsistentRead: true })).Items.map((item) => item.id).sort().join();
+  assert.equal(await ids(), "sess:new,sess:old");
+  // Its scan reads one copy, which may be stale for a moment.
+  const until = Date.now() + 30_000;
+  while ((await ids()) !== "sess:new") {
+    assert.ok(Date.now() < until, "the expired session stays");
+    await reap();
+  }
+  assert.equal((await get("new")).user, "bob");
+}
+
 plain
   .createTable(JSON.parse(definition))
-  .then({ sdk, electrodb }[program])
+  .then({ sdk, electrodb, sessions }[program])
   .then(() => console.log("done"));

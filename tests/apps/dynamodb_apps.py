@@ -165,6 +165,10 @@ def electrodb(endpoint, name):
     _in_node("electrodb", endpoint, name)
 
 
+def connect_dynamodb(endpoint, name):
+    _in_node("sessions", endpoint, name)
+
+
 PROGRAMS = {
     aws_cli: "UpdateItem",
     boto3_resource: "UpdateItem",
@@ -173,5 +177,6 @@ PROGRAMS = {
     lock_client: "DeleteItem",
     javascript_sdk: "TransactWriteItems",
     electrodb: "UpdateItem",
+    connect_dynamodb: "CreateTable",
 }
 """Program -> a write of it that would go wrong if it were made twice."""

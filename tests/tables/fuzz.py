@@ -18,15 +18,17 @@ from kvnode.fronts.dynamodb.items.expressions import Placeholders
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.values import normalize_all
 from kvnode.sim.world.sdk import SdkCall, http_request
-from tests.tables.shapes import definition, index
+from tests.tables.shapes import RECOVERY, SETTINGS, definition, index
 from tests.tables.simulated import SimTable, typed, values
 
 ITEM = {"a": 1, "b": "text", "l": [1, [2], {"a": 3}], "m": {"a": {1, 2}, "l": []}, "t": True}
-VALUES = values(n=2, s="te", l=[5], set={1}, m={"a": None})["ExpressionAttributeValues"]
+VALUES = values(n=2, s="te", type="BOOL", l=[5], set={1}, m={"a": None})[
+    "ExpressionAttributeValues"
+]
 EXPRESSIONS = (
     "a = :n AND NOT ( b < :s OR l [ 1 ] [ 0 ] BETWEEN :n AND a ) OR #a IN ( :n , :s )",
     "attribute_exists ( m . a ) AND contains ( m . a , :n ) OR size ( l ) >= :n",
-    "begins_with ( b , :s ) AND attribute_type ( t , b ) AND a <> :m",
+    "begins_with ( b , :s ) AND attribute_type ( t , :type ) AND a <> :m",
     "SET a = if_not_exists ( x , :n ) + a , l [ 7 ] = list_append ( m . l , :l ) REMOVE l [ 0 ]",
     "ADD x :n , y :set DELETE m . a :set SET l [ 2 ] . a = :m , t = a - :n",
     "a , l [ 2 ] . a , l [ 0 ] , m . #a",
@@ -78,7 +80,10 @@ def random_condition(rng: Random, depth: int) -> tuple[str, int, bool]:
     """A condition with no more parentheses than it needs, how tightly it binds, and its truth."""
     binding = rng.randint(1, 4) if depth else 4
     if binding == 4:
-        sign, (left, right) = rng.choice(list(COMPARISONS)), rng.choices((("a", 1), (":n", 2)), k=2)
+        sign, (left, right) = (
+            rng.choice(list(COMPARISONS)),
+            rng.sample((("a", 1), ("(x)", 1), (":n", 2)), k=2),
+        )
         return f"{left[0]}{sign}{right[0]}", 4, COMPARISONS[sign](left[1], right[1])
     parts = [random_condition(rng, depth - 1) for _ in range(2)]
     first, second = (text if own >= binding else f"({text})" for text, own, _ in parts)
@@ -94,7 +99,8 @@ def random_condition(rng: Random, depth: int) -> tuple[str, int, bool]:
 def check_condition(rng: Random) -> None:
     text, _, truth = random_condition(rng, 5)
     assert (
-        holds(Placeholders(None, VALUES).condition("Condition", text), typed(a=1), VALUES) == truth
+        holds(Placeholders(None, VALUES).condition("Condition", text), typed(a=1, x=1), VALUES)
+        == truth
     ), text
 
 
@@ -130,7 +136,7 @@ def requests() -> dict[str, dict]:
         "BatchWriteItem": {"RequestItems": {"things": [{"PutRequest": {"Item": key}}]}},
         "TransactGetItems": {"TransactItems": [{"Get": keyed}]},
         "TransactWriteItems": {"TransactItems": [{"Update": update}], "ClientRequestToken": "t"},
-        "CreateTable": other | {"Tags": [{"Key": "a", "Value": "b"}]},
+        "CreateTable": other | SETTINGS | {"Tags": [{"Key": "a", "Value": "b"}]},
         "UpdateTable": {
             "TableName": "other",
             "GlobalSecondaryIndexUpdates": [{"Create": index("new", "n:N")[2]}],
@@ -144,6 +150,36 @@ def requests() -> dict[str, dict]:
         "TagResource": arn | {"Tags": [{"Key": "a", "Value": "b"}]},
         "UntagResource": arn | {"TagKeys": ["a"]},
         "ListTagsOfResource": arn,
+        "UpdateContinuousBackups": table | RECOVERY,
+        "DescribeContinuousBackups": table,
+        "PutResourcePolicy": arn | {"Policy": "{}", "ExpectedRevisionId": "NO_POLICY"},
+        "GetResourcePolicy": arn,
+        "DeleteResourcePolicy": arn,
+        "DescribeEndpoints": {"Unused": None},
+        "DescribeLimits": {"Unused": None},
+    }
+
+
+def legacy_requests() -> dict[str, dict]:
+    """Right requests with all legacy parameters."""
+    table, key, one = {"TableName": "things"}, typed(pk="a", sk=1), {"N": "1"}
+    between = {"ComparisonOperator": "BETWEEN", "AttributeValueList": [one, one]}
+    among = {"ComparisonOperator": "IN", "AttributeValueList": [one]}
+    equal = {"ComparisonOperator": "EQ", "AttributeValueList": [key["pk"]]}
+    updates = {"n": {"Action": "ADD", "Value": one}, "l": {"Action": "DELETE"}}
+    expected = {"n": {"Exists": True, "Value": one}, "x": {"Exists": False}}
+    return {
+        "UpdateItem": table
+        | {
+            "Key": key,
+            "AttributeUpdates": updates,
+            "Expected": expected,
+            "ConditionalOperator": "OR",
+        },
+        "Query": table
+        | {"KeyConditions": {"pk": equal, "sk": between}, "QueryFilter": {"n": among}},
+        "Scan": table | {"ScanFilter": {"n": between}, "AttributesToGet": ["n"]},
+        "BatchGetItem": {"RequestItems": {"things": {"Keys": [key], "AttributesToGet": ["n"]}}},
     }
 
 
@@ -157,7 +193,7 @@ def _places(value):
 def mutated_requests(seed: int, count: int) -> None:
     """No request meets a bug, which ends a simulated run, or gets a status of 500 or more."""
     rng, table = Random(seed), SimTable("pk:S sk:N", index("byN", "n:N"), nodes=1, seed=seed)
-    for operation, right in rng.choices(list(requests().items()), k=count):
+    for operation, right in rng.choices([*requests().items(), *legacy_requests().items()], k=count):
         parameters = json.loads(json.dumps(right))
         parent, name = rng.choice(list(_places(parameters)))
         parent[name] = copy.deepcopy(rng.choice(ODD))
@@ -177,6 +213,8 @@ def mutated_http(rng: Random) -> None:
         b" ",
         b"9" * 30,
         b"Transfer-Encoding: chunked\r\n",
+        b"Connection: Upgrade\r\nUpgrade: h2c\r\n",
+        b"Date: 1 Jan 99999 0:0\r\n",
         b"Connection: close\r\n",
         b"",
     )

@@ -2,6 +2,16 @@
 
 from __future__ import annotations
 
+SETTINGS = {
+    "StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"},
+    "SSESpecification": {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": "arn:key"},
+    "TableClass": "STANDARD_INFREQUENT_ACCESS",
+    "OnDemandThroughput": {"MaxReadRequestUnits": 5},
+    "WarmThroughput": {"ReadUnitsPerSecond": 20_000},
+    "ResourcePolicy": '{"Statement": []}',
+}
+RECOVERY = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
+
 
 def key_schema(key):
     names = [part.partition(":")[0] for part in key.split()]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 
 from kvnode.core.ranges.majority import value_in
+from kvnode.fronts.dynamodb.operations import OPERATIONS
+from kvnode.fronts.dynamodb.parameters import TableInput
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SimSdk
 from kvnode.sim.world.world import World
@@ -36,7 +38,7 @@ class SimTable:
         self.ok("CreateTable", **definition("things", key, *indexes))
 
     def begin(self, operation, via=0, **parameters):
-        named = not operation.startswith(("Batch", "Transact", "List", "Tag", "Untag"))
+        named = issubclass(OPERATIONS[operation].input, TableInput)
         return self.sdk.call(
             operation, ({"TableName": "things"} if named else {}) | parameters, via
         )

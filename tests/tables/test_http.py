@@ -100,13 +100,15 @@ def keyed(role=Role.ADMIN):
     return connection
 
 
-def signed(operation="PutItem", name="app", password=NEW, cluster=CLUSTER):
+def signed(operation="PutItem", name="app", password=NEW, cluster=CLUSTER, path="/", more=()):
     headers = {"Host": "127.0.0.1:1", "X-Amz-Target": f"DynamoDB_20120810.{operation}", "A": "b  c"}
-    request = AWSRequest("POST", "http://127.0.0.1:1/", headers, b"{}")
+    request = AWSRequest("POST", f"http://127.0.0.1:1{path}", headers, b"{}")
+    for header in more:
+        request.headers.add_header(*header)
     secret = access_secret(cluster, name.encode(), password)
     SigV4Auth(Credentials(name, secret), "dynamodb", "anywhere").add_auth(request)
     head = "".join(f"{name}: {value}\r\n" for name, value in request.headers.items())
-    return f"POST / HTTP/1.1\r\n{head}Content-Length: 2\r\n\r\n{{}}".encode()
+    return f"POST {path} HTTP/1.1\r\n{head}Content-Length: 2\r\n\r\n{{}}".encode()
 
 
 def test_each_role_may_do_just_its_operations():
@@ -131,8 +133,8 @@ def test_each_request_needs_its_own_right_signature():
         (signed().replace(b"{}", b"[]"), 0, b"does not match"),
         (signed().replace(b"PutItem", b"DeleteTable"), 0, b"does not match"),
         (signed(password=b""), 0, b"does not match"),
-        (signed(name="n1", password=b""), 0, b"does not match"),
-        (signed(name="nobody", password=b""), 0, b"does not match"),
+        (signed(name="n1", password=b""), 0, b"UnrecognizedClient"),
+        (signed(name="nobody", password=b""), 0, b"UnrecognizedClient"),
         (signed(cluster=b""), 0, b"does not match"),
         (signed(), 1_000, b"expired"),
         (signed(), -1_100, b"expired"),
@@ -146,3 +148,39 @@ def test_the_body_of_an_unsigned_request_is_not_kept():
         b"MissingAuthenticationToken"
         in told(HEAD + b"Content-Length: 9999999\r\n\r\n", keyed()).output
     )
+
+
+@pytest.mark.parametrize(
+    "shape",
+    [
+        {"path": "//a/./b/../c%20d/"},
+        {"path": "/?b=2&a-b&a=1"},
+        {"more": [("A", "again")]},
+        {"more": [("Date", "botocore fills it in")]},
+        {"more": [("Connection", "Upgrade"), ("Upgrade", "h2c")]},
+    ],
+)
+def test_every_form_that_botocore_signs_passes(shape):
+    assert told(signed(**shape), keyed()).messages
+
+
+@pytest.mark.parametrize(
+    "body", [PUT[len(HEAD) :], b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"]
+)
+def test_an_offer_of_http2_is_declined_wherever_the_bytes_are_cut(body):
+    data = (HEAD + b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n" + body) * 2
+    for cut in range(len(data)):
+        connection = HttpConnection(1, HttpDoor(b"n1"))
+        connection.receive(data[:cut])
+        for rest in (data[cut:], b""):
+            assert [request.body for request in told(rest, connection).messages] == [b"{}"]
+            connection.respond(200, b"")
+        assert connection.idle
+
+
+def test_the_health_check_needs_no_signature_and_a_response_has_the_date():
+    connection = keyed()
+    connection.receive(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+    output = connection.errand(10**12, paused=False).output
+    assert output.startswith(b"HTTP/1.1 200") and output.endswith(b"healthy: x ")
+    assert b"\r\nDate: Sun, 09 Sep 2001 01:46:40 GMT\r\n" in output

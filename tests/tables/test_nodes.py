@@ -17,7 +17,7 @@ from kvctl.target import resolve_target
 from tests.conftest import Kvctl
 from tests.harness.fronts.certificates import certificate
 from tests.harness.kvctl.pilot import CALM, Noted, Still, awaited, screen_text, settled, view_of
-from tests.tables.shapes import definition, index
+from tests.tables.shapes import RECOVERY, SETTINGS, definition, index
 from tests.tables.simulated import typed
 from tools.live.aws import loopback_problem
 
@@ -55,7 +55,9 @@ async def console_shows(connect, command, *texts):
 def test_kvctl_shows_a_table_and_a_backup_carries_it_with_its_index(kvctl, tmp_path):
     started = kvctl.up(1, "--fronts", "-o", "json").json
     db, item = client(started["dynamodb"]), typed(pk="é" * 1_000, sk=-5, n=7, text="x" * 300_000)
-    db.create_table(**definition("things", "pk:S sk:N", index("byN", "n:N")))
+    db.create_table(**definition("things", "pk:S sk:N", index("byN", "n:N")), **SETTINGS)
+    assert kvctl("tables").text.split()[-1] == ",".join(sorted(SETTINGS))
+    assert f"not enforced: {', '.join(sorted(SETTINGS))}" in kvctl("events").text
     db.put_item(TableName="things", Item=item)
     named = "--table", "things", "--", "é" * 1_000
     assert kvctl("tables").text.split()[:3] == ["things", "pk:S,sk:N", "byN"]
@@ -74,6 +76,7 @@ def test_kvctl_shows_a_table_and_a_backup_carries_it_with_its_index(kvctl, tmp_p
         db = client(other.up(2, "--fronts", "--engine", "rocksdb", "-o", "json").json["dynamodb"])
         assert (ran := other("backup", "restore", file, "--yes")).code == 0, ran.errors
         assert db.scan(TableName="things", IndexName="byN")["Items"] == [item]
+        assert other("tables", "-o", "json").json["tables"][0]["not_enforced"] == sorted(SETTINGS)
     finally:
         other.end()
 
@@ -112,7 +115,17 @@ def test_with_keys_boto3_signs_over_tls_and_roles_hold(kvctl, tmp_path):
     assert reader.scan(TableName="things")["Items"] == [item]
     with pytest.raises(ClientError, match="reader has the role read, and PutItem needs write"):
         reader.put_item(TableName="things", Item=item)
+    for name in ("SSESpecification", "ResourcePolicy"):
+        with pytest.raises(ClientError, match=f"{name} .* allow_unenforced_settings"):
+            admin.create_table(**definition("other", "pk:S"), **{name: SETTINGS[name]})
+    with pytest.raises(ClientError, match="allow_unenforced_settings"):
+        admin.update_continuous_backups(TableName="things", **RECOVERY)
+    admin.update_table(TableName="things", StreamSpecification=SETTINGS["StreamSpecification"])
+    (tmp_path / "node.toml").write_text("allow_unenforced_settings = true")
+    kvctl("down")
+    assert (ran := kvctl("up", "--config", str(tmp_path / "node.toml"))).code == 0, ran.errors
+    admin.create_table(**definition("other", "pk:S"), **SETTINGS)
     kvctl("auth", "rm", "reader", "--yes")
     for stranger in (reader, client(endpoint, verify=server.cert)):
-        with pytest.raises(ClientError, match="InvalidSignatureException"):
+        with pytest.raises(ClientError, match="UnrecognizedClientException"):
             stranger.list_tables()

@@ -24,7 +24,7 @@ from tests.tables.simulated import SimTable, typed, values
 def test_each_operation_serves_its_example():
     table = SimTable("pk:S sk:N", index("byN", "n:N"))
     assert OPERATIONS.keys() == fuzz.requests().keys()
-    for operation, parameters in fuzz.requests().items():
+    for operation, parameters in (*fuzz.requests().items(), *fuzz.legacy_requests().items()):
         table.ok(operation, **parameters)
 
 
@@ -35,11 +35,7 @@ def test_a_wrong_request_is_refused_without_a_bug():
 @pytest.mark.parametrize(
     ("operation", "name", "value"),
     [
-        ("PutItem", "Expected", {}),
-        ("Query", "KeyConditions", {}),
-        ("GetItem", "AttributesToGet", ["a"]),
-        ("CreateTable", "StreamSpecification", {"StreamEnabled": True}),
-        ("CreateTable", "SSESpecification", {"Enabled": True}),
+        ("CreateTable", "VectorIndexes", []),
         ("UpdateTable", "ReplicaUpdates", []),
     ],
 )
@@ -193,3 +189,33 @@ def test_no_other_client_can_change_a_table():
     world.node("n1").door.connect().send([(b"FLUSHALL",), (b"SELECT", b"16")], replies.append)
     world.run(500)
     assert replies[0] == b"OK" != replies[1] and table.all() == [{"pk": "a"}]
+
+
+def test_one_node_makes_a_table_again_and_indexes_an_empty_one_without_waiting():
+    table = SimTable(nodes=1)
+    table.put({"pk": "old"})
+    began = table.world.now_ms
+    table.ok("DeleteTable")
+    assert table.call("PutItem", Item=typed(pk="a")).error == "ResourceNotFoundException"
+    table.ok("CreateTable", **definition("things", "pk:S"))
+    table.ok("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("first", "pk:S")[2]}])
+    table.put({"pk": "new"})
+    assert table.all(IndexName="first") == table.all() == [{"pk": "new"}]
+    assert table.world.now_ms - began < config.TABLE_LEASE_MS
+    table.ok("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("second", "pk:S")[2]}])
+    assert "backfilling" in table.call("Scan", IndexName="second").reply["message"]
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_an_index_of_an_empty_table_has_the_writes_that_raced_with_it(seed):
+    table = SimTable(nodes=1, seed=seed)
+    table.get(pk="a")
+    table.begin("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("all", "pk:S")[2]}])
+    table.world.run(seed / 2)
+    table.ok(
+        "TransactWriteItems",
+        TransactItems=[{"Put": {"TableName": "things", "Item": typed(pk="a")}}],
+    )
+    if table.call("Scan", IndexName="all").error:
+        table.world.run(9_000)
+    assert table.all(IndexName="all") == [{"pk": "a"}]

@@ -42,12 +42,13 @@ def tables(ctl: Ctl) -> None:
                 ],
                 "ttl_attribute": table.ttl_attribute or None,
                 "created_at": created,
+                "not_enforced": table.not_enforced,
             }
         )
         named = ",".join(index.name + "(creating)" * (not index.active) for index in indexes)
         cells = table.name, ",".join(map(":".join, key)), named, table.ttl_attribute, created
-        rows.append(tuple(show(cell or "-") for cell in cells))
-    columns = "NAME", "KEY", "INDEXES", "TTL", "CREATED"
+        rows.append(tuple(show(cell or "-") for cell in (*cells, ",".join(table.not_enforced))))
+    columns = "NAME", "KEY", "INDEXES", "TTL", "CREATED", "NOT-ENFORCED"
     listed = Table(columns, tuple(rows), below=("there are no tables",) * (not rows))
     ctl.show(View("tables", {"tables": entries, "count": len(entries)}, listed, entries))
 

@@ -49,10 +49,10 @@ class FaultDesk:
     """Takes fault orders of clients."""
 
     def __init__(
-        self, local: Local, breakable: Breakable | None, begun: Callable[[], None]
+        self, local: Local, breakable: Breakable | None, changed: Callable[[], None]
     ) -> None:
-        """`breakable`: None where this node was not started to allow faults. `begun` is told of each."""
-        self._begun = begun
+        """`breakable`: None where this node was not started to allow faults. `changed` is told of orders."""
+        self._changed = changed
         self._local = local
         self._breakable = breakable
 
@@ -78,6 +78,7 @@ class FaultDesk:
                 for fault in healed:
                     breakable.end(fault, local.now)
                     local.event("fault", f"{fault.id} {fault.kind} is healed")
+                self._changed()
                 local.outbox.send(client, FaultList(rid, healed))
             case _:
                 assert_never(order)
@@ -95,7 +96,7 @@ class FaultDesk:
         if problem:
             return self._refuse(client, order, Error.INVALID, problem, "kvctl fault ls")
         fault = breakable.begin(fault, order.for_ms, local.now, local.wall)
-        self._begun()
+        self._changed()
         local.event("fault", f"{fault.id} {fault.kind} is in force for {order.for_ms / 1000:g} s")
         return local.outbox.send(client, FaultList(order.rid, (fault,)))
 

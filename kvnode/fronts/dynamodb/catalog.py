@@ -1,7 +1,7 @@
 """The catalog: what this node knows of tables, and how their registers change.
 
-Promises: a request gets a table as it was at most `TABLE_LEASE_MS` ago, and a change is answered only after
-that time. Never: says from memory that a table is missing.
+Promises: a request gets a table as it was at most `TABLE_LEASE_MS` ago, and a change is answered only when
+all earlier leases are over. Never: says from memory that a table is missing.
 """
 
 from __future__ import annotations
@@ -70,6 +70,11 @@ class Invocation(Struct, gc=False):
         return blake2s(b"%d %b" % (crc32(request.body), request.invocation)).digest()[
             :WRITE_ID_BYTES
         ]
+
+    @property
+    def is_repeated(self) -> bool:
+        """Whether its client may have sent an earlier attempt."""
+        return self.request.retry and not self.request.first
 
     def in_doubt(self, why: str) -> ApiError:
         """The error for a write that may have been made. SDKs repeat it only where that is safe."""
@@ -172,7 +177,7 @@ class Catalog:
                 changes = (*changes, change_id + origin)[-config.TABLE_CHANGES_KEPT :]
                 new = replace(new, changes=changes)
                 if old and old.schema.id != new.schema.id:
-                    yield core.sleep(config.TABLE_LEASE_MS)
+                    yield from self._end_leases(name)
                 ends = call.wall + config.RECEIPT_MS if new.deleted and not new.garbage else 0
                 seen = version_token(version.time, exists=old is not None)
                 args = seen, *builtin.writing(Content(pack(new), ends))
@@ -180,8 +185,15 @@ class Catalog:
                 doubt = _doubt_in(answer) or doubt
         except ApiError as error:
             raise call.in_doubt(doubt) if doubt else error from None
-        yield core.sleep(config.TABLE_LEASE_MS)
+        yield from self._end_leases(name)
         return old
+
+    def _end_leases(self, name: str) -> Coroutine[None]:
+        """Wait until no node uses what it has read of a table so far."""
+        if self._local.routes.others:
+            yield self._core.sleep(config.TABLE_LEASE_MS)
+        else:
+            self.leases.pop(name, None)
 
 
 def _doubt_in(answer: Any) -> str:

@@ -19,8 +19,9 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.fronts.common.connection import Guarded
 from kvnode.fronts.common.desk import Desk, Errand
+from kvnode.fronts.dynamodb.dates import amz_date, http_date, signed_at
 from kvnode.fronts.dynamodb.operations import OPERATIONS
-from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, signed_at, unsigned
+from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, unsigned
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.messages import TableReply, TableRequest
@@ -30,7 +31,7 @@ TARGETS = {f"DynamoDB_20120810.{name}".encode(): name for name in OPERATIONS}
 RESPONSES = {
     status: f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n".encode()
     + b"Content-Type: application/x-amz-json-1.0\r\nx-amzn-RequestId: %b-%d-%d\r\n"
-    b"x-amz-crc32: %d\r\nContent-Length: %d\r\n%b\r\n%b"
+    b"x-amz-crc32: %d\r\nContent-Length: %d\r\nDate: %b\r\n%b\r\n%b"
     for status in (200, 400, *errors.STATUS.values())
 }
 PARTIQL = (b"ExecuteStatement", b"ExecuteTransaction")
@@ -61,7 +62,7 @@ class HttpConnection(Guarded):
         self._waiting: deque[HttpRequest | ApiError] = deque()
         self._asked: HttpRequest | None = None
         self._kept_bytes = self._received = self._answered = 0
-        self._output = b""
+        self._output = self._date = b""
 
     @property
     def full(self) -> bool:
@@ -99,7 +100,7 @@ class HttpConnection(Guarded):
             return
         self._head_bytes += len(data)
         try:
-            self._parser.feed_data(data)
+            self._parse(data)
         except httptools.HttpParserCallbackError:
             raise
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
@@ -112,13 +113,39 @@ class HttpConnection(Guarded):
             self._reject(_too_large(errors.HEAD_TOO_LARGE, "headers", config.TABLE_HEAD_BYTES_MAX))
             self._closing = True
 
+    def _parse(self, data: bytes | memoryview) -> None:
+        """The parser stops after a head that offers another protocol, as `Upgrade: h2c` does. The offer
+        is declined by giving a new parser that head without it.
+        """
+        while True:
+            try:
+                return self._parser.feed_data(data)
+            except httptools.HttpParserUpgrade as stop:
+                if self._parser.get_method() == b"CONNECT":
+                    raise
+                data = memoryview(data)[stop.args[0] :]
+            parser, headers = self._parser, self._headers
+            lines = [
+                b"%b %b HTTP/%b"
+                % (parser.get_method(), self._url, parser.get_http_version().encode())
+            ]
+            self._url, self._headers = b"", {b"upgrade": headers.pop(b"upgrade", b"")}
+            lines += map(b": ".join, headers.items())
+            self._parser = httptools.HttpRequestParser(self)
+            self._parser.feed_data(b"\r\n".join(lines) + b"\r\n\r\n")
+
     def on_url(self, part: bytes) -> None:
         self._url += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._headers[name.lower()] = value
+        name = name.lower()
+        if name in self._headers:
+            value = self._headers[name].rstrip() + b"," + value
+        self._headers[name] = value
 
     def on_headers_complete(self) -> None:
+        if self._parser.should_upgrade():
+            return
         if error := self._head_problem():
             self._reject(error)
         elif b"expect" in self._headers and self.idle:
@@ -140,10 +167,21 @@ class HttpConnection(Guarded):
             self._reject(ApiError(errors.THROTTLED, "Too many large requests are at this node"))
 
     def on_message_complete(self) -> None:
+        if self._parser.should_upgrade():
+            return
         if not self._skips:
-            self._waiting.append(HttpRequest(self._url, self._headers, bytes(self._body)))
+            self._waiting.append(
+                HttpRequest(self._url, self._headers, bytes(self._body), self._is_health_check())
+            )
         self._url, self._headers, self._body, self._skips = b"", {}, bytearray(), False
         self._closing = self._closing or not self._parser.should_keep_alive()
+
+    def _is_health_check(self) -> bool:
+        return (
+            b"x-amz-target" not in self._headers
+            and self._url == b"/"
+            and self._parser.get_method() == b"GET"
+        )
 
     def _head_problem(self) -> ApiError | None:
         headers, most = self._headers, config.TABLE_HEAD_BYTES_MAX
@@ -158,6 +196,8 @@ class HttpConnection(Guarded):
             )
         if int(headers.get(b"content-length", b"0").strip()[-20:]) > config.TABLE_BODY_BYTES_MAX:
             return _too_large(errors.TOO_LARGE, "body", config.TABLE_BODY_BYTES_MAX)
+        if self._is_health_check():
+            return None
         if self._parser.get_method() != b"POST" or b"x-amz-target" not in headers:
             why = "This port speaks DynamoDB's API: a POST with the header X-Amz-Target"
             return ApiError(errors.UNKNOWN_OPERATION, why)
@@ -182,12 +222,16 @@ class HttpConnection(Guarded):
     def errand(self, wall: WallMillis, *, paused: bool) -> Errand:
         """What is to be done now. `paused`: the client has so much to read that no request begins."""
         messages: list[Any] = []
+        self._date = http_date(wall // 1_000)
         while self._waiting and not (self._asked or paused):
             request = self._waiting.popleft()
             if isinstance(request, ApiError):
                 self.respond(request.status, request.body)
                 continue
             self._asked = request
+            if request.is_health_check:
+                self.respond(200, b"healthy: %b " % request.headers.get(b"host", b""))
+                continue
             try:
                 messages.append(self._message(request, wall))
             except ApiError as error:
@@ -204,7 +248,7 @@ class HttpConnection(Guarded):
             authorize(request, operation, self.login, self._door.secret, wall)
         invocation = headers.get(b"amz-sdk-invocation-id", b"")
         first = b"attempt=1;" in headers.get(b"amz-sdk-request", b"") + b";"
-        signed_ms = max(0, signed_at(headers.get(b"x-amz-date", b""))) if invocation else 0
+        signed_ms = max(0, signed_at(amz_date(headers))) if invocation else 0
         on_time = first and wall - signed_ms < config.SIGNED_LATELY_MS
         return TableRequest(
             rid=self._answered,
@@ -213,6 +257,8 @@ class HttpConnection(Guarded):
             invocation=invocation,
             retry=bool(invocation) and not on_time,
             first=first,
+            host=headers.get(b"host", b""),
+            secured=bool(self._door.secret),
             signed_s=signed_ms // 1_000,
         )
 
@@ -222,8 +268,8 @@ class HttpConnection(Guarded):
             self._keep(-len(self._asked.body))
         self._asked, self._answered = None, self._answered + 1
         last = b"Connection: close\r\n" if self._closing and not self._waiting else b""
-        fields = self._door.node, self.number, self._answered, crc32(body), len(body), last, body
-        self._output += RESPONSES[status] % fields
+        fields = self._door.node, self.number, self._answered, crc32(body), len(body)
+        self._output += RESPONSES[status] % (*fields, self._date, last, body)
 
 
 class HttpDesk(Desk):

@@ -1,4 +1,4 @@
-"""Operations on tables: their definitions, tags and time to live.
+"""Operations on tables: their definitions, tags, settings and time to live.
 
 Promises: a table can be used once its creation is answered. An index that is added later is `CREATING`
 until its backfill is through. Never: touches an item (`jobs.py` does).
@@ -16,7 +16,9 @@ from kvnode.core.ranges.majority import Ranges, span_under
 from kvnode.core.tasks.api import CoreApi
 from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.fronts.dynamodb import parameters as p
+from kvnode.fronts.dynamodb import settings
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
+from kvnode.fronts.dynamodb.jobs import TableJobs
 from kvnode.fronts.dynamodb.sizes import SizeSample, TableSizes
 from kvnode.protocol.dynamodb.errors import (
     IN_USE,
@@ -36,8 +38,7 @@ from kvnode.protocol.dynamodb.stored import (
     unpack_table,
 )
 
-ACCOUNT = "123456789012"
-ARN = f"arn:aws:dynamodb:local:{ACCOUNT}:table/"
+ARN = f"arn:aws:dynamodb:{p.REGION}:{p.ACCOUNT}:table/"
 ON_DEMAND = (0, 0)
 KEY_TYPES = p.CHOICES["keyType"]
 
@@ -45,17 +46,39 @@ KEY_TYPES = p.CHOICES["keyType"]
 class Definitions:
     """The operations on tables of one node's door."""
 
-    def __init__(self, core: CoreApi, catalog: Catalog, ranges: Ranges, sizes: TableSizes) -> None:
+    def __init__(
+        self, core: CoreApi, catalog: Catalog, ranges: Ranges, sizes: TableSizes, jobs: TableJobs
+    ) -> None:
         self._local, self._catalog = core.local, catalog
-        self._ranges, self._sizes = ranges, sizes
+        self._ranges, self._sizes, self._jobs = ranges, sizes, jobs
 
     def _read(self, name: str) -> Coroutine[StoredTable]:
         return _existing(name, (yield from self._catalog.read(name)))
 
+    def _change(
+        self, call: Invocation, name: str, edit: Callable[[StoredTable | None], StoredTable]
+    ) -> Coroutine[StoredTable]:
+        """Change a table if its new settings are allowed, and log that they have no effect."""
+        added: list[str] = []
+
+        def checked(found: StoredTable | None) -> StoredTable:
+            new = edit(found)
+            old = found if found and not found.deleted else None
+            settings.check_allowed(self._local, old, new, secured=call.request.secured)
+            added[:] = [each for each in new.not_enforced if not (old and each in old.not_enforced)]
+            return new
+
+        table = yield from self._catalog.change(call, name, checked)
+        if added:
+            self._local.event(
+                "table", f"table {name}: stored, but not enforced: {', '.join(added)}"
+            )
+        return table
+
     def _edit(
         self, call: Invocation, name: str, edit: Callable[[StoredTable], StoredTable]
     ) -> Coroutine[StoredTable]:
-        return self._catalog.change(call, name, lambda old: edit(_existing(name, old)))
+        return self._change(call, name, lambda old: edit(_existing(name, old)))
 
     def create(self, call: Invocation, request: p.CreateTableInput) -> Coroutine[object]:
         """CreateTable."""
@@ -66,7 +89,7 @@ class Definitions:
                 raise ApiError(IN_USE, f"Table already exists: {new.name}")
             return replace(new, garbage=old.garbage if old else ())
 
-        table = yield from self._catalog.change(call, new.name, created)
+        table = yield from self._change(call, new.name, created)
         return {"TableDescription": _description(table, SizeSample())}
 
     def describe(self, call: Invocation, request: p.TableInput) -> Coroutine[object]:
@@ -77,7 +100,8 @@ class Definitions:
     def update(self, call: Invocation, request: p.UpdateTableInput) -> Coroutine[object]:
         """UpdateTable."""
         name = p.checked_name(request.table_name)
-        table = yield from self._edit(call, name, lambda old: _updated(old, request))
+        table = yield from self._edit(call, name, lambda old: _updated(old, request, call.wall))
+        yield from self._jobs.activate_if_empty(table)
         return {"TableDescription": _description(table, (yield from self._sizes.sample(table)))}
 
     def delete(self, call: Invocation, request: p.TableInput) -> Coroutine[object]:
@@ -153,6 +177,65 @@ class Definitions:
         table = yield from self._read(_named_by(request))
         return {"Tags": [p.ResourceTag(*tag) for tag in table.tags.items()]}
 
+    def update_recovery(
+        self, call: Invocation, request: p.UpdateContinuousBackupsInput
+    ) -> Coroutine[object]:
+        """UpdateContinuousBackups."""
+        name, wanted = (
+            p.checked_name(request.table_name),
+            request.point_in_time_recovery_specification,
+        )
+        return _recovery(self._edit(call, name, lambda old: settings.with_recovery(old, wanted)))
+
+    def describe_recovery(self, call: Invocation, request: p.TableInput) -> Coroutine[object]:
+        """DescribeContinuousBackups."""
+        return _recovery(self._read(p.checked_name(request.table_name)))
+
+    def set_policy(
+        self, call: Invocation, request: p.DeleteResourcePolicyInput
+    ) -> Coroutine[object]:
+        """PutResourcePolicy and DeleteResourcePolicy. Each tells the revision that it concerned."""
+        name, expected = _named_by(request), request.expected_revision_id
+        text = request.policy if isinstance(request, p.PutResourcePolicyInput) else None
+        before = yield from self._read(name)
+        after = yield from self._edit(
+            call, name, lambda old: settings.with_policy(old, text, expected)
+        )
+        policy = (after if text else before).settings.get(settings.POLICY)
+        return {"RevisionId": policy["RevisionId"]} if policy else {}
+
+    def get_policy(self, call: Invocation, request: p.ResourceInput) -> Coroutine[object]:
+        """GetResourcePolicy."""
+        table = yield from self._read(_named_by(request))
+        if settings.POLICY not in table.settings:
+            raise settings.no_policy(table)
+        return table.settings[settings.POLICY]
+
+    def describe_endpoints(self, call: Invocation, request: p.Parameters) -> Coroutine[object]:
+        """DescribeEndpoints: the one that the client has reached, which may be a load balancer."""
+        yield from ()
+        address = call.request.host.decode("latin-1")
+        return {"Endpoints": [{"Address": address, "CachePeriodInMinutes": 24 * 60}]}
+
+    def describe_limits(self, call: Invocation, request: p.Parameters) -> Coroutine[object]:
+        """DescribeLimits: DynamoDB's default quotas, which are not enforced."""
+        yield from ()
+        return {
+            f"{scope}Max{kind}CapacityUnits": units
+            for scope, units in (("Account", 80_000), ("Table", 40_000))
+            for kind in ("Read", "Write")
+        }
+
+
+def _recovery(table: Coroutine[StoredTable]) -> Coroutine[object]:
+    """The reply to a call on continuous backups. These have their own error for a missing table."""
+    try:
+        return settings.described_recovery((yield from table))
+    except ApiError as error:
+        if error.name == NOT_FOUND:
+            raise ApiError("TableNotFoundException", error.message) from None
+        raise
+
 
 def _existing(name: str, table: StoredTable | None) -> StoredTable:
     if table is None or table.deleted:
@@ -163,7 +246,7 @@ def _existing(name: str, table: StoredTable | None) -> StoredTable:
 def _named_by(request: p.ResourceInput) -> str:
     if not p.ARN.match(request.resource_arn):
         raise invalid(f"Invalid TableArn: {request.resource_arn}")
-    if request.resource_arn.split(":")[4] != ACCOUNT:
+    if request.resource_arn.split(":")[4] != p.ACCOUNT:
         why = f"{request.resource_arn} is of another account: take the TableArn of DescribeTable"
         raise ApiError("AccessDeniedException", why)
     return p.checked_name(request.resource_arn, "resourceArn")
@@ -185,6 +268,13 @@ def _new_table(request: p.CreateTableInput, table_id: bytes, wall: int) -> Store
     key = _key_schema(p.required(request.key_schema, "keySchema"), types)
     capacity = _capacity(request.provisioned_throughput, request.billing_mode == "PAY_PER_REQUEST")
     table = StoredTable(name, TableSchema(table_id, 0, key, ()), wall, capacity, 0)
+    table = settings.with_policy(
+        settings.with_settings(table, request, wall), request.resource_policy
+    )
+    if request.local_secondary_indexes == []:
+        raise bad_value("List of LocalSecondaryIndexes is empty")
+    if request.global_secondary_indexes == []:
+        raise bad_value("List of GlobalSecondaryIndexes is empty")
     for definition in request.local_secondary_indexes or ():
         table = _with_index(table, definition, types, local=True, active=True)
     for definition in request.global_secondary_indexes or ():
@@ -198,19 +288,18 @@ def _new_table(request: p.CreateTableInput, table_id: bytes, wall: int) -> Store
 
 
 def _checked_types(request: p.TableSettings) -> dict[str, str]:
-    """The attribute definitions of a request whose settings can be served."""
+    """The attribute definitions of a request."""
     p.check_choices(billingMode=request.billing_mode)
-    if (request.stream_specification or {}).get("StreamEnabled"):
-        raise unsupported("DynamoDB Streams (StreamSpecification)")
-    if any((request.sse_specification or {}).values()):
-        raise unsupported("Encryption at rest (SSESpecification)")
-    if request.table_class not in (None, "STANDARD"):
-        raise unsupported(f"The TableClass {request.table_class}")
     types: dict[str, str] = {}
     for number, each in enumerate(request.attribute_definitions or (), 1):
         p.check_choices(f"attributeDefinitions.{number}.member.", attributeType=each.attribute_type)
-        if types.setdefault(each.attribute_name, each.attribute_type) != each.attribute_type:
-            raise bad_value(f"The attribute {each.attribute_name} is defined twice")
+        # UpdateTable takes equal ones: tools list the keys of the table, and those of the new index.
+        known = types.get(each.attribute_name)
+        if known and (known != each.attribute_type or isinstance(request, p.CreateTableInput)):
+            raise bad_value(
+                f"Duplicate AttributeName in AttributeDefinitions: {each.attribute_name}"
+            )
+        types[each.attribute_name] = each.attribute_type
     return types
 
 
@@ -260,7 +349,9 @@ def _with_index(
     key, kind = _key_schema(given.key_schema, types), given.projection.projection_type
     p.check_choices("projection.", projectionType=kind)
     if any(index.name == name for index in schema.indexes):
-        raise bad_value(f"Duplicate index name: {name}")
+        raise bad_value(
+            f"Duplicate index name: {name}" if active else f"Index {name} already exists"
+        )
     if local and len(schema.key) < 2:
         raise bad_value(
             "Table KeySchema does not have a range key, which is required when specifying a "
@@ -270,13 +361,16 @@ def _with_index(
         raise bad_value(f"The local index {name} needs the table's hash key, and a range key")
     if (kind == "INCLUDE") != bool(given.projection.non_key_attributes):
         raise bad_value("NonKeyAttributes go with the ProjectionType INCLUDE, and no other")
+    included = tuple(given.projection.non_key_attributes or ())
+    if len(set(included)) < len(included):
+        raise bad_value(f"Duplicate element in the NonKeyAttributes of {name}")
     index = SecondaryIndex(
         name=name,
         number=schema.revision + 1,
         key=key,
         local=local,
         projection=kind,
-        included=tuple(given.projection.non_key_attributes or ()),
+        included=included,
         capacity=_capacity(given.provisioned_throughput, local or table.capacity == ON_DEMAND),
         active=active,
     )
@@ -288,10 +382,13 @@ def _with_index(
         raise bad_value(
             f"The indexes of a table have at most {config.PROJECTED_MAX} NonKeyAttributes"
         )
+    if local and (given.on_demand_throughput or given.warm_throughput):
+        raise bad_value(f"The local index {name} has no throughput of its own")
+    table = settings.with_throughput(table, given)
     return replace(table, schema=replace(schema, revision=index.number, indexes=indexes))
 
 
-def _updated(old: StoredTable, request: p.UpdateTableInput) -> StoredTable:
+def _updated(old: StoredTable, request: p.UpdateTableInput, wall: int) -> StoredTable:
     table, types, mode = old, _checked_types(request), request.billing_mode
     if any(types.get(name, kind) != kind for name, kind in _types_of(old.schema).items()):
         raise bad_value("AttributeDefinitions cannot change the type of a key attribute")
@@ -308,7 +405,15 @@ def _updated(old: StoredTable, request: p.UpdateTableInput) -> StoredTable:
             table = _with_changed_index(table, update.update, drop=False)
         if update.delete:
             table = _with_changed_index(table, update.delete, drop=True)
-    if table == old and mode != "PAY_PER_REQUEST" and request.deletion_protection_enabled is None:
+    table = settings.with_settings(table, request, wall)
+    repeatable = (
+        request.deletion_protection_enabled,
+        request.table_class,
+        request.sse_specification,
+        request.on_demand_throughput,
+        request.warm_throughput,
+    )
+    if table == old and mode != "PAY_PER_REQUEST" and all(each is None for each in repeatable):
         raise invalid("The table will not change: the requested values equal the current ones")
     return table
 
@@ -319,9 +424,12 @@ def _with_changed_index(table: StoredTable, action: p.IndexAction, *, drop: bool
         raise ApiError(NOT_FOUND, f"Requested resource not found: Index: {name} not found")
     if drop:
         table = replace(table, garbage=(*table.garbage, prefix_of(table.schema, indexes.pop(name))))
+        table = settings.without_index(table, name)
     else:
-        capacity = _capacity(action.provisioned_throughput, table.capacity == ON_DEMAND)
-        indexes[name] = replace(indexes[name], capacity=capacity)
+        table = settings.with_throughput(table, action)
+        if action.provisioned_throughput or not action.warm_throughput:
+            capacity = _capacity(action.provisioned_throughput, table.capacity == ON_DEMAND)
+            indexes[name] = replace(indexes[name], capacity=capacity)
     return replace(table, schema=replace(table.schema, indexes=tuple(indexes.values())))
 
 
@@ -350,6 +458,7 @@ def _description(table: StoredTable, sample: SizeSample) -> dict[str, Any]:
         "ProvisionedThroughput": throughput(table.capacity),
         "BillingModeSummary": {"BillingMode": mode},
         "DeletionProtectionEnabled": table.protected,
+        **settings.described(table, ARN + table.name),
     }
     for index in schema.indexes:
         entry = keyed(index.key, index.name, "IndexSizeBytes") | {
@@ -359,6 +468,7 @@ def _description(table: StoredTable, sample: SizeSample) -> dict[str, Any]:
         }
         if not index.local:
             entry["ProvisionedThroughput"] = throughput(index.capacity)
+            entry |= settings.described_throughput(table, index.name, index.capacity)
             entry["IndexStatus"] = "ACTIVE" if index.active else "CREATING"
             entry |= {} if index.active else {"Backfilling": True}
         group = "LocalSecondaryIndexes" if index.local else "GlobalSecondaryIndexes"

@@ -40,9 +40,18 @@ STEP_TRIES = 5
 class TableJobs:
     """The jobs of the tables whose first owner in reach is this node."""
 
-    def __init__(self, core: CoreApi, catalog: Catalog, ranges: Ranges, writer: ItemWriter) -> None:
+    def __init__(
+        self,
+        core: CoreApi,
+        catalog: Catalog,
+        ranges: Ranges,
+        writer: ItemWriter,
+        writing: Callable[[], bool],
+    ) -> None:
         self._core, self._local, self._catalog = core, core.local, catalog
         self._ranges, self._writer = ranges, writer
+        self._writing = writing
+        """Whether a write of a client is under way at this node."""
         self._running: set[tuple[str, Job]] = set()
         self._resting: dict[tuple[str, Job], Millis] = {}
         self._working = 0
@@ -169,7 +178,7 @@ class TableJobs:
 
     def _backfill(self, table: StoredTable) -> Coroutine[Millis]:
         """One pass: with a majority until the indexes are active, and then with all owners."""
-        revision, everyone = table.schema.revision, all(i.active for i in table.schema.indexes)
+        everyone = all(i.active for i in table.schema.indexes)
 
         def fill(page: ValuePage) -> Coroutine[int]:
             now, writes = (yield from self._current(table)), []
@@ -181,21 +190,31 @@ class TableJobs:
                     writes.append(ItemWrite(BACKFILL, now.schema, key))
             return (yield from self._write_all(now, writes))
 
-        def filled(found: StoredTable | None) -> StoredTable:
-            now = _same(table, found)
-            indexes = [
-                replace(i, active=i.active or i.number <= revision) for i in now.schema.indexes
-            ]
-            schema = replace(now.schema, indexes=tuple(indexes))
-            return replace(now, schema=schema, filled=max(now.filled, revision * everyone))
-
         if everyone and any(map(self._is_out, self._local.routes.others)):
             return config.JOB_REST_MS
         if not everyone:
             yield from self._outwait_requests()
         yield from self._each_page(prefix_of(table.schema), fill, everyone=everyone)
-        yield from self._catalog.change(self._call(), table.name, filled)
+        yield from self._catalog.change(self._call(), table.name, partial(_filled, table, everyone))
         return 0
+
+    def activate_if_empty(self, table: StoredTable) -> Coroutine[None]:
+        """The first pass of a backfill at once, where that needs no wait: on a single node without a write
+        under way, for a table without items. If it fails, the job does it.
+        """
+        if (
+            self._local.routes.others
+            or self._writing()
+            or all(i.active for i in table.schema.indexes)
+        ):
+            return
+        call, span = self._call(), span_under(prefix_of(table.schema))
+        with suppress(ApiError):
+            page = yield from self._ranges.read(
+                span, EVERY_PARTITION, config.SCAN_PAGE_MAX, call.deadline
+            )
+            if not (page.end or any(unpack_item(value).packed for value in page.values.values())):
+                yield from self._catalog.change(call, table.name, partial(_filled, table, False))
 
     def _expire(self, table: StoredTable) -> Coroutine[Millis]:
         def delete(page: ValuePage) -> Coroutine[int]:
@@ -211,6 +230,14 @@ class TableJobs:
 
         idle = yield from self._each_page(prefix_of(table.schema), delete)
         return max(config.JOB_REST_MS, idle * config.JOB_REST)
+
+
+def _filled(table: StoredTable, everyone: bool, found: StoredTable | None) -> StoredTable:
+    """A table after a pass of the backfill that began with `table`."""
+    now, revision = _same(table, found), table.schema.revision
+    indexes = [replace(i, active=i.active or i.number <= revision) for i in now.schema.indexes]
+    schema = replace(now.schema, indexes=tuple(indexes))
+    return replace(now, schema=schema, filled=max(now.filled, revision * everyone))
 
 
 def _same(table: StoredTable, now: StoredTable | None) -> StoredTable:

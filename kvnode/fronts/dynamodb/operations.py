@@ -64,4 +64,17 @@ OPERATIONS = {
     "TagResource": Operation(p.TagResourceInput, lambda h: h.tables.tag, ADMIN),
     "UntagResource": Operation(p.UntagResourceInput, lambda h: h.tables.untag, ADMIN),
     "ListTagsOfResource": Operation(p.ResourceInput, lambda h: h.tables.list_tags, READ),
+    "UpdateContinuousBackups": Operation(
+        p.UpdateContinuousBackupsInput, lambda h: h.tables.update_recovery, ADMIN
+    ),
+    "DescribeContinuousBackups": Operation(
+        p.TableInput, lambda h: h.tables.describe_recovery, READ
+    ),
+    "PutResourcePolicy": Operation(p.PutResourcePolicyInput, lambda h: h.tables.set_policy, ADMIN),
+    "GetResourcePolicy": Operation(p.ResourceInput, lambda h: h.tables.get_policy, READ),
+    "DeleteResourcePolicy": Operation(
+        p.DeleteResourcePolicyInput, lambda h: h.tables.set_policy, ADMIN
+    ),
+    "DescribeEndpoints": Operation(p.Parameters, lambda h: h.tables.describe_endpoints, READ),
+    "DescribeLimits": Operation(p.Parameters, lambda h: h.tables.describe_limits, READ),
 }

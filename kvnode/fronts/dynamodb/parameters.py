@@ -1,7 +1,7 @@
 """The JSON of each operation, and the checks that need no table.
 
-Promises: a parameter that is not declared here is refused by its name. A body is decoded only if that
-takes bounded memory. Never: ignores a parameter.
+Promises: a parameter that is not declared here is refused by its name, unless it is null. A body is decoded
+only if that takes bounded memory. Never: ignores a parameter.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sized
 from functools import cache, lru_cache
+from itertools import islice
 from typing import Annotated, Any, TypeAlias
 
 import msgspec
@@ -16,11 +17,14 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.dynamodb.errors import SERIALIZATION, ApiError, invalid, unsupported
-from kvnode.protocol.dynamodb.values import Attributes
+from kvnode.protocol.dynamodb.values import Attributes, AttributeValue
 
 Long: TypeAlias = Annotated[int, Meta(ge=-(1 << 63), le=(1 << 63) - 1)]
 AttributeName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=255)]
+Described: TypeAlias = str | float | bool | None
+"""A field of a description, which tools copy into a definition. It asks for nothing."""
 NAME_PATTERN = "[a-zA-Z0-9_.-]+"
+ACCOUNT, REGION = "123456789012", "local"
 ARN = re.compile(r"arn:[\w-]+:dynamodb:[\w-]*:\d*:table/")
 CHOICES = {
     "returnConsumedCapacity": ("INDEXES", "TOTAL", "NONE"),
@@ -32,15 +36,15 @@ CHOICES = {
     "attributeType": ("B", "N", "S"),
     "projectionType": ("ALL", "INCLUDE", "KEYS_ONLY"),
     "billingMode": ("PROVISIONED", "PAY_PER_REQUEST"),
+    "conditionalOperator": ("AND", "OR"),
+    "action": ("ADD", "PUT", "DELETE"),
+    "streamViewType": ("NEW_IMAGE", "OLD_IMAGE", "NEW_AND_OLD_IMAGES", "KEYS_ONLY"),
+    "sSEType": ("AES256", "KMS"),
+    "tableClass": ("STANDARD", "STANDARD_INFREQUENT_ACCESS"),
 }
-LEGACY = {
-    **dict.fromkeys(("Expected", "ConditionalOperator"), "ConditionExpression"),
-    **dict.fromkeys(("QueryFilter", "ScanFilter"), "FilterExpression"),
-    "AttributeUpdates": "UpdateExpression",
-    "AttributesToGet": "ProjectionExpression",
-    "KeyConditions": "KeyConditionExpression",
-}
-"""Legacy parameter -> what has replaced it."""
+TAG_TEXT = r"^[\w\s.:/=+@-]*$"
+ESCAPES = re.compile(rb"\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)", re.IGNORECASE)
+"""The escapes of JSON. The group is half a surrogate pair."""
 
 
 class Parameters(Struct, rename="pascal", forbid_unknown_fields=True, gc=False):
@@ -54,7 +58,24 @@ class TableInput(Parameters):
 # ---- items -------------------------------------------------------------------------------------
 
 
+class LegacyCondition(Parameters):
+    comparison_operator: str | None = None
+    attribute_value_list: list[AttributeValue] | None = None
+
+
+class ExpectedAttributeValue(LegacyCondition):
+    value: AttributeValue | None = None
+    exists: bool | None = None
+
+
+class AttributeValueUpdate(Parameters):
+    value: AttributeValue | None = None
+    action: str | None = None
+
+
 class WriteInput(TableInput):
+    expected: dict[str, ExpectedAttributeValue] | None = None
+    conditional_operator: str | None = None
     condition_expression: str | None = None
     expression_attribute_names: dict[str, str] | None = None
     expression_attribute_values: Attributes | None = None
@@ -74,6 +95,7 @@ class DeleteItemInput(WriteInput):
 
 class UpdateItemInput(DeleteItemInput):
     update_expression: str | None = None
+    attribute_updates: dict[str, AttributeValueUpdate] | None = None
 
 
 class PutRequest(Parameters):
@@ -111,6 +133,7 @@ class TransactWriteItemsInput(Parameters):
 
 class ReadInput(TableInput):
     projection_expression: str | None = None
+    attributes_to_get: list[str] | None = None
     expression_attribute_names: dict[str, str] | None = None
     consistent_read: bool | None = None
     return_consumed_capacity: str | None = None
@@ -123,6 +146,7 @@ class GetItemInput(ReadInput):
 class KeysAndAttributes(Parameters, omit_defaults=True):
     keys: list[Attributes]
     projection_expression: str | None = None
+    attributes_to_get: list[str] | None = None
     expression_attribute_names: dict[str, str] | None = None
     consistent_read: bool | None = None
 
@@ -145,6 +169,7 @@ class PageInput(ReadInput):
     index_name: str | None = None
     filter_expression: str | None = None
     expression_attribute_values: Attributes | None = None
+    conditional_operator: str | None = None
     select: str | None = None
     limit: Long | None = None
     exclusive_start_key: Attributes | None = None
@@ -152,10 +177,13 @@ class PageInput(ReadInput):
 
 class QueryInput(PageInput):
     key_condition_expression: str | None = None
+    key_conditions: dict[str, LegacyCondition] | None = None
+    query_filter: dict[str, LegacyCondition] | None = None
     scan_index_forward: bool | None = None
 
 
 class ScanInput(PageInput):
+    scan_filter: dict[str, LegacyCondition] | None = None
     segment: Long | None = None
     total_segments: Long | None = None
 
@@ -176,6 +204,31 @@ class AttributeDefinition(Parameters):
 class ProvisionedThroughput(Parameters):
     read_capacity_units: Long
     write_capacity_units: Long
+    number_of_decreases_today: Described = None
+    last_increase_date_time: Described = None
+    last_decrease_date_time: Described = None
+
+
+class OnDemandThroughput(Parameters):
+    max_read_request_units: Long | None = None
+    max_write_request_units: Long | None = None
+
+
+class WarmThroughput(Parameters):
+    read_units_per_second: Long | None = None
+    write_units_per_second: Long | None = None
+    status: Described = None
+
+
+class StreamSpecification(Parameters):
+    stream_enabled: bool | None = None
+    stream_view_type: str | None = None
+
+
+class SSESpecification(Parameters):
+    enabled: bool | None = None
+    sse_type: str | None = msgspec.field(default=None, name="SSEType")
+    key_id: str | None = msgspec.field(default=None, name="KMSMasterKeyId")
 
 
 class Projection(Parameters, omit_defaults=True):
@@ -186,11 +239,18 @@ class Projection(Parameters, omit_defaults=True):
 class IndexAction(Parameters):
     index_name: str
     provisioned_throughput: ProvisionedThroughput | None = None
+    on_demand_throughput: OnDemandThroughput | None = None
+    warm_throughput: WarmThroughput | None = None
 
 
 class IndexDefinition(IndexAction, kw_only=True):
     key_schema: list[KeySchemaElement]
     projection: Projection
+    index_arn: Described = None
+    index_status: Described = None
+    index_size_bytes: Described = None
+    item_count: Described = None
+    backfilling: Described = None
 
 
 class GlobalSecondaryIndexUpdate(Parameters):
@@ -200,19 +260,22 @@ class GlobalSecondaryIndexUpdate(Parameters):
 
 
 class ResourceTag(Parameters):
-    key: Annotated[str, Meta(min_length=1, max_length=128)]
-    value: Annotated[str, Meta(max_length=256)]
+    key: Annotated[str, Meta(min_length=1, max_length=128, pattern=TAG_TEXT)]
+    value: Annotated[str, Meta(max_length=256, pattern=TAG_TEXT)]
 
 
 class TableSettings(TableInput):
     attribute_definitions: list[AttributeDefinition] | None = None
     billing_mode: str | None = None
     provisioned_throughput: ProvisionedThroughput | None = None
+    on_demand_throughput: OnDemandThroughput | None = None
+    warm_throughput: WarmThroughput | None = None
     deletion_protection_enabled: bool | None = None
-    stream_specification: dict[str, Any] | None = None
-    sse_specification: dict[str, Any] | None = msgspec.field(default=None, name="SSESpecification")
+    stream_specification: StreamSpecification | None = None
+    sse_specification: SSESpecification | None = msgspec.field(
+        default=None, name="SSESpecification"
+    )
     table_class: str | None = None
-    """These three may only ask for what is so anyway."""
 
 
 class CreateTableInput(TableSettings):
@@ -220,6 +283,7 @@ class CreateTableInput(TableSettings):
     local_secondary_indexes: list[IndexDefinition] | None = None
     global_secondary_indexes: list[IndexDefinition] | None = None
     tags: list[ResourceTag] | None = None
+    resource_policy: str | None = None
 
 
 class UpdateTableInput(TableSettings):
@@ -252,6 +316,24 @@ class UntagResourceInput(ResourceInput):
     tag_keys: list[str]
 
 
+class DeleteResourcePolicyInput(ResourceInput):
+    expected_revision_id: str | None = None
+
+
+class PutResourcePolicyInput(DeleteResourcePolicyInput, kw_only=True):
+    policy: str
+    confirm_remove_self_resource_access: bool | None = None
+
+
+class PointInTimeRecoverySpecification(Parameters):
+    point_in_time_recovery_enabled: bool
+    recovery_period_in_days: Annotated[int, Meta(ge=1, le=35)] | None = None
+
+
+class UpdateContinuousBackupsInput(TableInput, kw_only=True):
+    point_in_time_recovery_specification: PointInTimeRecoverySpecification
+
+
 # ---- decoding ----------------------------------------------------------------------------------
 
 _decoder = cache(msgspec.json.Decoder)
@@ -275,25 +357,34 @@ def count_marks(body: bytes) -> int:
 def decode(shape: type, body: bytes) -> Any:
     """The parameters in a body. Raises `ApiError`."""
     try:
-        return _decoder(shape).decode(body)
+        return _decoded(shape, body)
     except RecursionError:
         raise invalid("Nesting Levels have exceeded supported limits") from None
     except msgspec.ValidationError as error:
         unknown = re.match("Object contains unknown field `(.*?)`", str(error))
-        raise _refusal(unknown[1], body) if unknown else invalid(str(error)) from None
+        if unknown:
+            raise unsupported(f"The parameter {unknown[1][:80]}") from None
+        raise invalid(str(error)) from None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ApiError(SERIALIZATION, f"The body is no JSON in UTF-8: {error}") from None
+        escapes = islice(ESCAPES.finditer(body), config.TABLE_BODY_MARKS_MAX)
+        half = next((found for found in escapes if found[1]), None)
+        why = f"byte {half.start()} begins half of a surrogate pair" if half else error
+        raise ApiError(SERIALIZATION, f"The body is no JSON in UTF-8: {why}") from None
 
 
-def _refusal(name: str, body: bytes) -> ApiError:
-    if name not in LEGACY:
-        return unsupported(f"The parameter {name[:80]}")
-    if f'"{LEGACY[name]}"'.encode() not in body:
-        return unsupported(f"The legacy parameter {name}, which {LEGACY[name]} has replaced,")
-    return invalid(
-        "Can not use both expression and non-expression parameters in the same request: "
-        f"Non-expression parameters: {{{name}}} Expression parameters: {{{LEGACY[name]}}}"
-    )
+def _decoded(shape: type, body: bytes) -> Any:
+    try:
+        return _decoder(shape).decode(body)
+    except msgspec.ValidationError as error:
+        if "unknown field" not in str(error) or b"null" not in body:
+            raise
+    return msgspec.convert(_without_nulls(msgspec.json.decode(body)), shape)
+
+
+def _without_nulls(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _without_nulls(inner) for name, inner in value.items() if inner is not None}
+    return list(map(_without_nulls, value)) if isinstance(value, list) else value
 
 
 def violation(*found: tuple[object, str, str]) -> ApiError:

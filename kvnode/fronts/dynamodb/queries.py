@@ -16,6 +16,7 @@ from kvnode.core.ranges.majority import Ranges, span_under
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.values.order import KeySpan
+from kvnode.fronts.dynamodb import legacy
 from kvnode.fronts.dynamodb import parameters as p
 from kvnode.fronts.dynamodb.capacity import ItemThrottle, consumed, read_units
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
@@ -42,34 +43,59 @@ MIRRORED = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 class ResultPage:
     """The page that answers a Query or Scan, while it is filled. Raises `ApiError` for a wrong request."""
 
+    values: Attributes
     table: StoredTable
     index: SecondaryIndex | None
 
-    def __init__(self, request: p.PageInput) -> None:
+    def __init__(self, request: p.QueryInput | p.ScanInput) -> None:
         self.request, self.name = request, p.checked_name(request.table_name)
         p.check_choices(
             select=request.select, returnConsumedCapacity=request.return_consumed_capacity
         )
         p.check_range(request.limit, "Limit" if isinstance(request, p.QueryInput) else "limit", 1)
+        if (
+            isinstance(request, p.QueryInput)
+            and request.key_condition_expression is None
+            and request.key_conditions is None
+        ):
+            raise invalid(
+                "Either the KeyConditions or KeyConditionExpression parameter must be specified "
+                "in the request."
+            )
+        terms = legacy.LegacyTerms()
+        if legacy.is_used(request):
+            self._read_legacy(request, terms)
+        else:
+            self._read_expressions(request)
+        if isinstance(request, p.QueryInput) and request.key_conditions is not None:
+            self.keyed = terms.key_condition(request.key_conditions)
+            self.values = self.values | terms.values
+        if request.select and (request.select == "SPECIFIC_ATTRIBUTES") != bool(self._paths):
+            raise invalid(
+                "AttributesToGet and ProjectionExpression go with Select SPECIFIC_ATTRIBUTES, and no other"
+            )
+        if request.select == "ALL_PROJECTED_ATTRIBUTES" and not request.index_name:
+            raise invalid("ALL_PROJECTED_ATTRIBUTES can be used only with an IndexName")
+        self.clear()
+
+    def _read_expressions(self, request: p.PageInput) -> None:
         shared = Placeholders(
             request.expression_attribute_names, request.expression_attribute_values
         )
         if isinstance(request, p.QueryInput):
-            if request.key_condition_expression is None:
-                raise invalid("The KeyConditionExpression parameter must be specified")
             self.keyed = shared.condition(
                 "KeyConditionExpression", request.key_condition_expression
             )
         self.filter = shared.condition("FilterExpression", request.filter_expression)
         self._paths, self.values = shared.projection(request.projection_expression), shared.values
         shared.check_used()
-        if request.select and (request.select == "SPECIFIC_ATTRIBUTES") != bool(self._paths):
-            raise invalid(
-                "A ProjectionExpression goes with Select SPECIFIC_ATTRIBUTES, and no other"
-            )
-        if request.select == "ALL_PROJECTED_ATTRIBUTES" and not request.index_name:
-            raise invalid("ALL_PROJECTED_ATTRIBUTES can be used only with an IndexName")
-        self.clear()
+
+    def _read_legacy(self, request: p.QueryInput | p.ScanInput, terms: legacy.LegacyTerms) -> None:
+        if isinstance(request, p.QueryInput):
+            self.filter = terms.condition(request.query_filter, request.conditional_operator)
+        else:
+            self.filter = terms.condition(request.scan_filter, request.conditional_operator)
+        self._paths, self.values = legacy.projection(request.attributes_to_get), terms.values
 
     def clear(self) -> None:
         """Make the page empty."""
@@ -146,8 +172,9 @@ class Queries:
         low, high = _bounds(prefix, key, page.keyed, page.values)
         for operand in (operand for term in page.filter for operand in term.operands):
             if operand.path and operand.path[0] in dict(key):
+                label = "QueryFilter" if request.query_filter else "Filter Expression"
                 raise invalid(
-                    "Filter Expression can only contain non-primary key attributes: "
+                    f"{label} can only contain non-primary key attributes: "
                     f"Primary key attribute: {operand.path[0]}"
                 )
         self._local.activity.accessed(call.request, keys.partition_start(prefix, low), writes=False)
@@ -253,7 +280,9 @@ def _start_key(page: ResultPage, given: Attributes, span: KeySpan) -> bytes:
         raise invalid(f"The provided starting key is invalid: {keys.MISMATCH}")
     key = keys.entry_key(schema, index, given) if index else keys.item_key(schema, given)
     if not span.low <= key < span.high:
-        raise invalid("The provided starting key is outside the key condition or the segment")
+        raise invalid(
+            "The provided starting key is outside the key condition or segment (ExclusiveStartKey)"
+        )
     return key
 
 
@@ -270,7 +299,9 @@ def _key_conditions(
             op, operands = MIRRORED[op], operands[::-1]
         first, *rest = operands
         if first.op != PATH or first.path[1:] or any(other.op != VALUE for other in rest):
-            raise invalid("A KeyConditionExpression compares top-level attributes with values")
+            raise invalid(
+                "A KeyConditionExpression compares attributes with values, and no nested ones"
+            )
         if first.path[0] in found:
             raise invalid("KeyConditionExpressions must only contain one condition per key")
         found[first.path[0]] = op, [values[other.placeholder] for other in rest]

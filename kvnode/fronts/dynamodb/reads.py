@@ -17,6 +17,7 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.ranges.copies import SingleCopies
 from kvnode.core.tasks.api import CoreApi, gather
 from kvnode.core.tasks.scheduler import Coroutine
+from kvnode.fronts.dynamodb import legacy
 from kvnode.fronts.dynamodb import parameters as p
 from kvnode.fronts.dynamodb.capacity import ItemThrottle, consumed, read_units
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
@@ -27,6 +28,7 @@ from kvnode.fronts.dynamodb.items.expressions import DocumentPath, Placeholders
 from kvnode.fronts.dynamodb.writes import (
     DUPLICATES,
     ONE_ITEM_TWICE,
+    admit_transaction,
     as_cancellation,
     cancelled,
     check_total,
@@ -41,6 +43,8 @@ from kvnode.protocol.types import Millis
 
 
 def _paths(request: p.GetItemInput | p.KeysAndAttributes) -> list[DocumentPath]:
+    if request.attributes_to_get is not None and legacy.is_used(request):
+        return legacy.projection(request.attributes_to_get)
     if request.projection_expression is None and request.expression_attribute_names is None:
         return []
     placeholders = Placeholders(request.expression_attribute_names, None)
@@ -145,6 +149,7 @@ class ItemReader:
         gets, core = [part.get for part in request.transact_items], self._core
         projections, tables, steps, reasons = list(map(_paths, gets)), [], [], []
         for get in gets:
+            legacy.refuse_in_transaction(get)
             if get.consistent_read is not None or get.return_consumed_capacity:
                 raise invalid("A Get has no ConsistentRead and no ReturnConsumedCapacity")
             tables.append((yield from self._catalog.table(p.checked_name(get.table_name))))
@@ -159,7 +164,7 @@ class ItemReader:
             raise invalid(ONE_ITEM_TWICE)
         for step in steps:
             self._accessed(call.request, step.key, writes=False)
-        self._throttle.take(len(steps))
+        admit_transaction(self._throttle, tables)
         yield from check_total(core, [step.key for step in steps], call.deadline)
         answer = yield from core.transact(tuple(steps), call.deadline)
         if isinstance(answer, Failed):

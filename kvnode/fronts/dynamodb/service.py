@@ -26,11 +26,11 @@ from kvnode.fronts.dynamodb.catalog import Catalog, Invocation
 from kvnode.fronts.dynamodb.definitions import Definitions
 from kvnode.fronts.dynamodb.failures import ERRORS
 from kvnode.fronts.dynamodb.jobs import TableJobs
-from kvnode.fronts.dynamodb.operations import OPERATIONS, Handlers
+from kvnode.fronts.dynamodb.operations import OPERATIONS, WRITE, Handlers
 from kvnode.fronts.dynamodb.queries import Queries
 from kvnode.fronts.dynamodb.reads import ItemReader
 from kvnode.fronts.dynamodb.sizes import TableSizes
-from kvnode.fronts.dynamodb.writes import ItemWriter
+from kvnode.fronts.dynamodb.writes import ONGOING, ItemWriter
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.keys import ENTRIES, ITEMS
@@ -42,7 +42,7 @@ from kvnode.protocol.dynamodb.messages import (
     TableRequest,
 )
 from kvnode.protocol.dynamodb.stored import encode_json, unpack_item
-from kvnode.protocol.faults import LAG, THROTTLE, Fault
+from kvnode.protocol.faults import DELAY, LAG, SLOW_DISK, THROTTLE, Fault
 from kvnode.protocol.types import ClientId, Millis, NodeId
 
 STAMPING = Stamping(ITEMS, ENTRIES, lambda value: unpack_item(value).stamp)
@@ -65,14 +65,16 @@ class TableService:
         self.copies = copies = SingleCopies(core, ranges, STAMPING)
         catalog, sizes = Catalog(core), TableSizes(core, ranges)
         writer = ItemWriter(core, catalog, copies, throttle, sizes)
-        self._jobs = TableJobs(core, catalog, ranges, writer)
+        self._jobs = TableJobs(core, catalog, ranges, writer, lambda: bool(self._writing))
         self._handlers = Handlers(
-            Definitions(core, catalog, ranges, sizes),
+            Definitions(core, catalog, ranges, sizes, self._jobs),
             writer,
             ItemReader(core, catalog, copies, throttle),
             Queries(core, catalog, ranges, copies, throttle),
         )
         self._line: deque[tuple[ClientId, Invocation, int]] = deque()
+        self._writing: set[tuple[ClientId, int]] = set()
+        """The requests under way that write items."""
         self._work_bytes = 0
         """Invariant: what the requests under way are reckoned to need."""
         self._in_force: tuple[Fault, ...] = ()
@@ -139,14 +141,18 @@ class TableService:
         except ApiError as error:
             return self._answer(client, request.rid, 0, error)
         self._work_bytes += weight
+        if operation.role is WRITE:
+            self._writing.add((client, request.rid))
         return self._core.start(coroutine, partial(self._answer, client, request.rid, weight))
 
     def _answer(self, client: ClientId, rid: int, weight: int, result: object) -> None:
         local = self._local
         self._work_bytes -= weight
+        self._writing.discard((client, rid))
         reply: Any
         if isinstance(result, ApiError):
-            if result.name == errors.CONFLICTING:  # with a transaction of ours, as for an index
+            # Only a fault shows conflicts. Others may be with a transaction of ours, as for an index.
+            if result.name == errors.CONFLICTING and result.message != ONGOING:
                 result = ApiError(errors.THROTTLED, result.message)
             local.counters[errors.COUNTED + result.name] += 1
             reply = TableReply(rid, result.status, result.body)
@@ -170,6 +176,7 @@ class TableService:
         """The faults in force may have changed."""
         self._in_force = faults = self._faults()
         self.copies.lag_ms = max((f.amount for f in faults if f.kind == LAG), default=0)
+        self._handlers.writer.shows_conflicts = any(f.kind in (DELAY, SLOW_DISK) for f in faults)
         self._throttle.per_s = min((f.amount for f in faults if f.kind == THROTTLE), default=0)
         self.copies.on_tick(self._local.now)
 

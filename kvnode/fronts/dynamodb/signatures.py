@@ -1,16 +1,16 @@
 """AWS Signature Version 4, as a keyed node checks it for each request.
 
 Promises: a request passes only if an identity with the role for it has signed its body, its operation and
-its time. Never: tells whether a name or a secret was wrong.
+its time. Never: repeats a name that it does not know.
 """
 
 from __future__ import annotations
 
 import hmac
 import re
-from calendar import timegm
 from functools import lru_cache
 from hashlib import sha256
+from posixpath import normpath
 from urllib.parse import quote
 
 from msgspec import Struct
@@ -18,6 +18,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.auth.identities import access_secret
+from kvnode.fronts.dynamodb.dates import amz_date, signed_at
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.types import WallMillis
 
@@ -25,23 +26,16 @@ AUTHORIZATION = re.compile(
     rb"AWS4-HMAC-SHA256 +Credential=([^/]+)/(\d{8}/[^/]*/dynamodb/aws4_request), *"
     rb"SignedHeaders=([^,]+), *Signature=([0-9a-f]{64})"
 )
-DATE = re.compile(rb"([12]\d{3})(0[1-9]|1[0-2])(\d\d)T(\d\d)(\d\d)(\d\d)Z")
 MUST_BE_SIGNED = frozenset((b"host", b"x-amz-target"))
 
 
 class HttpRequest(Struct, gc=False):
-    """A POST. The names of its headers are in lower case."""
+    """The names of its headers are in lower case, and repeated ones are joined by commas."""
 
     url: bytes
     headers: dict[bytes, bytes]
     body: bytes
-
-
-@lru_cache(8)
-def signed_at(date: bytes) -> WallMillis:
-    """The time in an `X-Amz-Date`; 0 if it has none."""
-    found = DATE.fullmatch(date)
-    return timegm(tuple(map(int, found.groups()))) * 1_000 if found else 0
+    is_health_check: bool = False
 
 
 @lru_cache(256)
@@ -64,7 +58,7 @@ def authorize(
     request: HttpRequest, operation: str, login: Login, secret: bytes, wall: WallMillis
 ) -> None:
     """Let a request pass, under the cluster's secret key. Raises `ApiError`."""
-    headers, date = request.headers, request.headers.get(b"x-amz-date", b"")
+    headers, date = request.headers, amz_date(request.headers)
     found = AUTHORIZATION.fullmatch(headers.get(b"authorization", b""))
     signed = dict.fromkeys(found[3].split(b";")) if found else {}
     if not (
@@ -78,7 +72,15 @@ def authorize(
         raise ApiError("InvalidSignatureException", why)
     path, _, query = request.url.partition(b"?")
     lines = [b"%b:%b" % (each, b" ".join(headers[each].split())) for each in signed]
-    canonical = b"POST", quote(path).encode(), query, *lines, b"", listed, _hex(request.body)
+    canonical = (
+        b"POST",
+        _canonical_path(path),
+        _canonical_query(query),
+        *lines,
+        b"",
+        listed,
+        _hex(request.body),
+    )
     text = b"\n".join((b"AWS4-HMAC-SHA256", date, scope, _hex(b"\n".join(canonical))))
 
     def fits(password: bytes) -> bool:
@@ -86,10 +88,25 @@ def authorize(
         return hmac.compare_digest(expected.hex().encode(), signature)
 
     if login.by_signature(name, fits) is None:
-        why = "The signature does not match: the access key or its secret is wrong"
+        if not login.has_password(name):
+            why = "The security token included in the request is invalid: the access key is unknown"
+            raise ApiError("UnrecognizedClientException", why)
+        why = "The signature does not match: the secret of this access key is wrong"
         raise ApiError("InvalidSignatureException", why)
     if not login.permits(operation):
         raise ApiError("AccessDeniedException", login.denial(operation))
+
+
+def _canonical_path(path: bytes) -> bytes:
+    normal = normpath(b"/" + path.lstrip(b"/"))
+    if path.endswith(b"/") and normal != b"/":
+        normal += b"/"
+    return quote(normal).encode()
+
+
+def _canonical_query(query: bytes) -> bytes:
+    pairs = sorted(pair.partition(b"=")[::2] for pair in query.split(b"&") if pair)
+    return b"&".join(map(b"=".join, pairs))
 
 
 def _hex(data: bytes) -> bytes:

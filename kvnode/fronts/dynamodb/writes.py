@@ -6,6 +6,7 @@ repeated until its receipt tells, or else reported as unknown. Never: calls such
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from hashlib import blake2s
 from itertools import compress
@@ -19,19 +20,24 @@ from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.ranges.copies import SingleCopies
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine, Future
+from kvnode.fronts.dynamodb import legacy
 from kvnode.fronts.dynamodb import parameters as p
 from kvnode.fronts.dynamodb.capacity import ItemThrottle, consumed, write_units
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
 from kvnode.fronts.dynamodb.failures import error_of
 from kvnode.fronts.dynamodb.items import change as c
 from kvnode.fronts.dynamodb.items.change import ItemWrite, WriteResult, WriteStatus
+from kvnode.fronts.dynamodb.items.documents import WRONG_TYPE
 from kvnode.fronts.dynamodb.items.expressions import Placeholders, Term
 from kvnode.fronts.dynamodb.items.receipts import FIRST, Receipt, receipts_in
 from kvnode.fronts.dynamodb.sizes import TableSizes
 from kvnode.protocol.dynamodb import keys
 from kvnode.protocol.dynamodb.errors import (
+    CANCELLED,
     CONFLICTING,
+    IN_PROGRESS,
     INTERNAL,
+    PARAMETER_MISMATCH,
     TRANSIENT,
     ApiError,
     bad_value,
@@ -45,12 +51,13 @@ from kvnode.protocol.dynamodb.stored import (
     pack_attributes,
     unpack_item,
 )
-from kvnode.protocol.dynamodb.values import normalize_all, type_of
+from kvnode.protocol.dynamodb.values import check_name, normalize_all, text_bytes, type_of
 from kvnode.protocol.messages import Failed
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import Millis
 
 CONDITION_FAILED = "The conditional request failed"
+ONGOING = "Transaction is ongoing for the item"
 DUPLICATES = "Provided list of item keys contains duplicates"
 ONE_ITEM_TWICE = "Transaction request cannot include multiple operations on one item"
 KINDS = {p.PutItemInput: c.PUT, p.UpdateItemInput: c.UPDATE, p.DeleteItemInput: c.DELETE}
@@ -63,13 +70,25 @@ def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
     text = (
         f"Transaction cancelled, please refer cancellation reasons for specific reasons [{codes}]"
     )
-    return ApiError("TransactionCanceledException", text, CancellationReasons=reasons)
+    return ApiError(CANCELLED, text, CancellationReasons=reasons)
 
 
 def as_cancellation(error: ApiError, items: int) -> ApiError:
     """An error of a transaction. Which item has had a conflict is not known, so all are named."""
-    reason = {"Code": "TransactionConflict", "Message": "Transaction is ongoing for the item"}
+    reason = {"Code": "TransactionConflict", "Message": ONGOING}
     return cancelled([reason] * items) if error.name == CONFLICTING else error
+
+
+def admit_transaction(throttle: ItemThrottle, tables: list[StoredTable]) -> None:
+    """Cancel a transaction that `fault throttle` has no room for. `tables`: that of each item."""
+    try:
+        throttle.take(len(tables))
+    except ApiError as error:
+        codes = [
+            "ProvisionedThroughputExceeded" if any(table.capacity) else "ThrottlingError"
+            for table in tables
+        ]
+        raise cancelled([{"Code": code, "Message": error.message} for code in codes]) from None
 
 
 def check_total(core: CoreApi, items: list[bytes], deadline: Millis) -> Coroutine[None]:
@@ -105,6 +124,10 @@ class ItemWriter:
     ) -> None:
         self._core, self._local, self._catalog = core, core.local, catalog
         self._copies, self._throttle, self._sizes = copies, throttle, sizes
+        self.shows_conflicts = False
+        """Whether a fault is in force under which a single write does not wait for a transaction."""
+        self._in_transactions = Counter[bytes]()
+        """The items of the transactions that have begun here under such a fault, and are under way."""
         self._page_reads: dict[bytes, Future] = {}
         """Pages of receipts that are being read. After a node's death many retries want the same."""
 
@@ -113,7 +136,18 @@ class ItemWriter:
     def write_item(self, call: Invocation, request: p.WriteInput) -> Coroutine[object]:
         """PutItem, UpdateItem and DeleteItem."""
         planned = yield from self._plan(KINDS[type(request)], request)
-        result = yield from self._single(call, planned)
+        if (
+            self.shows_conflicts
+            and planned[1].key in self._in_transactions
+            and not call.is_repeated
+        ):
+            raise ApiError(CONFLICTING, ONGOING)
+        try:
+            result = yield from self._single(call, planned)
+        except ApiError as error:
+            if error.message == WRONG_TYPE and legacy.is_used(request):
+                raise bad_value("Type mismatch for attribute to update") from None
+            raise
         if result.status is WriteStatus.CONDITION_FAILED:
             item = {"Item": Raw(result.text)} if result.text else {}
             raise ApiError("ConditionalCheckFailedException", CONDITION_FAILED, **item)
@@ -161,22 +195,29 @@ class ItemWriter:
             raise invalid(c.TRANSACTION_TOO_LARGE)
         for _, write in plans:
             self._local.activity.accessed(call.request, write.key, writes=True)
-        self._throttle.take(len(plans))
+        if call.is_repeated:  # a cancellation would say that no earlier attempt was made
+            self._throttle.take(len(plans))
+        else:
+            admit_transaction(self._throttle, [table for table, _ in plans])
         request_id = call.write_id(self._local.rng.randbytes(16))
         digest = blake2s(msgspec.json.encode(request.transact_items, order="sorted")).digest()
         named = (request.client_request_token or "").encode() or request_id
         token = keys.token_key(named), b"=" + digest, request_id
+        items = Counter(write.key for _, write in plans if self.shows_conflicts)
+        self._in_transactions += items
         try:
             yield from check_total(self._core, [w.key for _, w in plans], call.deadline)
             results = yield from self.carry_out(call, plans, token)
         except ApiError as error:
             if error.name == CONFLICTING and call.request.retry:
                 why = "Its items are locked, perhaps by an earlier attempt at this transaction"
-                raise ApiError("TransactionInProgressException", why) from None
+                raise ApiError(IN_PROGRESS, why) from None
             raise as_cancellation(error, len(plans)) from None
+        finally:
+            self._in_transactions -= items
         if results[0].status is WriteStatus.TOKEN_REUSED:
             why = "The ClientRequestToken was used for another transaction"
-            raise ApiError("IdempotentParameterMismatchException", why)
+            raise ApiError(PARAMETER_MISMATCH, why)
         if any(result.status is not WriteStatus.DONE for result in results):
             raise cancelled(list(map(_reason, results)))
         return self._report(request, list(zip(plans, results, strict=True)), several=True)
@@ -195,6 +236,8 @@ class ItemWriter:
         )
         if (size := normalize_all(given)) > config.ITEM_BYTES_MAX:
             raise invalid("Item size has exceeded the maximum allowed size")
+        if size > config.ATTRIBUTE_NAME_BYTES_MAX:
+            check_name(max(given, key=text_bytes))
         condition, actions, values = _expressions(kind, request)
         table = yield from self._catalog.table(name)
         key = _key_of_item(table, given) if kind == c.PUT else keys.item_key(table.schema, given)
@@ -350,8 +393,16 @@ def _check_reports(request: Any, **more: str | None) -> None:
 def _expressions(kind: str, request: Any) -> tuple[tuple[Term, ...], tuple[Term, ...], bytes]:
     """The condition of a write, the actions of its update, and their values as JSON."""
     names, values = request.expression_attribute_names, request.expression_attribute_values
-    if kind != c.UPDATE and names is values is request.condition_expression is None:
+    unconditional = (
+        request.condition_expression is request.expected is request.conditional_operator is None
+    )
+    if kind != c.UPDATE and unconditional and names is values is None:
         return (), (), b""
+    if legacy.is_used(request):
+        terms = legacy.LegacyTerms()
+        actions = terms.update(request.attribute_updates) if kind == c.UPDATE else ()
+        condition = terms.condition(request.expected, request.conditional_operator)
+        return condition, actions, encode_json(terms.values)
     placeholders = Placeholders(names, values)
     actions = placeholders.update(request.update_expression) if kind == c.UPDATE else ()
     condition = placeholders.condition("ConditionExpression", request.condition_expression)
@@ -382,6 +433,7 @@ def _action_of(part: p.TransactWriteItem) -> tuple[str, p.WriteInput]:
     if len(given) != 1:
         raise invalid("TransactItems can only contain one of ConditionCheck, Put, Update or Delete")
     kind, action = given[0]
+    legacy.refuse_in_transaction(action)
     if (
         action.return_values
         or action.return_consumed_capacity

@@ -20,6 +20,10 @@ STATUS = {INTERNAL: 500, UNAVAILABLE: 503, TOO_LARGE: 413, HEAD_TOO_LARGE: 431}
 """All others have 400."""
 TRANSIENT = frozenset((THROTTLED, OVER_CAPACITY, CONFLICTING, UNAVAILABLE))
 """Errors that have left no trace, and may pass."""
+CANCELLED, IN_PROGRESS = "TransactionCanceledException", "TransactionInProgressException"
+PARAMETER_MISMATCH = "IdempotentParameterMismatchException"
+CAPITALIZED = (CANCELLED, IN_PROGRESS, PARAMETER_MISMATCH)
+"""The errors whose field the API's model spells `Message`."""
 COUNTED = "table_errors_"
 """How the names of the counters of errors begin."""
 MESSAGE_CHARS_MAX = 4_096
@@ -41,7 +45,10 @@ class ApiError(Exception):
     def body(self) -> bytes:
         """The JSON of the reply."""
         kind = f"com.amazonaws.dynamodb.v20120810#{self.name}"
-        return msgspec.json.encode({"__type": kind, "message": self.message, **self.fields})
+        reply = {"__type": kind, "message": self.message, **self.fields}
+        if self.name in CAPITALIZED:
+            reply["Message"] = self.message
+        return msgspec.json.encode(reply)
 
 
 def invalid(message: str) -> ApiError:

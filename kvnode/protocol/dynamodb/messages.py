@@ -33,6 +33,10 @@ class TableRequest(Struct, frozen=True, gc=False):
     """Whether the SDK has marked it as a first attempt."""
     signed_s: int = 0
     """When it was signed, by the client's clock; 0 if it does not say."""
+    host: bytes = b""
+    """The endpoint as its client names it."""
+    secured: bool = False
+    """Whether the cluster has keys."""
 
 
 class TableReply(Struct, frozen=True, gc=False):

@@ -16,6 +16,7 @@ from kvnode.protocol.dynamodb.values import Attributes
 
 KeySchema = tuple[tuple[str, str], ...]
 """Name and type of the partition key, and of the sort key if there is one."""
+Setting = dict[str, str | int]
 PLAIN_BYTES_MAX = config.PAIR_BYTES_CEILING * 2 // 3
 JSON_BYTES_MAX = 64 * config.ITEM_BYTES_MAX
 """No item's JSON is longer: a number of two bytes may be spelled with 130 digits."""
@@ -70,6 +71,14 @@ class StoredTable(Struct, frozen=True, array_like=True):
     """Prefixes of the keys of dropped tables and indexes that are still to be deleted."""
     changes: tuple[bytes, ...] = ()
     """The ids of the latest requests that have changed it, each followed by its origin."""
+    settings: dict[str, Setting] = {}
+    """Those that are only reported back, by their names in the API. That of an index is `INDEX/NAME`."""
+
+    @property
+    def not_enforced(self) -> list[str]:
+        """The names of its settings that have no effect."""
+        names = {name.rpartition("/")[2] for name in self.settings}
+        return sorted(names | {"ProvisionedThroughput"} if any(self.capacity) else names)
 
 
 class StoredItem(Struct, array_like=True, gc=False):

@@ -42,6 +42,14 @@ def text_bytes(text: str) -> int:
     return len(text) if text.isascii() else len(text.encode())
 
 
+def check_name(name: str) -> None:
+    """Refuse the name of an attribute that a request writes or asks for. Raises `ApiError`."""
+    if not name:
+        raise bad_value("Empty attribute name")
+    if text_bytes(name) > (most := config.ATTRIBUTE_NAME_BYTES_MAX):
+        raise bad_value(f"Attribute name is too large, must be less than {most + 1} bytes")
+
+
 def number_text(text: str) -> str:
     """The canonical spelling of a number. Raises `ApiError`."""
     if _is_integer(text):
@@ -79,13 +87,22 @@ def _scalar(kind: str, text: object) -> tuple[str, int]:
     return b64encode(raw).decode(), len(raw)
 
 
-def normalize(value: Any, depth: int = 1) -> int:
-    """Check a value, give it its canonical form in place, and return its size. Raises `ApiError`."""
-    if type(value) is not dict or len(value) != 1:
-        how = "has more than one datatypes set" if type(value) is dict and value else "is empty"
+def _drop_null_types(value: Any) -> None:
+    """Some clients send all types, with null for all but one. Raises `ApiError` unless one is left."""
+    given = {k: v for k, v in value.items() if v is not None} if type(value) is dict else {}
+    if len(given) != 1:
+        how = "has more than one datatypes set" if given else "is empty"
         raise invalid(
             f"Supplied AttributeValue {how}, must contain exactly one of the supported datatypes"
         )
+    value.clear()
+    value.update(given)
+
+
+def normalize(value: Any, depth: int = 1) -> int:
+    """Check a value, give it its canonical form in place, and return its size. Raises `ApiError`."""
+    if type(value) is not dict or len(value) != 1:
+        _drop_null_types(value)
     if depth > config.ITEM_DEPTH_MAX:
         raise invalid(f"Nesting Levels have exceeded supported limits ({config.ITEM_DEPTH_MAX})")
     ((kind, inner),) = value.items()

@@ -243,7 +243,7 @@ def world_of(case: Case, tell: Tell | None = None) -> World:
         n=case.n,
         settings=Settings(repair_interval_ms=case.repair_interval_ms),
         tell=tell,
-        upgrading=case.seed % 8 in (1, 7) and case.load.speaks != DYNAMODB,
+        upgrading=_upgrades(case),
     )
 
 
@@ -318,12 +318,17 @@ def _run(case: Case, tell: Tell | None) -> CaseReport:
     )
 
 
+def _upgrades(case: Case) -> bool:
+    """Whether some nodes speak the oldest member protocol."""
+    return case.seed % 8 in (1, 7)
+
+
 def _clients(
     world: World, case: Case
 ) -> Clients | RedisClients | TransactionClients | TableClients:
     assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
     if case.load.speaks == DYNAMODB:
-        return TableClients(world, case.ops)
+        return TableClients(world, case.ops, one_id=case.seed % 3 == 0 and not _upgrades(case))
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)

@@ -9,6 +9,9 @@ Never: judges a write as lost or as refused while its outcome was left open.
     reads_are_committed   each log that a read has shown begins the last one
     total_is_kept         the accounts add up to 0: in a transaction's read, in a backup, and in the end
     entries_equal_items   each item has the entries of its revision, and of all indexes in the end
+
+With `one_id` all calls share one invocation id, and equal calls add to a tally. Only what a node cannot
+tell apart may count as one there: a retry, and the one first attempt that a retry may have overtaken.
 """
 
 from __future__ import annotations
@@ -37,6 +40,12 @@ from kvnode.sim.world.world import World
 TABLE = {"TableName": "bank"}
 TABLE_KEY = keys.table_key("bank")
 ACCOUNTS, COLOURS = ("a0", "a1", "a2"), ("red", "green")
+TALLY = TABLE | {
+    "Key": {"pk": {"S": "tally"}, "sk": {"N": "0"}},
+    "UpdateExpression": "ADD n :n",
+    "ExpressionAttributeValues": {":n": {"N": "1"}},
+    "ReturnValues": "UPDATED_NEW",
+}
 ACTS = {"add": 10, "transfer": 4, "note": 4, "get": 4, "query": 3, "scan": 1, "audit": 2, "lag": 1}
 """What clients do, and how often."""
 SHORT_LIMITS = {
@@ -120,10 +129,14 @@ class TableClients:
         world: World,
         ops: Sequence[PlannedOp],
         begun: Callable[[list[bytes]], object] | None = None,
+        *,
+        one_id: bool = False,
     ) -> None:
         """`begun` is called with the keys of the table as each operation begins."""
         self._world, self._begun = world, begun
-        self._sdk = SimSdk(world, attempts=5, timeout_ms=TIMEOUT_MS)
+        self._one_id = one_id
+        self._sdk = SimSdk(world, attempts=5, timeout_ms=TIMEOUT_MS, one_id=self._one_id)
+        self._tallies: list[SdkCall] = []
         self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
         """Number of a write -> its call, and what it adds to each item."""
         self._reads: list[tuple[SdkCall, Sequence[str]]] = []
@@ -174,6 +187,9 @@ class TableClients:
         def call(operation: str, parameters: dict[str, Any]) -> SdkCall:
             return self._sdk.call(operation, parameters, op.via, self._ended)
 
+        if self._one_id and act in ("get", "note", "audit"):
+            self._planned += 1
+            self._tallies.append(call("UpdateItem", TALLY))
         if act == "add":
             update = _update("counter", 1, op.number, colour if rng.randrange(3) == 0 else None)
             sent = call("UpdateItem", update | {"ReturnValues": "ALL_NEW"})
@@ -260,7 +276,11 @@ class TableClients:
 
     def read_all(self, client: str, broken: list[Violation]) -> None:
         """Read the table once all is mended, and judge every call by it."""
-        items = {item["pk"]["S"]: item for item in self.last_items(broken) if "log" in item}
+        last = self.last_items(broken)
+        tally = sum(int(item["n"]["N"]) for item in last if item["pk"]["S"] == "tally")
+        for claim in dict.fromkeys(_wrong_tally(self._tallies, tally)):
+            broken.append(Violation(claim, b"tally", f"is {tally} after {self._tallies}"))
+        items = {item["pk"]["S"]: item for item in last if "log" in item}
         logs = {name: _log(items.get(name, {})) for name in ("counter", *ACCOUNTS)}
         for name, item in items.items():
             added = sum(self._writes[number][1][name] for number in logs[name])
@@ -334,6 +354,22 @@ def _is_open(call: SdkCall) -> bool:
     """Whether a call has given up, or found no table yet, after an attempt whose outcome is unknown."""
     gave_up = call.error in (*RETRIED, "ResourceNotFoundException")
     return gave_up and any(error in IN_DOUBT for error in call.errors)
+
+
+def _wrong_tally(calls: Sequence[SdkCall], tally: int) -> Iterator[str]:
+    """The claims that equal calls with one id have broken."""
+    counted = [(call, int(call.reply["Attributes"]["n"]["N"])) for call in calls if not call.error]
+    firsts = [(call, n) for call, n in counted if len(call.errors) == 1]
+    if tally > len(counted) + sum(map(_is_open, calls)):
+        yield "counts_once"
+    if any(n > tally for _, n in counted) or len({n for _, n in firsts}) < len(firsts):
+        yield "no_lost_write"
+    last_retry_s = max((second for call in calls for second in call.signed_s[1:]), default=0)
+    for call, n in firsts:
+        # A retry is carried out only if it finds no receipt, so only as the first write.
+        overtaken = n == 1 and call.signed_s[0] <= last_retry_s
+        if not overtaken and any(other.ended < call.invoked and m >= n for other, m in counted):
+            yield "no_lost_write"
 
 
 def _update(name: str, amount: int, number: int, colour: Attributes | None) -> dict[str, Any]:

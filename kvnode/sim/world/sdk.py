@@ -35,6 +35,8 @@ class SdkCall(Struct):
     errors: list[str] = []
     """That of each attempt so far; empty for success."""
     reply: dict[str, Any] = {}
+    signed_s: list[int] = []
+    """When each attempt was signed."""
 
     @property
     def error(self) -> str:
@@ -45,7 +47,11 @@ class SdkCall(Struct):
 class SimSdk:
     """The calls of one application."""
 
-    def __init__(self, world: World, *, attempts: int, timeout_ms: int) -> None:
+    def __init__(
+        self, world: World, *, attempts: int, timeout_ms: int, one_id: bool = False
+    ) -> None:
+        """`one_id`: all calls share their invocation id, as when a test mocks `uuid4`."""
+        self._one_id = one_id
         self._world, self._attempts, self._timeout_ms = world, attempts, timeout_ms
         self.waiting = 0
 
@@ -58,7 +64,8 @@ class SimSdk:
     ) -> SdkCall:
         """Begin a call at the member with this number. `then` is told of its end."""
         world = self._world
-        call = SdkCall(operation, parameters, world.clients.next_number(), world.timeline.now)
+        invocation = 0 if self._one_id else world.clients.next_number()
+        call = SdkCall(operation, parameters, invocation, world.timeline.now)
         self.waiting += 1
         self._attempt(call, via, then)
         return call
@@ -79,6 +86,7 @@ class SimSdk:
                 self.waiting, call.ended = self.waiting - 1, world.timeline.now
                 then(call)
 
+        call.signed_s.append(world.wall_ms // 1_000)
         node = world.node(world.ring.members[via % len(world.ring.members)].id)
         world.timeline.after(tenths(self._timeout_ms if node.up else 1), hear, None)
         if node.up:

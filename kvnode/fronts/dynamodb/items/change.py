@@ -204,7 +204,7 @@ def _carry_out(write: ItemWrite, old: StoredItem, new: StoredItem, changes: Chan
     if write.condition and not holds(write.condition, before, values):
         return _rejected(write, old)
     after = before
-    if kind == UPDATE:
+    if kind == UPDATE and (before or not _only_removes(write.actions)):
         after = apply_update(write.actions, before or decode_json(write.packed), values)
         if (size := normalize_all(after)) > config.ITEM_BYTES_MAX:
             raise invalid(TOO_LARGE)
@@ -226,11 +226,14 @@ def _carry_out(write: ItemWrite, old: StoredItem, new: StoredItem, changes: Chan
     return result
 
 
+def _only_removes(actions: Sequence[Term]) -> bool:
+    return bool(actions) and all(action.op in ("REMOVE", "DELETE") for action in actions)
+
+
 def _returned(write: ItemWrite, item: StoredItem) -> bytes:
     if write.returns.startswith("ALL"):
         return item.json
-    removed = "REMOVE" if write.returns == "UPDATED_NEW" else ""
-    parts = project(item.attributes, [each.path for each in write.actions if each.op != removed])
+    parts = project(item.attributes, [each.path for each in write.actions])
     return encode_json(parts) if parts else b""
 
 

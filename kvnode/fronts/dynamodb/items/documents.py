@@ -67,6 +67,8 @@ def _operand(term: Term, item: Attributes, values: Attributes) -> AttributeValue
     measured = _operand(term.operands[0], item, values)
     if measured is None or (kind := type_of(measured)) in ("N", "BOOL", "NULL"):
         return None
+    if kind == "S":  # DynamoDB counts the code units of UTF-16
+        return {"N": str(len(measured[kind].encode("utf-16-le")) // 2)}
     return {"N": str(len(ORDER[kind](measured[kind]) if kind == "B" else measured[kind]))}
 
 

@@ -25,6 +25,8 @@ from kvnode.protocol.dynamodb.values import (
     SETS,
     TYPES,
     Attributes,
+    AttributeValue,
+    check_name,
     normalize_all,
     text_bytes,
     type_of,
@@ -42,7 +44,7 @@ PREDICATES = {
 }
 IN_CONDITIONS, IN_UPDATES = {"size": 1}, {"if_not_exists": 2, "list_append": 2}
 """Function -> the number of its operands."""
-NEED_A_PATH = ("attribute_exists", "attribute_not_exists", "attribute_type", "if_not_exists")
+NEED_A_PATH = ("attribute_exists", "attribute_not_exists", "if_not_exists")
 OPERAND_TYPES: dict[str, Sequence[str]] = {
     **dict.fromkeys(("<", "<=", ">", ">=", "BETWEEN"), tuple(ORDER)),
     "+": ["N"],
@@ -54,6 +56,8 @@ OPERAND_TYPES: dict[str, Sequence[str]] = {
     "attribute_type": ["S"],
     "size": ["S", "B", "L", "M", *SETS],
 }
+NEED_DISTINCT = (*COMPARATORS, "contains", "begins_with", "attribute_type")
+MISUSED = "The function is not allowed to be used this way in an expression"
 _TOKEN = re.compile(r"[#:]?\w+|<>|<=|>=|\S", re.ASCII)
 
 
@@ -64,6 +68,18 @@ class Term(Struct, frozen=True, array_like=True):
     operands: tuple[Term, ...] = ()
     path: DocumentPath = ()
     placeholder: str = ""
+
+
+def bounds_problem(low: AttributeValue, high: AttributeValue) -> str:
+    """Why nothing can be between two scalars; empty if something can."""
+    kind = type_of(high)
+    if kind not in low:
+        return "The BETWEEN operator requires same data type for lower and upper bounds"
+    if ORDER[kind](low[kind]) > ORDER[kind](high[kind]):
+        return (
+            "The BETWEEN operator requires upper bound to be greater than or equal to lower bound"
+        )
+    return ""
 
 
 class Placeholders:
@@ -141,7 +157,7 @@ class ExpressionParser:
         while True:
             while word := self._take("(", "NOT"):
                 stack.append(word)
-            output.append(self._predicate())
+            output.append(self._predicate(stack))
             while self._next == ")":
                 unwind(1)
                 if not stack:
@@ -178,10 +194,15 @@ class ExpressionParser:
 
     # ---- parts -----------------------------------------------------------------------------
 
-    def _predicate(self) -> Term:
+    def _predicate(self, stack: list[str]) -> Term:
+        """Parentheses on top of the `stack` may turn out to enclose the first operand alone."""
         if self._next in PREDICATES and self._tokens[self._at + 1] == "(":
             return self._call(PREDICATES, IN_CONDITIONS, 0)
         operands = [self._operand(IN_CONDITIONS)]
+        if stack[-1:] == ["("] and self._take(")"):
+            stack.pop()
+            if self._next == ")" and stack[-1:] == ["("]:
+                raise self._error("The expression has redundant parentheses;")
         op = self._expect(*COMPARATORS, "BETWEEN", "IN")
         if op == "IN":
             self._expect("(")
@@ -231,8 +252,7 @@ class ExpressionParser:
         name = self._next
         if name not in functions:
             known = name in PREDICATES | IN_CONDITIONS | IN_UPDATES
-            misused = "The function is not allowed to be used this way in an expression"
-            raise self._error(f"{misused if known else 'Invalid function name'}; function: {name}")
+            raise self._error(f"{MISUSED if known else 'Invalid function name'}; function: {name}")
         self._at += 2
         operands = self._list(self._operand, inner, depth + 1)
         self._expect(")")
@@ -242,6 +262,8 @@ class ExpressionParser:
             raise self._error(f"{why}; {which}, number of operands: {len(operands)}")
         if name in NEED_A_PATH and operands[0].op != PATH:
             raise self._error(f"Operator or function requires a document path; {which}")
+        if name == "list_append" and any(operand.op == name for operand in operands):
+            raise self._error(f"{MISUSED}; function: {name}")
         return self._term(name, *operands)
 
     def _value(self) -> Term:
@@ -276,6 +298,7 @@ class ExpressionParser:
             if not (name := self._placeholders.names.get(word, "")):
                 why = "An expression attribute name used in the document path is not defined"
                 raise self._error(f"{why}; attribute name: {word}")
+            check_name(name)
             self._placeholders.use(word, len(name))
         elif not (word.isascii() and word[0].isalpha()):
             raise self._unexpected()
@@ -290,27 +313,32 @@ class ExpressionParser:
         self._operators += 1
         if self._operators > (most := config.EXPRESSION_OPERATORS_MAX):
             raise self._error(f"The expression contains too many operators; the limit is {most}")
+        if op in NEED_DISTINCT and operands[0].op == PATH and operands[0] == operands[1]:
+            why = "The first operand must be distinct from the remaining operands for this operator"
+            path = ", ".join(map(str, operands[0].path))
+            raise self._error(f"{why} or function; operator: {op}, first operand: [{path}]")
         self._check_values(op, operands)
         return Term(op, operands)
 
     def _check_values(self, op: str, operands: Sequence[Term]) -> None:
         """Refuse values with which an operator can never work."""
+        if op == "attribute_type":
+            operands = operands[1:]
+            if operands[0].op == PATH:
+                raise self._error(
+                    "The type in attribute_type must be an expression attribute value"
+                )
         values = [self._placeholders.values[o.placeholder] for o in operands if o.op == VALUE]
-        for kind in map(type_of, values):
+        sizes = ["N" for operand in operands if operand.op == "size"]
+        for kind in (*map(type_of, values), *sizes):
             if kind not in OPERAND_TYPES.get(op, TYPES):
                 why = "Incorrect operand type for operator or function"
                 raise self._error(f"{why}; operator or function: {op}, operand type: {kind}")
         if op == "attribute_type" and values and values[0]["S"] not in TYPES:
             raise self._error(f"Invalid attribute type name found; type: {values[0]['S']}")
-        if op == "BETWEEN" and operands[1].op == operands[2].op == VALUE:
-            (low, high), kind = values[-2:], type_of(values[-1])
-            if kind not in low:
-                why = "same data type for lower and upper bounds"
-            elif ORDER[kind](low[kind]) > ORDER[kind](high[kind]):
-                why = "upper bound to be greater than or equal to lower bound"
-            else:
-                return
-            raise self._error(f"The BETWEEN operator requires {why}")
+        bounded = op == "BETWEEN" and operands[1].op == operands[2].op == VALUE
+        if bounded and (problem := bounds_problem(*values[-2:])):
+            raise self._error(problem)
 
     def _check_apart(self, paths: list[DocumentPath]) -> None:
         """Refuse paths of which one is inside another, or that take one value for a list and a map."""
