@@ -105,6 +105,11 @@ bench-apps: setup
 bench-dynamodb: setup .venv/emulators/done
 	$(BIN)/python -m bench.dynamodb .venv/emulators $(FOR)
 
+# The start of `kvctl.testing` and a small test, beside moto: under a minute.
+.PHONY: bench-fixture
+bench-fixture: setup .venv/emulators/done
+	$(BIN)/python -m bench.fixture .venv/emulators
+
 .venv/emulators/done:
 	$(BIN)/pip install -q --disable-pip-version-check --no-compile --target $(@D)/python 'moto[dynamodb]==5.2.7' flask flask-cors
 	npm install --prefix $(@D) --loglevel error --no-audit --no-fund --ignore-scripts dynalite@4.0.0

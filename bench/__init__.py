@@ -2,6 +2,7 @@
 
     peers.py     `make bench-peers`: beside Redis, etcd and memcached, in turn. Read this first
     doors.py     `make bench-doors`: the Redis front door under `redis-benchmark`
+    fixture.py   `make bench-fixture`: the start of `kvctl.testing` and a small test, beside moto
     dynamodb.py  `make bench-dynamodb`: the DynamoDB door beside the Redis door, moto and dynalite
     pipelines.py `make bench-pipelines`: long pipelines in order, and one hot counter
     apps.py      `make bench-apps`: locks and rate limiters that are scripts, beside Redis with WAIT

@@ -6,6 +6,7 @@ Each folder may import those below it, and no other:
 
     cli         the commands
     console     the full-screen console
+    testing     a temporary cluster for the tests of an application
     scenarios   cases run on real processes and in the simulator
     render      replies as text and JSON
     backup      backups: their file, and how they are taken and restored

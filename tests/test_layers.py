@@ -203,6 +203,7 @@ TOOLS = (
     "backup",
     "render",
     "scenarios",
+    "testing",
     "labs",
     "console",
     "cli",
@@ -248,7 +249,7 @@ def test_no_import_leads_back_to_its_module() -> None:
 
 MAPPED = (
     r"kvnode/\w+(/\w+)?|"
-    r"kvctl/(client|facts|local|operate|backup|render|scenarios|labs|console/(model|text)|cli(/\w+)?)"
+    r"kvctl/(client|facts|local|operate|backup|render|scenarios|testing|labs|console/(model|text)|cli(/\w+)?)"
 )
 """Folders whose first page is a map."""
 

@@ -64,8 +64,13 @@ LOG_LINES = 8
 class Cluster:
     """A local cluster. Changes are made within `changing()`."""
 
-    def __init__(self, spec: ClusterSpec, path: Path | None = None) -> None:
-        """`path` is the directory of the cluster. By default it follows from the name."""
+    def __init__(
+        self, spec: ClusterSpec, path: Path | None = None, *, isolated: bool = False
+    ) -> None:
+        """`path` is the directory of the cluster. By default it follows from the name. `isolated`: its
+        nodes do not get the `KVNODE_*` variables of this process.
+        """
+        self._isolated = isolated
         self.spec = spec
         self.path = path or cluster_path(spec.name)
 
@@ -231,6 +236,8 @@ class Cluster:
             "KVNODE_ALLOW_FLUSH": spec.allow_flush,
         }
         variables = {name: str(value) for name, value in settings.items() if value is not None}
+        if self._isolated:
+            variables = {name: "" for name in os.environ if name.startswith("KVNODE_")} | variables
         process = processes.spawn(command, directory, directory / "stderr", variables)
         write_whole(directory / "pid.json", process)
         return process

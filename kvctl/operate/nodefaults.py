@@ -35,7 +35,19 @@ def inflict(client: Client, fault: Fault, for_ms: int, timeout: float) -> Told:
     Raises the error of a node that refused or was silent.
     """
     concerned = [member.id for member in client.admin.ring().members if fault.concerns(member.id)]
-    dated = client.admin.dated(concerned, min(timeout, EACH_S))
+    return inflict_on(client, fault, concerned, for_ms, timeout, min(timeout, EACH_S))
+
+
+def inflict_on(
+    client: Client,
+    fault: Fault,
+    concerned: Collection[NodeId],
+    for_ms: int,
+    timeout: float,
+    reach_s: float,
+) -> Told:
+    """The same in these nodes. One that cannot be reached within `reach_s` counts as silent."""
+    dated = client.admin.dated(concerned, reach_s)
     silent = [node for node in concerned if node not in dated]
     outcomes = client.admin.ask_each(lambda rid, _: SetFault(rid, fault, for_ms), dated, timeout)
     outcomes |= {node: Unavailable(f"{node} does not answer", "kvctl status") for node in silent}

@@ -16,10 +16,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from kvctl.client.errors import LaunchFailed
 from kvctl.local import processes, procfaults
 from kvctl.local.cluster import STOP_S, Cluster, ClusterSpec, NodeSpec
 from kvctl.local.reserve import HOST, Reservation
+from kvctl.local.spec import DOOR_PORTS, DYNAMODB_PORTS
 from kvctl.local.warden import guarded
 
 NAME, Q = "scenario", 64
@@ -121,13 +124,16 @@ class GuardedMachines(Machines):
 
 
 @contextmanager
-def temporary_cluster(nodes: int, n: int, settings: str) -> Iterator[tuple[Cluster, list[str]]]:
+def temporary_cluster(
+    nodes: int, n: int, settings: str, *, for_tests: bool = False
+) -> Iterator[tuple[Cluster, list[str]]]:
     """Start a cluster in a temporary directory, on free ports, and end it after the `with` block.
 
     `settings` is the TOML text of the nodes' configuration file. The directory is deleted unless
-    the caller has put a reason to keep it into the list that comes with the cluster.
+    the caller has put a reason to keep it into the list that comes with the cluster. With `for_tests`, each
+    node also listens for clients of Redis, memcached and DynamoDB, and ignores `KVNODE_*` variables.
     """
-    reserved = Reservation(nodes)
+    reserved = Reservation(nodes, beside=DOOR_PORTS if for_tests else ())
     root = Path(tempfile.mkdtemp(prefix="kvctl-scenario-"))
     keep_because: list[str] = []
     (root / "settings.toml").write_text(settings)
@@ -136,7 +142,9 @@ def temporary_cluster(nodes: int, n: int, settings: str) -> Iterator[tuple[Clust
             places = [f"{HOST}:{port}" for port in reserved.ports]
             specs = [NodeSpec(f"n{i}", place) for i, place in enumerate(places, 1)]
             spec = ClusterSpec(name=NAME, nodes=specs, n=n, q=Q, config=str(root / "settings.toml"))
-            cluster = Cluster(spec, root)
+            if for_tests:
+                spec = replace(spec, fronts=True, dynamodb_above=DYNAMODB_PORTS)
+            cluster = Cluster(spec, root, isolated=for_tests)
             cluster.start_all(wait=True)
             yield cluster, keep_because
             cluster.end_all()

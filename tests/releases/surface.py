@@ -25,15 +25,16 @@ from kvnode.config import Settings
 
 RECORD = Path(__file__).with_name("surface.txt")
 PACKAGE = Path(kvctl.__file__).parent
-MODULES = ("aio", "errors", "merge", "model", "client.merge")
+MODULES = ("aio", "errors", "merge", "model", "client.merge", "testing")
 """The modules of `kvctl` from which programs import."""
 REACHED = (
     "client.admin.cluster",
     "client.admin.cluster_async",
     "client.typed.views",
     "client.typed.views_async",
+    "testing.temporary",
 )
-"""The modules of the objects that `admin` and `typed` return."""
+"""The modules of the objects that `admin`, `typed` and `testing.cluster` return."""
 Run = Callable[..., tuple[int, bytes, bytes]]
 """(The words of a command line) -> its exit code, stdout and stderr."""
 
@@ -62,7 +63,9 @@ def python() -> Iterator[str]:
             yield f"import {module.__name__}.{name}"
     for module in filter(None, map(optional, REACHED)):
         for name, value in _defined(module).items():
-            if name.endswith(("Admin", "TypedKeys")):
+            if name.endswith(
+                ("Admin", "TypedKeys", "TemporaryCluster", "NodeAddresses", "cluster")
+            ):
                 yield from _facts(name, value)
 
 
