@@ -21,9 +21,10 @@ GOALS = {
     "tier1/": 300,
     "tier2/(transactions|ttl|tags|updateTable)/": 60,
     "tier3/limits/": 62,
+    "tier3/legacy-api/": 40,
     "tier3/(error-messages|validation-ordering)/": 60,
 }
-"""The other files test Streams, PartiQL and legacy parameters, which are refused."""
+"""The other files test Streams and PartiQL, which are refused."""
 
 
 def run_suite(folder: Path, endpoint: str, only: list[str]) -> list[dict]:
