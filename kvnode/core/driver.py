@@ -57,6 +57,7 @@ class Driver:
         self.node = node
         self.disk, self.wires = disk, wires
         """May be replaced between turns, to inject faults."""
+        self._outbox = node.local.outbox
         self._look = look
         self._activity = node.local.activity
         self._waiting: deque[tuple[int, Sends]] = deque()
@@ -77,7 +78,7 @@ class Driver:
         """Whether the next turn has something to do already."""
         if self._fence is not None and self._fence != self.node.snapshots.fence:
             return True
-        return bool(self.lost) or self.node.ready
+        return bool(self.lost) or self._outbox.ready
 
     def turn(
         self,
@@ -97,7 +98,7 @@ class Driver:
         activity = self._activity
         if activity.commits and activity.commits[0][0] <= durable:
             activity.committed(durable)
-        due = self._committed(durable)
+        due = self._committed(durable) if self._waiting or self.lost else {}
         for sender, messages in arrived:
             node.receive(sender, messages)
         turn = node.end()
@@ -106,11 +107,11 @@ class Driver:
         if writes:
             self._submitted = turn.number
             activity.commits.append((turn.number, now))
-        if self._submitted <= durable:
+        if turn.acks and self._submitted <= durable:
             due = _joined(due, turn.acks)
         elif turn.acks:
             self._waiting.append((self._submitted, turn.acks))
-        due = _joined(due, turn.sends)
+        due = _joined(due, turn.sends) if due else turn.sends
         if turn.control:
             self.lost += self.wires.tell(turn.control)
         if due:

@@ -148,7 +148,8 @@ class Decoder(Generic[M]):
             return self._of_other_version(greeting, memoryview(frame)[start:])
         batch = memoryview(frame)[start:]
         try:
-            return Frame(greeting, self._batch.decode(batch))
+            # `Frame(...)` is Python code, and costs as much as decoding a small batch.
+            return tuple.__new__(Frame, (greeting, self._batch.decode(batch), 0))
         except UNREADABLE:
             if self._others is None:
                 return self._one_by_one(greeting, batch)
@@ -162,7 +163,8 @@ class Decoder(Generic[M]):
         if not (between_nodes and greeting.knows_any(OLDEST_PROTOCOL, self._of_nodes)):
             return Frame(greeting, [])
         try:
-            return Frame(greeting, self._batch.decode(batch))
+            # `Frame(...)` is Python code, and costs as much as decoding a small batch.
+            return tuple.__new__(Frame, (greeting, self._batch.decode(batch), 0))
         except UNREADABLE:
             return self._one_by_one(greeting, batch) or Frame(greeting, [])
 

@@ -272,7 +272,9 @@ class Loop:
         if self._wake_at != self._node.next_tick:  # else it could not be sooner: no need to ask
             self._wake_at = self._node.wake_at
         until = math.ceil(self._wake_at - now)
-        return max(0, min(until, bound))
+        if until > bound:  # by hand, once a turn: `min` and `max` cost more than the rest
+            until = bound
+        return until if until > 0 else 0
 
     def _drain(self) -> None:
         """Before a clean stop: finish what was received, acknowledge what was written."""

@@ -70,15 +70,22 @@ class OwnCopies(Struct, gc=False):
 
 def own_records(local: Local, keys: list[bytes], *, asking: bool) -> OwnCopies:
     """The records of these keys. One that is strong here needs the full read."""
-    outbox, wall, copies = local.outbox, local.cluster_wall, OwnCopies([], [])
+    outbox = local.outbox
+    unsynced = outbox.unsynced
+    read = outbox.read if unsynced else local.store.get
+    wall = local.cluster_wall if asking else 0
+    digests: list[bytes] = []
+    copies = OwnCopies(digests, [])
     for key in keys:
         try:
-            held = outbox.read(key)
+            held = read(key)
+            unfit = unsynced and outbox.volatile
         except Unreadable:
-            held, outbox.volatile = None, True
-        if outbox.volatile or (outbox.any_registers and strong_here(local, key)):
-            copies.unfit.add(len(copies.digests))
-        copies.digests.append(ABSENT if held is None else held.digest)
+            held = None
+            unfit = True
+        if unfit or (outbox.any_registers and strong_here(local, key)):
+            copies.unfit.add(len(digests))
+        digests.append(ABSENT if held is None else held.digest)
         if asking:
             copies.records.append(as_read(held, wall))
     return copies

@@ -330,6 +330,11 @@ class Outbox:
             return True
         return any(map(_records_of, self._committing))
 
+    @property
+    def unsynced(self) -> bool:
+        """False means that `read` shows just what the store does."""
+        return bool(self._writes or self._committing)
+
     def read(self, key: bytes) -> Held | None:
         """What is held of the key, writes of this turn included; sets `volatile`."""
         held = self._writes.get(key)
