@@ -84,4 +84,6 @@ def test_a_list_is_forwarded_as_its_requests_would_be_one_by_one(request_, lost)
     alone.lose(*lost)
     expected = [sent for request in requests for sent in alone.hear(CLIENT, request)]
     assert len(expected) == len(requests)
-    assert sorted(together.hear(CLIENT, *requests), key=repr) == sorted(expected, key=repr)
+    together.node.begin(together.now, together.wall, together.local.outbox.durable)
+    together.node.receive(CLIENT, requests)
+    assert sorted(together._end(), key=repr) == sorted(expected, key=repr)
