@@ -196,3 +196,22 @@ def test_the_console_is_in_the_browser_and_only_looks(served: str, tmp_path: Pat
     home.mkdir()
     with chromium(home) as devtools:
         asyncio.run(look(served, devtools))
+
+
+def test_a_served_console_stays_on_the_cluster_that_the_server_began_with(
+    served: str, kvctl: Kvctl
+) -> None:
+    kvctl.up(1, "--name", "later")
+
+    async def visit() -> None:
+        url = f"http://{served}/ws?width=120&height=36"
+        async with aiohttp.ClientSession() as session, session.ws_connect(url) as socket:
+            for keys, shown in (("", b"3 up"), (":ctx later\r", b"cannot leave its cluster")):
+                if keys:
+                    await socket.send_json(["stdin", keys])
+                seen = b""
+                while shown not in CONTROLS.sub(b"", seen):
+                    data = (await socket.receive()).data
+                    seen += data if isinstance(data, bytes) else b""
+
+    asyncio.run(asyncio.wait_for(visit(), WAIT_S))

@@ -27,8 +27,9 @@ SIZES = ((80, 24), (120, 36))
 STEP_S = 240.0
 NAMED = {"esc": "Escape", "enter": "Enter"}
 RING = r"[▀▄█]{4}"
-NEVER = re.compile(r'"schema"|[A-F]{12}|\d{12}[\d ]{20}|failed: ')
-"""JSON, a line of letters or digits in place of a picture, or a command that has failed."""
+NEVER = re.compile(r'"schema"|[A-F]{12}|(?<!commit )\d{12}[\d ]{20}|failed: ')
+"""JSON, a line of letters or digits in place of a picture, or a command that has failed. The id of
+a plan can be twelve digits."""
 Step = tuple[str, Sequence[str]]
 """The keys of a step, and what is on the screen after them: each pattern in its turn."""
 

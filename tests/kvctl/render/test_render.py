@@ -275,6 +275,11 @@ def test_an_acknowledgement_says_which_owners_have_the_write_and_who_keeps_hints
     prompt = msgspec.structs.replace(story, hinted=())
     text = render.receipt(Written(b"cart:9", 1, 1, {}, prompt))
     assert text == "ok  acked 1 of 3 copies: n6 (n2, n5 will follow)"
+    split = msgspec.structs.replace(prompt, hinted=(Hinted("n2", "n4"), Hinted("n5", "n3")))
+    text = render.receipt(Written(b"cart:9", 2, 2, {}, split))
+    assert (
+        text == "ok  acked 2 of 3 copies: n6, a hint for n2 on n4 (a hint for n5 on n3 will follow)"
+    )
     assert view.data["held_by"] == ["n6"]
     assert view.data["hints"] == [{"for": "n2", "on": "n4"}, {"for": "n5", "on": "n3"}]
 
