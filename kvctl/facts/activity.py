@@ -18,7 +18,7 @@ from kvnode.protocol.ring import Ring, partition_of
 
 RECENT_MS = 300_000
 """Older slow requests are left out."""
-HOT_SHARE, HOT_FACTOR, HOT_PER_S, HOT_DEVIATIONS = 0.05, 2, 5, 5
+HOT_SHARE, HOT_FACTOR, HOT_PER_S, HOT_DEVIATIONS = 0.05, 2, 2, 5
 """A hot partition has at least this share of the traffic, so many times its fair share, this rate, and
 is so many standard deviations above the mean."""
 

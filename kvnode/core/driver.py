@@ -60,6 +60,7 @@ class Driver:
         self._outbox = node.local.outbox
         self._look = look
         self._activity = node.local.activity
+        self._commits, self._timed = self._activity.commits, self._activity.timed
         self._waiting: deque[tuple[int, Sends]] = deque()
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
@@ -95,9 +96,8 @@ class Driver:
         if self._fence is not None:
             durable = min(durable, self._fence)
         node.begin(now, wall, durable)
-        activity = self._activity
-        if activity.commits and activity.commits[0][0] <= durable:
-            activity.committed(durable)
+        if self._commits and self._commits[0][0] <= durable:
+            self._activity.committed(durable)
         due = self._committed(durable) if self._waiting or self.lost else {}
         for sender, messages in arrived:
             node.receive(sender, messages)
@@ -106,7 +106,7 @@ class Driver:
         writes = bool(turn.writes) or turn.aside is not None
         if writes:
             self._submitted = turn.number
-            activity.commits.append((turn.number, now))
+            self._commits.append((turn.number, now))
         if turn.acks and self._submitted <= durable:
             due = _joined(due, turn.acks)
         elif turn.acks:
@@ -115,8 +115,9 @@ class Driver:
         if turn.control:
             self.lost += self.wires.tell(turn.control)
         if due:
-            if activity.timed:
-                activity.answered(due)
+            for to in due:
+                if to in self._timed:
+                    self._activity.answered(to, due[to])
             self.lost += self.wires.send(due.items())
         if writes:
             self.disk.submit(turn.number, turn.writes, turn.aside)

@@ -17,6 +17,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from socket import create_connection
 from typing import Any
 
 import aiohttp
@@ -201,6 +202,13 @@ def test_the_console_is_in_the_browser_and_only_looks(served: str, tmp_path: Pat
 def test_a_served_console_stays_on_the_cluster_that_the_server_began_with(
     served: str, kvctl: Kvctl
 ) -> None:
+
+    def listens() -> bool:
+        with suppress(OSError), create_connection(("127.0.0.1", int(served.rpartition(":")[2]))):
+            return True
+        return False
+
+    assert eventually(listens, WAIT_S)
     kvctl.up(1, "--name", "later")
 
     async def visit() -> None:
@@ -209,9 +217,12 @@ def test_a_served_console_stays_on_the_cluster_that_the_server_began_with(
             for keys, shown in (("", b"3 up"), (":ctx later\r", b"cannot leave its cluster")):
                 if keys:
                     await socket.send_json(["stdin", keys])
-                seen = b""
+                seen, deadline = b"", time.monotonic() + WAIT_S
                 while shown not in CONTROLS.sub(b"", seen):
-                    data = (await socket.receive()).data
+                    assert time.monotonic() < deadline, CONTROLS.sub(b"", seen)[-3000:].decode(
+                        errors="replace"
+                    )
+                    data = (await socket.receive(WAIT_S)).data
                     seen += data if isinstance(data, bytes) else b""
 
-    asyncio.run(asyncio.wait_for(visit(), WAIT_S))
+    asyncio.run(visit())

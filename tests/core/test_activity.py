@@ -39,7 +39,7 @@ class Sampled:
             self.now += commit_ms
             self.activity.committed(self.turn)
         self.now = began + ms
-        self.activity.answered({b"client": [Hello(request.rid) for request in requests]})
+        self.activity.answered(b"client", [Hello(request.rid) for request in requests])
 
     def report(self, kind=AskActivity):
         return self.activity.report(kind(1), lambda key: partition_of(key, RING.q))
@@ -71,7 +71,7 @@ def test_a_key_with_a_tenth_of_the_traffic_is_first_although_it_comes_in_step(
     assert found.per_s == pytest.approx(per_s, rel=0.1)
     assert found.clients[0].per_s == pytest.approx(per_s, rel=0.1)
     assert set(found.hot_partitions) <= {partition_of(b"hot", RING.q)}
-    assert not node.activity.timed
+    assert not any(node.activity.timed.values())
     node.now += 5_000
     assert node.report().keys == ()
 

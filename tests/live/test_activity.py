@@ -14,7 +14,7 @@ from botocore.config import Config
 from kvctl import Client
 from tests.conftest import Kvctl
 
-REQUESTS = 300
+REQUESTS = 1_000
 
 
 def port_of(kvctl, protocol):

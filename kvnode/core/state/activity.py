@@ -13,8 +13,8 @@ Durations. Requests that arrive alone or in small batches are all timed, and of 
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterable, Sequence
 from heapq import nlargest
 from typing import Any, Protocol
 
@@ -62,11 +62,11 @@ class Activity:
 
     def __init__(self, node: NodeState, reads: frozenset[bytes], slow_ms: int) -> None:
         """`reads` are the functions that change nothing."""
-        self._node, self._reads, self._slow_ms = node, reads, slow_ms
+        self._node, self._reads, self._slow_ms = node, reads, float(slow_ms)
         self.directory = ClientDirectory()
         self.slow: deque[a.SlowRequest] = deque(maxlen=config.SLOW_REQUESTS_KEPT)
-        self.timed: dict[Address, dict[int, tuple[Millis, Any]]] = {}
-        """Client -> request id -> when it came, and the request. Invariant: no inner dict is empty."""
+        self.timed: dict[Address, dict[int, tuple[Millis, Any]]] = defaultdict(dict)
+        """Client -> request id -> when it came, and the request. Idle clients go after a second."""
         self.commits: deque[tuple[int, Millis]] = deque()
         """Turns whose writes are not durable yet, and when each began."""
         self._stalls: deque[a.DiskStall] = deque(maxlen=config.DISK_STALLS_KEPT)
@@ -77,6 +77,8 @@ class Activity:
         self._seconds = deque([(0.0, self._samples)], maxlen=config.ACTIVITY_WINDOW_S)
         self._next_second: Millis = 0.0
         self._phase = self._step_phase = 0.0
+        self._skip = 0
+        """How many single requests pass before the next one is sampled."""
         self._stride, self._budget = 1, 0
         """When a second has more samples than the budget, the stride doubles."""
         self._logged = self._logged_before = 0
@@ -90,27 +92,31 @@ class Activity:
         now = self._node.now
         if now >= self._next_second:
             self._begin_second(now)
-        stride = self._stride
-        self._phase = phase = (self._phase + GOLDEN) % 1.0
-        if len(messages) == 1 and client not in self.timed:
-            request = messages[0]
-            kind = type(request)
-            if kind is Get or kind is Put:
-                # As `_take_batch`, which would add several percent to a single read.
-                self.timed[client] = {request.rid: (now, request)}
-                if phase * stride < 1.0:
-                    label = self.directory.identify(client, request.rid)[0]
-                    self._samples.append((label, request.db, request.key, kind is Put, stride, 1))
-                    if len(self._samples) > self._budget:
-                        self._thin_out(stride)
-                return
-        self._take_batch(client, messages, phase)
+        kind = type(messages[0]) if len(messages) == 1 else None
+        if kind is not Get and kind is not Put:
+            self._take_batch(client, messages)
+            return
+        # The same for one request: `_take_batch` would add several percent to a read.
+        request = messages[0]
+        self.timed[client][request.rid] = now, request
+        if self._skip:
+            self._skip -= 1
+            return
+        stride, samples = self._stride, self._samples
+        label = self.directory.identify(client, request.rid)[0]
+        samples.append((label, request.db, request.key, kind is Put, stride, 1))
+        if stride > 1:
+            self._phase = (self._phase + GOLDEN) % 1.0
+            self._skip = int(self._phase * (2 * stride - 1))  # on average `stride` - 1
+        if len(samples) > self._budget:
+            self._thin_out(stride)
 
-    def _take_batch(self, client: Address, messages: Sequence[Any], phase: float) -> None:
+    def _take_batch(self, client: Address, messages: Sequence[Any]) -> None:
+        self._phase = phase = (self._phase + GOLDEN) % 1.0
         step = -(-len(messages) // config.TIMED_A_BATCH) or 1
         for request in messages[int(phase * step) :: step]:
             if type(request) in REQUESTS or hasattr(request, "operation"):
-                self.timed.setdefault(client, {})[request.rid] = self._node.now, request
+                self.timed[client][request.rid] = self._node.now, request
         stride = max(self._stride, min(step, config.BATCH_STRIDE_MAX))
         for request in messages[int(phase * stride) :: stride]:
             kind = type(request)
@@ -158,35 +164,31 @@ class Activity:
         per_s = sum([sample[4] for sample in samples]) * 1_000 / max(now - began, 1_000)
         self._stride = 1 + int(per_s / config.ACTIVITY_SAMPLES_PER_S)
         self._budget = config.ACTIVITY_SAMPLES_PER_S * 3 // 2
+        self._skip = min(self._skip, self._stride - 1)
         self._samples = []
         self._seconds.append((now, self._samples))
         self._next_second = now + 1_000
         self._logged_before, self._slowest = self._logged, 0.0
         for client, requests in list(self.timed.items()):
-            oldest, _ = next(iter(requests.values()))
-            if now - oldest > config.TIMED_MS_MAX:
+            if not requests or now - next(iter(requests.values()))[0] > config.TIMED_MS_MAX:
                 del self.timed[client]
         if not self.timed or len(self._items) > config.PENDING_MAX:
             self._items.clear()
 
     # ---- replies leave ---------------------------------------------------------------------
 
-    def answered(self, sends: Mapping[Address, list[Any]]) -> None:
-        """These messages leave now."""
-        for client in sends:
-            if client not in self.timed:
-                continue
-            requests = self.timed[client]
-            for reply in sends[client]:
-                if reply.rid in requests:
-                    began, request = requests.pop(reply.rid)
-                    if self._node.now - began >= self._slow_ms:
-                        self._log(client, request, reply, self._node.now - began)
-                    if self._items and type(request) not in REQUESTS:
-                        self._items.pop(request, None)
-                    if not requests:
-                        del self.timed[client]
-                        break
+    def answered(self, client: Address, replies: list[Any]) -> None:
+        """These replies leave now, for a client that is in `timed`."""
+        requests = self.timed[client]
+        for reply in replies:
+            if reply.rid in requests:
+                began, request = requests.pop(reply.rid)
+                if self._node.now - began >= self._slow_ms:
+                    self._log(client, request, reply, self._node.now - began)
+                if self._items and type(request) not in REQUESTS:
+                    self._items.pop(request, None)
+                if not requests:
+                    return
 
     def committed(self, durable: int) -> None:
         """The writes up to this turn are durable, and the first of `commits` is among them."""
@@ -313,4 +315,4 @@ class Activity:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert all(self.timed.values()), "a client without timed requests is remembered"
+        assert len(self._samples) <= self._budget, "more samples than the budget allows"
