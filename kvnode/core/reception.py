@@ -140,12 +140,11 @@ class Reception:
         if len(requests) == 1:
             return requests
         kinds = set(map(type, requests))
-        may_forward = self._local.routes.sole_peers is None and kinds and kinds <= {Get, Put}
-        if may_forward and not self.admission.pressed and are_stored_keys(requests):
-            requests = self._forwarder.takes(client, requests)
-            kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
+        may_forward = requests and self._local.routes.sole_peers is None and kinds <= {Get, Put}
+        if may_forward and not self.admission.pressed and are_stored_keys(requests):
+            requests = self._forwarder.takes(client, requests)
         if Put in kinds and self._outbox.any_records:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)
