@@ -46,6 +46,8 @@ class InputDecoder:
     def __init__(self) -> None:
         self._parser = XTermParser()
         self._decode = codecs.getincrementaldecoder("utf-8")("ignore").decode
+        self._recent = ""
+        """The last characters that the parser was given."""
         self._pending = b""
         self._paste: bytearray | None = None
 
@@ -97,6 +99,12 @@ class InputDecoder:
         return earlier + found if len(text) <= KNOWN_CHARS_MAX else earlier
 
     def _parsed(self, text: str) -> list[Message]:
+        # Where bytes were dropped, the rest may join to a paste mark. The parser would then take no key.
+        recent = self._recent + text
+        self._recent = recent[-len(PASTE_START) :]
+        if PASTE_START.decode() in recent:
+            self._parser, self._recent = XTermParser(), ""
+            return []
         try:
             found = list(self._parser.feed(text)) if text else []
         except (ValueError, ArithmeticError, LookupError):  # such as a key beyond Unicode

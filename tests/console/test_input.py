@@ -30,6 +30,7 @@ def heard(*pieces):
         (b"\x1b[" + b"1;" * 40 + b"qa", ["a"]),
         (b"\x1b[200~\x1b[31mq\x1b[0m\x1b[201~a", ["\x1b[31mq\x1b[0m", "a"]),
         (b"\x1b[<0;5;5M\x1bOP\x1b[Z\x1b", ["mouse", "f1", "shift+tab", "escape"]),
+        (b"\x1b\xff[200~\x1b[A", ["up"]),
         (b"\x1b\x1b", ["escape", "escape"]),
     ],
 )
