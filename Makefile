@@ -94,7 +94,7 @@ bench-peers: setup  ## measure beside Redis, etcd and memcached
 	$(BIN)/python -m bench.peers
 
 # The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
-bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines: bench-%: setup
+bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines bench-starts: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
 # Locks and rate limiters beside Redis with WAIT: two minutes (or FOR="SECONDS ROUNDS").
@@ -189,6 +189,15 @@ test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
 	ACCOUNT_KILLS=10 $(BIN)/pytest tests/live/test_accounts.py -s
 
+# 1,000 restarts of each storage engine against a model (or FOR="COUNT SEED"): a quarter of an hour.
+test-engines: setup
+	$(BIN)/python -m tests.harness.shell.model sqlite $(or $(FOR),1000)
+	$(BIN)/python -m tests.harness.shell.model rocksdb $(or $(FOR),1000)
+
+# 100 rounds (or FOR=COUNT) of random damage to the tables of real nodes under load: half an hour.
+test-bitrot: setup
+	BITROT_ROUNDS=$(or $(FOR),100) $(BIN)/pytest -s tests/live/test_bitrot.py -k random
+
 # 2,000 hostile seeds (or FOR=COUNT): half an hour.
 test-seeds: setup
 	$(BIN)/python -m bench.seeds $(FOR)
@@ -233,6 +242,7 @@ fuzz: setup  ## feed random input to the parsers and to real nodes
 	$(BIN)/python -m tests.backup.fuzz
 	$(BIN)/python -m tests.tables.fuzz
 	$(BIN)/python -m tests.harness.shell.rowfiles
+	$(BIN)/python -m tests.harness.shell.rot
 	HYPOTHESIS_PROFILE=fuzz $(BIN)/pytest --timeout 900 tests/fronts/test_resp.py
 	$(BIN)/python -m tests.harness.fronts.logins
 	$(BIN)/python -m tests.harness.fronts.packets

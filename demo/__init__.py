@@ -8,6 +8,7 @@ from kvnode.sim.judge.check import DIVERGED, LOST, RESURRECTED
 
 from . import (
     backup,
+    bitrot,
     conflict,
     crash,
     dynamodb,
@@ -36,6 +37,7 @@ STORIES: dict[str, ModuleType] = {
     "dynamodb": dynamodb,
     "hints": hints,
     "merkle": merkle,
+    "bitrot": bitrot,
     "crash": crash,
     "grow": grow,
     "scale": scale,
@@ -47,10 +49,10 @@ STORIES: dict[str, ModuleType] = {
 TOUR = [
     name
     for name in STORIES
-    if name not in ("lock", "dynamodb", "grow", "scale", "replace", "backup")
+    if name not in ("lock", "dynamodb", "bitrot", "grow", "scale", "replace", "backup")
 ]
 """Those of failure, told together on five nodes. The others need redis-py or boto3, or change which nodes
-there are and take their time."""
+there are, or take their time."""
 
 
 def verdict(stage: Stage) -> None:

@@ -34,6 +34,7 @@ from kvnode.protocol.names import ANYWHERE, NotAnAddress, read_address, read_add
 from kvnode.protocol.ring import Member
 from kvnode.protocol.topology import Founder
 from kvnode.protocol.types import NodeId
+from kvnode.shell.disk.directory import mark_restored
 from kvnode.shell.ending import FAILED, BugReports, end_soon, tell_end
 from kvnode.shell.engines import ENGINES, open_engine
 from kvnode.shell.flags import BadFlag, Configured, command_line, configure
@@ -312,8 +313,13 @@ def main() -> None:
     try:
         if flags.command == "run":
             run(flags)
+        elif flags.command == "mark-restored":
+            mark_restored(flags.directory)
+            print(f"{flags.directory} is marked: its node will not vote until it has caught up")
         else:
             print(__version__)
+    except StoreFailed as failed:
+        sys.exit(f"kvnode: {failed}")
     except KeyboardInterrupt:  # before it serves
         sys.exit(INTERRUPTED)
     sys.exit(0)

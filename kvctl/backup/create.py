@@ -12,6 +12,7 @@ docs/internals/backups.md says why.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from itertools import islice
 from statistics import median_low
 from typing import TYPE_CHECKING, TypeVar
 
@@ -23,9 +24,11 @@ from kvctl.backup.file import BackupLeaves
 from kvctl.backup.leaves import LeafPlan, NodeLeaves
 from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
 from kvctl.client.errors import KvError, Refused, Unavailable
+from kvctl.facts.damage import key_name
 from kvnode import config
 from kvnode.core.values.consensus import Register, encode_register
-from kvnode.core.values.leafsets import LeafHashes
+from kvnode.core.values.hashtree import LEAVES, leaf_of
+from kvnode.core.values.leafsets import LeafHashes, each_leaf, has_leaf, leaf_set
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import (
     NoteBackup,
@@ -38,7 +41,7 @@ from kvnode.protocol.backup.snapshots import (
     SnapshotOpened,
     SnapshotPage,
 )
-from kvnode.protocol.requests import Done
+from kvnode.protocol.requests import Done, RunScrub
 from kvnode.protocol.ring import Ring, majority
 from kvnode.protocol.types import NodeId
 
@@ -47,6 +50,12 @@ if TYPE_CHECKING:
 
 Reply = TypeVar("Reply")
 CLOSE_S = 0.5
+AGAIN_AT_ONCE_S, AGAIN_PAUSE_S = 1.0, 0.01
+"""A node that has sent no page for the first time is asked again only after the second."""
+
+
+class HiddenDamage(KvError):
+    """A node has left out rows without noticing it. It has been told to check them."""
 
 
 class PageBuffer:
@@ -55,6 +64,7 @@ class PageBuffer:
     def __init__(self, end: bytes | None) -> None:
         self.records: Rows = {}
         self.registers: Rows = {}
+        self.damaged: set[bytes] = set()
         self.end = end
         """Up to which key the node has told all; None once it has told everything."""
 
@@ -62,6 +72,7 @@ class PageBuffer:
         """Take in the next page."""
         self.records |= page.records
         self.registers |= page.registers
+        self.damaged.update(page.damaged)
         self.end = page.end or None
 
     def take(self, end: bytes | None) -> tuple[Rows, Rows]:
@@ -85,6 +96,7 @@ class ClusterSnapshot:
         self._plan: LeafPlan | None = None
         """None beside a node of 0.2.0: then every node sends all that it has."""
         self._merged = b""
+        self._last_page = members.now()
         self._number, self._heard = 0, members.now()
         self.leaves = BackupLeaves({}, {})
         """What the entries were made of, once all are read."""
@@ -167,6 +179,7 @@ class ClusterSnapshot:
         while True:
             self._read()
             end = min((b.end for b in self._buffers.values() if b.end is not None), default=None)
+            self._check_damaged(end)
             records, registers = zip(*(b.take(end) for b in self._buffers.values()), strict=True)
             try:
                 entries = merger.entries(
@@ -216,7 +229,9 @@ class ClusterSnapshot:
         """Share the leaves among the nodes that are left, which go on after the last merged key."""
         shares = plan.selections(self._opened)
         self._buffers = {n: PageBuffer(self._merged if own else None) for n, own in shares.items()}
-        self._ask(Done, lambda rid, node: SelectLeaves(rid, self._number, shares[node]), shares)
+        self._ask(
+            Done, lambda rid, node: SelectLeaves(rid, self._number, shares[node], True), shares
+        )
         if len(self._opened) < len(shares):
             self._select(plan)
 
@@ -231,8 +246,34 @@ class ClusterSnapshot:
         for node, page in pages.items():
             if not page.again:
                 self._buffers[node].add(page)
-        if len(pages) < len(due) and self._plan is not None:
-            self._select(self._plan)
+                self._last_page = self._members.now()
+        if self._members.now() - self._last_page > AGAIN_AT_ONCE_S:
+            self._members.sleep(AGAIN_PAUSE_S)
+        if (plan := self._plan) is None:
+            return
+        leaves = [leaf_of(key) for page in pages.values() for key in page.damaged]
+        if len(pages) < len(due) or not all(has_leaf(plan.damaged, leaf) for leaf in leaves):
+            plan.damaged = leaf_set([*each_leaf(plan.damaged), *leaves])
+            self._select(plan)
+
+    def _check_damaged(self, end: bytes | None) -> None:
+        """Raise `Unavailable` unless what most owners held is known of each damaged key up to `end`."""
+        buffers, plan = self._buffers, self._plan
+        keys = {key for b in buffers.values() for key in b.damaged if end is None or key <= end}
+        for key in sorted(keys):
+            assert plan is not None
+            leaf = leaf_of(key)
+            partition = leaf * self.ring.q // LEAVES
+            present = {node for node in buffers if partition not in self._opened[node].lost}
+            good = {node for node in present if key not in buffers[node].damaged}
+            known = {node for node in present if any(plan.alike(leaf, node, g) for g in good)}
+            for of, owners in _quorums(self.ring):
+                if of == partition and len(known.intersection(owners)) < majority(len(owners)):
+                    where = ", ".join(sorted(present - good))
+                    text = f"no backup was taken: the key {key_name(key)} is damaged on {where}"
+                    raise Unavailable(f"{text}, and has too few other copies", "kvctl check")
+        for buffer in buffers.values():
+            buffer.damaged -= keys
 
     def _ask(self, kind: type[Reply], make: Make, nodes: Collection[NodeId]) -> dict[NodeId, Reply]:
         """The replies of these nodes. One that gives none drops out. Raises `Unavailable`."""
@@ -261,12 +302,14 @@ class ClusterSnapshot:
             members.sleep(min(left, keep_alive_s))
 
     def _check(self, read: LeafHashes) -> None:
-        """Raise `KvError` if the one copy that was read of a leaf is not what its owners agreed on."""
+        """Raise `HiddenDamage` if the one copy that was read of a leaf is not what its owners agreed on."""
         if self._plan is not None and (wrong := self._plan.mismatches(read, self._opened)):
             slot, shares = min(wrong), self._plan.selections(self._opened)
             senders = ", ".join(n for n, own in shares.items() if own.get(slot, 0) & wrong[slot])
             text = f"no backup was taken: the rows of {senders} in slot {slot} do not fit its hash tree"
-            raise KvError(text, "stop that node and take the backup again; then replace its disk")
+            leaves = tuple(islice(each_leaf(wrong), config.SCRUB_LEAVES))
+            self._members.ask(lambda rid, _: RunScrub(rid, leaves), shares, config.BACKUP_STEP_S)
+            raise HiddenDamage(text, "kvctl repair scrub, then take the backup again")
 
     def _is_low(self, node: NodeId) -> bool:
         rows = [*self._buffers[node].records.values(), *self._buffers[node].registers.values()]

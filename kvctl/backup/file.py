@@ -37,7 +37,7 @@ from kvnode.protocol.backup.snapshots import Slot, SlotHashes
 from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.wire import Count
 
-MAGIC, FORMAT = b"KVBACKUP", 2
+MAGIC, FORMAT = b"KVBACKUP", 3
 COMPRESSION, PROBES, PROBE_BYTES = 1, 8, 4096
 _HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
 _entries = msgspec.msgpack.Decoder(

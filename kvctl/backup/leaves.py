@@ -11,6 +11,7 @@ from functools import cache, reduce
 from operator import or_
 from typing import NamedTuple
 
+from kvnode.core.values.hashtree import SLOT_LEAVES
 from kvnode.core.values.leafsets import NO_HASHES, LeafHashes, LeafSet, differing
 from kvnode.protocol.types import NodeId
 
@@ -28,6 +29,8 @@ class LeafPlan:
     def __init__(self, nodes: Mapping[NodeId, NodeLeaves], base: LeafHashes) -> None:
         """`base` is empty for a whole backup."""
         self._nodes = nodes
+        self.damaged: LeafSet = {}
+        """Leaves in which some node has a damaged row. Every node sends those."""
         self._incremental = bool(base)
         self._used = cache(differing)
         slots = set(base).union(*(part for leaves in nodes.values() for part in leaves))
@@ -70,9 +73,15 @@ class LeafPlan:
                     for other in sent:
                         mask &= differing(copy, other) if mask else 0
                     sent.append(copy)
-                if mask := mask | hinted.get(slot, 0):
+                if mask := mask | hinted.get(slot, 0) | self.damaged.get(slot, 0):
                     selections[node][slot] = mask
         return selections
+
+    def alike(self, leaf: int, node: NodeId, other: NodeId) -> bool:
+        """Whether two nodes have the same versions in a leaf."""
+        slot, place = divmod(leaf, SLOT_LEAVES)
+        first, second = (self._nodes[each].hashes.get(slot, NO_HASHES) for each in (node, other))
+        return not differing(first, second) >> place & 1
 
     def mismatches(self, read: LeafHashes, nodes: Collection[NodeId]) -> LeafSet:
         """Leaves on which the nodes agreed, and whose rows, as they were `read`, have another hash."""

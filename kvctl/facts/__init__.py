@@ -18,6 +18,7 @@ news.py          how one of those facts spread from node to node
 schemes.py       the same keys placed by modulo, by points on a ring, and by partitions
 faults.py        the faults that nodes tell of
 blast.py         what a fault would cost, before it is set
+damage.py        damaged rows and tables
 repair.py        the progress of one `repair run`
 activity.py      the nodes' samples of traffic, added up
 differences.py   why two owners differ, and what ends it

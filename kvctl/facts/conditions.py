@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from kvctl.facts.damage import damage_text
 from kvctl.facts.differences import why_differs
 from kvctl.facts.health import (
     UP,
@@ -86,6 +87,8 @@ def converged(cluster: ClusterReport) -> str:
     for node, why in unsure_of(cluster).items():
         return f"{node} {why}"
     for report in reports_of(cluster):
+        if damage := damage_text(report):
+            return f"{report.id} {damage}"
         # Where q is large some roots are being compared at every moment: that is no difference.
         deep = (
             [e for e in report.repair.active if e.step not in AT_REST]

@@ -85,7 +85,7 @@ REWORDED = (
 )
 """The events that nodes tell in words of their own: kind, text, and how people read it."""
 KIND_LEVELS = dict.fromkeys(
-    ("unreadable", "amnesia", "branch", "removed", "ended"), ERROR
+    ("unreadable", "damage", "amnesia", "branch", "removed", "ended"), ERROR
 ) | dict.fromkeys(
     (
         "overloaded",

@@ -80,7 +80,7 @@ def joined(answers: Sequence[ClusterReport]) -> ClusterReport:
 def waivable(report: NodeReport) -> str:
     """What `repair waive` would give up on a node; empty if nothing waits there."""
     counts = {
-        "partitions": max(report.voteless, report.recovering),
+        "partitions": max(report.voteless, report.recovering, report.damage.lost_partitions),
         "damaged keys": report.holes + report.counters.get("unhealed", 0),
     }
     return " and ".join(f"{count} {what}" for what, count in counts.items() if count)

@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from kvctl.facts.advice import elsewhere
 from kvctl.facts.conditions import ring_ready
+from kvctl.facts.damage import WAY_OUT, damage_text, needs_operator
 from kvctl.facts.differences import known
 from kvctl.facts.health import (
     DOWN,
@@ -70,6 +71,7 @@ HELP = {
     "versions": "run the same release on all members",
     "keys": "put the right files on the nodes, and send each a SIGHUP",
     "sizes": RAISE_LIMIT,
+    "damage": "kvctl repair scrub",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
 STRAYS_NAMED = 10
@@ -130,6 +132,7 @@ def findings(
         _settings,
         _keys,
         _sizes,
+        _damage,
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
     advised = []
@@ -371,6 +374,17 @@ def _votes(cluster: ClusterReport) -> Finding:
     what = "what lost disks held, maybe half of a transaction, was given up"
     given_up = f"; {what}: {', '.join(waived)}" if waived else ""
     return Finding("votes", OK, f"every owner can vote in mode strong{given_up}")
+
+
+def _damage(cluster: ClusterReport) -> Finding:
+    """Damaged rows and tables. A few rows that are being repaired are only a warning."""
+    damaged = [report for report in reports_of(cluster) if damage_text(report)]
+    if not damaged:
+        return Finding("damage", OK, "no node knows of a damaged row")
+    text = "; ".join(f"{report.id} {damage_text(report)}" for report in damaged)
+    if any(map(needs_operator, damaged)):
+        return Finding("damage", FAIL, f"{text}. {WAY_OUT}", "kvctl repair waive --dry-run")
+    return Finding("damage", FAIL if any(r.damage.rebuilding for r in damaged) else WARN, text)
 
 
 def _disk(cluster: ClusterReport) -> Finding:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from kvctl.facts.damage import damage_text
 from kvctl.facts.health import DOWN, UP, reports_of, sights, silent, unsure
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ClusterReport
@@ -54,6 +55,8 @@ def _not_counted(report: NodeReport, others: Collection[NodeReport]) -> str:
         return f"counts for no quorum yet ({report.unsure or unsure(report)})"
     if report.voteless or report.holes:
         return unsure(report) or f"casts no votes for {report.holes} keys"
+    if damage := damage_text(report):
+        return damage
     if report.problem or not report.writable:
         return f"takes no writes ({report.problem or 'see its log'})"
     doubting = [

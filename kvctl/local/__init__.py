@@ -8,6 +8,7 @@ addnode.py      nodes that are added later
 keydir.py       a directory of keys, of a local cluster or of any other
 reserve.py      free ports
 procfaults.py   faults of processes: kill, stop, pause, wipe
+bitrot.py       damage to a table file, on demand
 faultlog.py     the records of these faults, with the time at which each one ends
 dotlog.py       the writes of a key that were shown, so that their names stay
 ends.py         why a process is gone, and what was done to nodes, as events

@@ -123,3 +123,9 @@ ROOTS_TOLD_MAX = 16
 
 SCRUB_LEAVES = 128
 """Leaves that the scrubber reads in one turn."""
+
+SCRUB_AGAIN_MS, SCRUB_SAVE_MS = 1_000, 60_000
+"""How often a leaf with a damaged row is visited, and how often a pass saves its place."""
+
+REPAIR_PATIENCE_MS, DAMAGED_KEYS_NAMED = 30_000, 10
+"""A key that is still damaged so long after its old ballots are dead is named in reports, up to so many."""

@@ -78,6 +78,25 @@ well. SQLite would give it a page of overflow, and read that whenever it compare
 MIGRATION_ROWS, MIGRATION_BYTES, MIGRATION_LOG_S = 20_000, 64 * 1024 * 1024, 2.0
 """What a migration reads between two commits, and how often it logs its progress."""
 
+MIGRATION_ROOM_BYTES, MIGRATION_ROOM_SHARE = 1024 * 1024, 0.25
+"""Free space without which a directory keeps its old format: the first number, and before format 4 also
+this share of its size, for the index of due rows."""
+
+SQLITE_VERSION_MIN, SQL_VARIABLES_MAX = (3, 24, 0), 999
+"""The oldest SQLite that has all our statements, and the variables that one may have before 3.32."""
+
+RECOUNT_ROWS = 500
+"""Rows that a recount reads each `DISK_LOOK_S`."""
+
+REBUILD_ROOM_FACTOR, REBUILD_RETRY_S = 1.5, 2.0
+"""A rebuild begins once so many times the used size of the table are free, and looks again so often."""
+
+REBUILD_CACHE_KB = 16 * 1024
+"""SQLite's page cache for each of the two files that a rebuild writes."""
+
+REBUILDS_MAX, REBUILDS_WINDOW_S = 8, 60
+"""A node that needs more rebuilds within this time stops: its disk keeps nothing."""
+
 # ---- a full disk -------------------------------------------------------------------------------
 
 HEADROOM_SHARE = 4
@@ -164,6 +183,9 @@ comes first; memory is taken only as it is used."""
 ROCKS_COMPACTION_BYTES = 1024 * 1024 * 1024
 """Room that is kept free for a compaction, beside the headroom; or the size of the table, if that is
 less."""
+
+ROCKS_DELETIONS = 4_096, 2_048
+"""A file is compacted if any run of so many entries has so many deletions."""
 
 ROCKS_ARENA_BYTES = 1024 * 1024
 """The pieces in which that buffer takes memory."""

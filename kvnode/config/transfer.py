@@ -41,7 +41,7 @@ INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 128 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
 
-INTAKE_STATEMENT_ROWS = 1_000
+INTAKE_STATEMENT_ROWS = 499
 """Rows in one statement of an intake. Each statement makes two threads wait for each other."""
 
 INTAKE_WAL_S = 2.0

@@ -11,6 +11,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key
     diskfull.py    which writes are refused because disks are full
+    losses.py      what follows when the store reports that it has lost rows
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
 

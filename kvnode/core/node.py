@@ -27,6 +27,7 @@ from kvnode.core.judge import Judge
 from kvnode.core.liveness.membership import Membership
 from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import Tenures
+from kvnode.core.losses import Losses
 from kvnode.core.operations.backups import backup_rows
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
@@ -90,6 +91,8 @@ class Node:
         self._stirred = False
         """Whether the last turn said anything but heartbeats: something may be under way."""
         self._judge = Judge(local)
+        self._losses = Losses(local, self._on_store_lost)
+        self._table_health = local.store.health
         self.differing = Differing(local)
         """With whom this node differs, as far as it knows; the simulator looks."""
         self.hints = Hints(
@@ -110,7 +113,7 @@ class Node:
             *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
             *(self.transfers, self.rounds, self._registering.repair, self.shaping),
         )
-        self._ticking = (self._glances, *quick, *slow)
+        self._ticking = (self._glances, *quick, *slow, self._scrubber)
         self._at_tick = local.peers, self._admission, self._glances, *quick
         """Whose timers clients wait for."""
         self._at_slow_tick = (
@@ -197,6 +200,7 @@ class Node:
             self._local,
             self.differing,
             heal=self._healer.heal,
+            lose=self._losses.lose,
             urgent=self._recovery.wanted,
             unsettled=self.membership.unsettled,
             hints_since=self.membership.hints_since,
@@ -243,7 +247,7 @@ class Node:
 
     def _wire_operations(self, vitals: Vitals, breakable: Breakable | None) -> None:
         self.fault_desk: FaultDesk = FaultDesk(self._local, breakable, self._on_faults)
-        self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies, self._healer.heal_found)
+        self.snapshots = OpenSnapshots(self._local, self.hints.kept.copies)
         self._backup_rows = backup_rows(self._local, self.snapshots, lambda: vitals().keys)
         self._observer = Observer(
             self._local,
@@ -274,6 +278,7 @@ class Node:
             from_client(m.ThrottleHints, self.hints.on_throttle),
             from_client(m.RunRepair, self.rounds.on_run),
             from_client(m.PauseRepair, self.rounds.on_pause),
+            from_client(m.RunScrub, self._scrubber.on_run),
             from_client(m.WaiveVotes, self._registering.rejoin.on_waive),
             from_client(m.SetFault, self.fault_desk.on_order),
             from_client(m.HealFault, self.fault_desk.on_order),
@@ -356,6 +361,8 @@ class Node:
             if self._recovery.cut and self.shaping.taking.timed:
                 self.shaping.taking.on_lost()  # its notes were synced, and later writes were not
             self.shaping.topology.go_on()
+        if self._losses.rebuilds != self._table_health.rebuilds:
+            self._losses.look()
         outbox = local.outbox
         if durable > outbox.durable:
             outbox.committed(durable)
@@ -570,17 +577,28 @@ class Node:
         self.hints.on_lost()
         self.snapshots.on_lost()
 
+    def _on_store_lost(self, partitions: set[int] | None) -> None:
+        """The store itself knows of a loss, in these partitions or everywhere."""
+        self._recovery.refuse_vouching()
+        if partitions is None:
+            return self._on_lost()
+        if not partitions.isdisjoint(self._local.routes.taking):
+            self.shaping.taking.on_lost()
+        self._registering.rejoin.on_rows_lost(self._recovery.on_ring(partitions))
+        return self.snapshots.on_lost()
+
     def _waive(self, silent: frozenset[NodeId]) -> set[int]:
         """An operator gives up what these members alone know, which are down. In which
         partitions.
         """
         self._tenures.waive(silent)
         self.shaping.voter.waive(silent)
-        return self._recovery.waive(silent) | self._healer.waive(silent)
+        return self._recovery.waive(silent) | self._healer.waive(silent) | self._losses.waive()
 
-    def _on_exchanged(self, partition: int, peer: NodeId) -> None:
+    def _on_exchanged(self, partition: int, peer: NodeId, began: Millis) -> None:
         self.shaping.on_exchanged(partition, peer)
-        self._recovery.on_exchanged(partition, peer)
+        if began > self._local.standing.lost_at:
+            self._recovery.on_exchanged(partition, peer)
 
     def _conclude(self, report: m.NodeReport, *, roots: bool) -> m.NodeReport:
         """Add what the mechanisms know of themselves to this node's report."""
@@ -605,6 +623,7 @@ class Node:
             voteless=len(standing.lost_votes),
             waived=self._registering.rejoin.waived,
             holes=self._registering.holes.count,
+            damage=self._scrubber.view(len(self._losses.lost_partitions)),
             nonsense=self._judge.told(),
             member=routes.ring.membership(self._local.me),
             moves=self.shaping.view(),

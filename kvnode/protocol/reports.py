@@ -236,6 +236,23 @@ class Setting(Struct, frozen=True, array_like=True, gc=False):
     """`flag`, `env`, `file` or `default`."""
 
 
+class DamageView(Struct, frozen=True, array_like=True, gc=False):
+    """The damage that a node knows of in its table."""
+
+    keys: int = 0
+    """Keys with a row that is not repaired yet."""
+    stuck: tuple[bytes, ...] = ()
+    """The first few of those for which it has found no safe copy."""
+    lost_partitions: int = 0
+    """Partitions without another owner that lack rows which cannot be named."""
+    rebuilding: Text = ""
+    """Why the table is being rebuilt; empty while it is not."""
+    rebuild_percent: int = 0
+    rebuild_waits: Text = ""
+    scrub_percent: int = 0
+    scrub_ordered: bool = False
+
+
 class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """All that a node tells about itself."""
 
@@ -313,3 +330,4 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     """Whether that is so now. Then it is not `writable`, but serves reads and deletes."""
     oversized: tuple[OversizedView, ...] = ()
     """The writes that its front doors have lately refused for their size."""
+    damage: DamageView = DamageView()

@@ -221,6 +221,16 @@ class PauseRepair(Wire, frozen=True, tag=12):
     paused: bool
 
 
+class RunScrub(Wire, frozen=True, tag=180):
+    """Flush recent writes, and check rows on disk against their checksums and the hash tree."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
+    rid: Rid
+    leaves: Annotated[tuple[Count, ...], Meta(max_length=config.SCRUB_LEAVES)] | None = None
+    """These leaves, before the answer; None begins a pass over all."""
+
+
 class WaiveVotes(Wire, frozen=True, tag=92):
     """Count and cast ballots again without what lost disks or absent members held. That is an
     operator's decision, which may lose writes.
@@ -613,6 +623,7 @@ ClientRequest: TypeAlias = (
     | ThrottleHints
     | RunRepair
     | PauseRepair
+    | RunScrub
     | WaiveVotes
     | SetFault
     | HealFault

@@ -12,6 +12,7 @@ store.py       what a storage engine promises
 engines.py     the engines by name: `sqlite/`, `rocks/`, and `memory.py` for tests and caches
 disk/          the data directory, commit log and memtable of both engines on disk
 bulk/          how those engines make row files, and take them in
+rebuild/       how a damaged SQLite table is rebuilt from its good rows
 faults.py      what an ordered fault does; `faulty.py` puts it between the loop and the world
 flags.py       the flags of `kvnode run`, also from a file and the environment
 joining.py     how a new node learns of its cluster, or founds it

@@ -89,6 +89,10 @@ def command_line() -> argparse.ArgumentParser:
     line = argparse.ArgumentParser("kvnode", description="One node of a kvctl cluster.")
     commands = line.add_subparsers(dest="command", title="commands", required=True)
     commands.add_parser("version", help="Print the version.")
+    about = "Declare that a stopped node's data directory was put back from a copy."
+    effect = f"{about} The node then does not vote until it has caught up with the others."
+    restored = commands.add_parser("mark-restored", help=about, description=effect)
+    restored.add_argument("directory", metavar="DIR", type=Path, help="The data directory.")
     about = "Run a node until SIGTERM."
     epilog = (
         "Each flag can also stand in the --config file (host_label = ...) or in the environment "

@@ -205,7 +205,14 @@ def assemble(
     doors = open_doors(node, transport, launch.doors, launch.allow_faults) if launch.doors else None
     if "redis" in launch.doors:
         node.membership.redis = told_door(launch.me.address, launch.doors["redis"].advertised)
-    loop = Loop(node, faults, log_event(log), BugReports(launch.reports), doors, launch.monitor)
+    loop = Loop(
+        node,
+        faults,
+        log_event(log, FounderWarning(launch, node, log)),
+        BugReports(launch.reports),
+        doors,
+        launch.monitor,
+    )
     if launch.monitor is not None:
         launch.monitor.attach(node, transport.unread)
     return loop
@@ -349,10 +356,34 @@ def settle_ring(me: Member, engine: Engine, log: logging.Logger) -> tuple[Ring, 
     return ring, generation
 
 
-def log_event(log: logging.Logger) -> Callable[[Event], None]:
-    """A function that writes a node's events into its log."""
+class FounderWarning:
+    """Warns a node with peers whose flags would bootstrap a cluster of one on an empty disk."""
+
+    def __init__(self, launch: Launch, node: Node, log: logging.Logger) -> None:
+        self._node = node
+        self._log = log
+        self._due = launch.founder is not None and len(launch.founder.founders) == 1
+        self()
+
+    def __call__(self) -> None:
+        """Warn once in each boot, as soon as the ring has another member."""
+        if not self._due:
+            return
+        peers = [member.address for member in self._node.ring.members if member.id != self._node.id]
+        if peers:
+            self._due = False
+            text = (
+                f"{self._node.id} has peers, but on an empty disk its flags would start a second "
+                f"cluster: run it with --join {','.join(peers[:3])} and without --bootstrap"
+            )
+            self._log.warning("%s", text, extra={"kind": "start"})
+
+
+def log_event(log: logging.Logger, then: Callable[[], None]) -> Callable[[Event], None]:
+    """A function that writes a node's events into its log, and calls `then` after each."""
 
     def tell(event: Event) -> None:
         log.log(level_of(event), "%s", event.text, extra={"kind": event.kind})
+        then()
 
     return tell

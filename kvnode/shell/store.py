@@ -39,6 +39,10 @@ class DiskFull(StoreFailed):
     """A statement found no room and was rolled back. Unlike other failures, it may be tried again."""
 
 
+class FileDamaged(StoreFailed):
+    """A file has a bad page or a bad row. If it is a SQLite table, it can be rebuilt."""
+
+
 class StoreLocked(StoreFailed):
     """Another process has this data directory open."""
 

@@ -188,7 +188,24 @@ def test_a_damaged_copy_is_never_taken_for_a_missing_key() -> None:
 
     for node in ("n1", "n2"):
         world.disk(node).damaged_registers.add(b"z")
-    with pytest.raises(Unavailable, match="damaged copy"):
+    world.disk("n2").damaged.add(KEYS[20].encode())
+    world.disk("n3").damaged.add(KEYS[21].encode())
+    assert values_of(back_up(world)) == expected | {"z": ["1"]}, "n3 has the same leaf as they"
+    world.run(config.BALLOTS_DEAD_MS + 4_000)
+    assert not world.disk("n1").damaged_registers, "the backup has it repaired"
+
+
+def test_a_damaged_key_is_named_if_its_last_good_copy_may_be_old() -> None:
+    world = world_of(3)
+    ask(world, "n1", "SET z 1")
+    world.settle()
+    old = world.disk("n3").register(b"z")
+    ask(world, "n1", "SET z 2")
+    world.settle()
+    world.disk("n3").write_registers({b"z": old})
+    for node in ("n1", "n2"):
+        world.disk(node).damaged_registers.add(b"z")
+    with pytest.raises(Unavailable, match="the key z is damaged on n1, n2"):
         back_up(world)
 
 

@@ -33,8 +33,9 @@ def whole(monkeypatch: pytest.MonkeyPatch) -> bytes:
     return file_of(ENTRIES)
 
 
-def test_a_backup_of_format_1_opens_in_every_release() -> None:
-    with open_backup(str(FORMAT_1)) as reader:
+@pytest.mark.parametrize("number", [1, 3])
+def test_a_stored_backup_opens_in_every_release(number: int) -> None:
+    with open_backup(str(FORMAT_1.with_name(f"format-{number}.kvbackup"))) as reader:
         assert [entry for block in reader.blocks() for entry in block] == ENTRIES
     counts = reader.manifest.counts
     assert (counts.keys, counts.strong_keys, counts.keys_with_expiry) == (4, 3, 1)
@@ -63,8 +64,8 @@ def test_a_missing_block_is_noticed(whole: bytes) -> None:
 
 
 def test_a_newer_format_is_told_from_damage(whole: bytes) -> None:
-    header = MAGIC + struct.pack(">I", 3)
-    with pytest.raises(Invalid, match="has format 3; this kvctl reads format 2"):
+    header = MAGIC + struct.pack(">I", 4)
+    with pytest.raises(Invalid, match="has format 4; this kvctl reads format 3"):
         read(header + struct.pack(">I", zlib.crc32(header)) + whole[16:])
 
 

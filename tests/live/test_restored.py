@@ -5,10 +5,15 @@ its peers.
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 import time
 from pathlib import Path
 
+import pytest
+
 from kvctl import KvError
+from tests.conftest import eventually
 from tools.live.procs import Cluster
 
 FOR_S, WITHIN_S = 2.0, 30.0
@@ -62,3 +67,36 @@ def test_a_restored_directory_answers_nothing_old_and_is_made_whole(tmp_path: Pa
         with cluster.client() as client:
             assert client.get("q", mode="quorum").value == b"new"
             assert client.get("s", mode="strong").value == b"new"
+
+
+def test_a_marked_directory_does_not_vote_while_its_only_witness_is_down(tmp_path: Path) -> None:
+    """n3 never heard of the write, so it cannot tell that n1 is a copy."""
+    mark = [sys.executable, "-m", "kvnode", "mark-restored", tmp_path / "n1"]
+    with Cluster(tmp_path, 3, "-q", "16") as cluster:
+        refused = subprocess.run(mark, capture_output=True, text=True, check=False)
+        assert refused.returncode == 1 and "stop its node first" in refused.stderr
+        cluster.stop("n3")
+        cluster.stop("n1")
+        shutil.copytree(tmp_path / "n1", tmp_path / "copy")
+        cluster.start("n1")
+        with cluster.client(10.0) as client:
+            assert eventually(
+                lambda: (n1 := client.admin.status().reports[0]) and not n1.recovering, WITHIN_S
+            )
+            client.put("s", b"new", mode="strong")
+        cluster.stop("n2")
+        cluster.stop("n1")
+        shutil.rmtree(tmp_path / "n1")
+        shutil.copytree(tmp_path / "copy", tmp_path / "n1")
+        subprocess.run(mark, check=True)
+
+        cluster.start("n3")
+        for _ in range(2):
+            cluster.start("n1")
+            with cluster.client(3.0) as client:
+                assert eventually(lambda: client.admin.status().reports[0], WITHIN_S)
+                assert client.admin.status().reports[0].voteless == 16
+                with pytest.raises(KvError):
+                    client.get("s", mode="strong")
+            cluster.stop("n1")
+        assert cluster.log("n1").count("is marked as restored") == 1

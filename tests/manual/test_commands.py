@@ -27,6 +27,11 @@ CHOSEN_BY_ARGUMENT = ("kvctl demo", "kvctl wait")
 """Commands whose argument says what is run, so that it is part of their name."""
 RUN_BY_OTHER_TESTS = {
     "kvctl demo backup": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo bitrot": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvnode mark-restored": (
+        "tests/live/test_restored.py"
+        "::test_a_marked_directory_does_not_vote_while_its_only_witness_is_down"
+    ),
     "kvctl demo scale": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
     "kvctl demo lock": "tests/apps/test_contended.py::test_the_demo_of_the_lock_keeps_its_claims",
     "kvctl demo dynamodb": "tests/apps/test_dynamodb.py::test_the_demo_keeps_its_claims",
@@ -101,7 +106,8 @@ def not_run(text: str, run: list[Command]) -> list[str]:
     return [
         line
         for line in named_in(text)
-        if line not in RUN_BY_OTHER_TESTS and not any(each.covers(parse(line)) for each in run)
+        if line.removesuffix(" DIR") not in RUN_BY_OTHER_TESTS
+        and not any(each.covers(parse(line)) for each in run)
     ]
 
 

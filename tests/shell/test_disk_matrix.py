@@ -30,6 +30,7 @@ from kvnode.protocol.types import NodeId
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed
 from tests.harness.cases import many
+from tests.harness.shell.rot import flush
 from tests.harness.shell.sqlite import NO_FLUSH, SEED, as_stored, edit, opened, settle
 from tests.harness.shell.store import held, register, wait
 
@@ -58,7 +59,7 @@ RING = Ring(
 )
 TABLES = {
     "log.db": ("log", "meta"),
-    "table.db": ("kv", "places", "leaves", "hints", "facts", "registers", "meta"),
+    "table.db": ("kv", "places", "leaves", "hints", "registers", "meta"),
 }
 FLIPS = int(os.environ.get("DISK_FLIPS", many(1, 3)))
 """Bits flipped in each column of each table; for a long run: `DISK_FLIPS=200 pytest
@@ -142,7 +143,11 @@ def read(engine: SqliteEngine, key: bytes, expected: object, get: object, what: 
 def listed(engine: SqliteEngine, key: bytes) -> bool:
     """Whether the leaf of a key holds just what the hash tree says: else the scrubber finds it."""
     leaf = leaf_of(key)
-    records: list[tuple[bytes, Held | None]] = engine.leaf(leaf)
+    try:
+        records: list[tuple[bytes, Held | None]] = engine.leaf(leaf)
+    except Unreadable:
+        assert engine.health.damage
+        return False
     registers = engine.registers_in(leaf)
     entries = [(name, record.digest) for name, record in records if record is not None]
     entries += [(name, weigh(kept).mark) for name, kept in registers if kept is not None]
@@ -228,11 +233,12 @@ def test_a_record_whose_name_is_damaged_is_a_hole_at_once(sound: Path, tmp_path:
         engine.submit(1, {key: held(b"again", 101)})
         wait(engine, 1)
         assert engine.get(key) == held(b"again", 101)
+        flush(engine)
         assert listed(engine, key)
         assert engine.stats().keys == before
 
 
-def test_a_key_whose_place_is_damaged_has_one_again_after_the_next_start(
+def test_a_key_whose_place_is_damaged_has_one_again_after_the_rebuild(
     sound: Path, tmp_path: Path
 ) -> None:
     """The scrubber meets what is no place, and the table is indexed anew: no exchange or move knew
@@ -243,7 +249,7 @@ def test_a_key_whose_place_is_damaged_has_one_again_after_the_next_start(
     edit(copy / "table.db", "UPDATE places SET leaf = leaf + 1 WHERE key = ?", key)
     with closing(opened(copy, EVERY_TURN)) as engine:
         assert not listed(engine, key)
-        assert engine.leaf(leaf_of(key) + 1) == []
+        flush(engine)
         engine.submit(1, {b"new": held(b"z", 101)})
         settle(engine, 1)
     with closing(opened(copy, NO_FLUSH)) as engine:

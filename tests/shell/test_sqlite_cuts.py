@@ -33,7 +33,7 @@ def new_life(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[], ob
 def lose_a_page(copy: Path) -> None:
     """Of the log, in its middle; what was written after it had come to the disk before it."""
     wal = copy / "log.db-wal"
-    commits = wal_frames(wal).commits
+    commits = wal_frames(wal).commits[1:]  # the first has the facts of a new directory
     data = bytearray(wal.read_bytes())
     step = FRAME_HEADER_BYTES + LOG_PAGE_BYTES
     at = 32 + (commits[len(commits) // 2] - 1) * step

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from kvnode.config import Settings
+from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.directory import LOG_PAGE_BYTES
@@ -31,6 +32,7 @@ from kvnode.shell.disk.wal import FRAME_HEADER_BYTES, wal_frames
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.store import StoreFailed, StoreLocked
 from tests.harness.cases import many
+from tests.harness.shell.rot import scrub
 from tests.harness.shell.sqlite import (
     NAMES,
     NO_FLUSH,
@@ -141,7 +143,8 @@ def judge(copy: Path, oldest: int, newest: int, what: str) -> str:
         assert "Traceback" not in str(refused)
         return "refused"
     try:
-        scanned = all_readable(engine)
+        scrub(engine, [*NAMES, b"turn"])
+        scanned = None if engine.fact(LOST_LEAVES) else all_readable(engine)
         if scanned is not None:
             assert any(
                 scanned == state_after(turn) for turn in reversed(range(oldest, newest + 1))
@@ -151,8 +154,6 @@ def judge(copy: Path, oldest: int, newest: int, what: str) -> str:
                 found = engine.get(key)
             except Unreadable:
                 continue
-            if found is None and scanned is None:
-                continue  # its key itself may be damaged: the scan says that something is
             fine = (
                 state_after(turn).get(key) == found for turn in reversed(range(oldest, newest + 1))
             )
@@ -275,7 +276,7 @@ def test_a_wal_that_rotted_in_its_middle_is_refused(tmp_path: Path) -> None:
         ("log.db", "UPDATE log SET batch = 'text' WHERE n = 3", "batch 3, it is cut short"),
         (
             "table.db",
-            f"INSERT INTO meta VALUES ('mark', x'{encode_meta('mark', b'400').hex()}')",
+            f"REPLACE INTO meta VALUES ('mark', x'{encode_meta('mark', b'400').hex()}')",
             "ends with batch",
         ),
     ],
@@ -330,14 +331,15 @@ def test_a_crash_in_the_very_first_open_is_no_damage(tmp_path: Path) -> None:
     with opening(tmp_path / "n1") as engine:
         disk_id = engine.identity.disk_id
     edit(tmp_path / "n1" / "table.db", "DELETE FROM meta")
+    edit(tmp_path / "n1" / "log.db", "DELETE FROM meta WHERE key='facts'")
 
     with opening(tmp_path / "n1") as engine:
         assert engine.identity.disk_id == disk_id
 
 
-@pytest.mark.parametrize("name", ["log.db", "table.db"])
-def test_a_newer_format_is_refused_with_both_numbers(name: str, tmp_path: Path) -> None:
-    """And nothing in the file is touched."""
+def test_a_newer_format_is_refused_with_both_numbers(tmp_path: Path) -> None:
+    """And nothing in the file is touched. The log decides: every release changes its number first."""
+    name = "log.db"
     fill(tmp_path / "n1", 5)
     edit(tmp_path / "n1" / name, "UPDATE meta SET value=CAST('7' AS BLOB) WHERE key='format'")
     before = (tmp_path / "n1" / name).read_bytes()

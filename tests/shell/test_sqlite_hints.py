@@ -28,7 +28,15 @@ from kvnode.shell.disk.format import (
     encode_hint,
 )
 from kvnode.shell.store import StoreFailed
-from tests.harness.shell.sqlite import NO_FLUSH, as_stored, edit, opened, opening, settle
+from tests.harness.shell.sqlite import (
+    NO_FLUSH,
+    as_older_format,
+    as_stored,
+    edit,
+    opened,
+    opening,
+    settle,
+)
 from tests.harness.shell.store import everything, held, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0, compress_min_bytes=64)
@@ -237,7 +245,9 @@ def test_a_damaged_hint_is_a_hole_with_a_name(tmp_path: Path) -> None:
         assert engine.stats().counters["unreadable_hints"] == 1
 
 
-def test_a_damaged_fact_refuses_the_start_unless_it_was_noted_again(tmp_path: Path) -> None:
+def test_a_damaged_fact_of_format_4_refuses_the_start_unless_it_was_noted_again(
+    tmp_path: Path,
+) -> None:
     """Facts are promises, votes and the ring: one that cannot be read is not the same as one never
     noted.
     """
@@ -251,6 +261,7 @@ def test_a_damaged_fact_refuses_the_start_unless_it_was_noted_again(tmp_path: Pa
         wait(engine, 1)
     table = tmp_path / "n1" / "table.db"
     for name, sound in (("steady", True), ("decree", False)):
+        as_older_format(tmp_path / "n1", 4)
         (row,) = edit(table, "SELECT value FROM facts WHERE name=?", name)[0]
         assert isinstance(row, bytes)
         edit(table, "UPDATE facts SET value=? WHERE name=?", flipped(row, 8 * len(row) - 1), name)

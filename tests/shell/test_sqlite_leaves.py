@@ -6,9 +6,6 @@ from __future__ import annotations
 
 import random
 import shutil
-import sqlite3
-from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -21,7 +18,6 @@ from kvnode.core.values.versions import Held
 from kvnode.shell.disk.format import Damaged, decode_page, encode_page
 from kvnode.shell.sqlite.engine import SqliteEngine
 from kvnode.shell.sqlite.flusher import Flusher
-from kvnode.shell.store import StoreFailed
 from tests.harness.cases import later
 from tests.harness.shell.sqlite import (
     NAMES,
@@ -52,7 +48,7 @@ def test_after_a_flush_and_a_restart_the_tree_comes_from_the_saved_leaves(tmp_pa
         settle(engine, 1)
 
     assert_saved_leaves_are_exact(tmp_path / "n1")
-    assert meta(tmp_path / "n1" / "table.db", "flushing") == 0
+    assert meta(tmp_path / "n1" / "table.db", "target") == 0
     with opening(tmp_path / "n1") as engine:
         assert turns == 200
         assert engine.stats().counters["leaves_rebuilt"] == 0
@@ -132,7 +128,7 @@ def test_the_tree_is_exact_whichever_transaction_of_a_flush_was_the_last(crashes
         crashes.of = copy
         with opening(copy, NO_FLUSH) as engine:
             check_held(engine, old | new, copy.name)
-            assert (engine.stats().counters["leaves_rebuilt"] > 0) == (copy != copies[-1])
+            assert not engine.stats().counters["leaves_rebuilt"] and not engine.health.damage
         with opening(copy, EVERY_TURN) as engine:
             engine.submit(1, later)
             settle(engine, 1)
@@ -179,7 +175,6 @@ def test_a_damaged_page_of_leaves_is_added_up_from_the_rows(tmp_path: Path) -> N
         engine.submit(2, {b"other": held(b"x")})
         settle(engine, 2)
     slots = [leaf_of(key) // SLOT_LEAVES for key in (NAMES[0], NAMES[1])]
-    there = {leaf for leaf in map(leaf_of, (*writes, b"other")) if leaf // SLOT_LEAVES in slots}
     (row,) = edit(tmp_path / "n1" / "table.db", "SELECT hashes FROM leaves WHERE slot=?", slots[0])[
         0
     ]
@@ -193,7 +188,7 @@ def test_a_damaged_page_of_leaves_is_added_up_from_the_rows(tmp_path: Path) -> N
     edit(tmp_path / "n1" / "table.db", "UPDATE leaves SET hashes=? WHERE slot=?", row, slots[1])
 
     with opening(tmp_path / "n1", EVERY_TURN) as engine:
-        assert engine.stats().counters["leaves_rebuilt"] == len(there)
+        assert engine.health.rebuilds == 1
         assert_tree_is_exact(engine, NAMES, "damaged pages")
         engine.submit(1, {NAMES[0]: held(b"new", 6)})
         settle(engine, 1)
@@ -330,64 +325,3 @@ def test_places_that_cannot_be_read_are_no_empty_leaf(tmp_path: Path) -> None:
 
         with pytest.raises(Unreadable):
             engine.leaf(leaf_of(b"k"))
-
-
-# ---- a directory made before there was a tree --------------------------------------------------
-
-
-@pytest.fixture
-def old_directory(tmp_path: Path) -> Iterator[Path]:
-    """As an earlier kvnode left it: rows and a log, neither places nor leaves, hints nor facts."""
-    path = tmp_path / "old"
-    with opening(path, EVERY_TURN) as engine:
-        for turn in range(1, 6):
-            engine.submit(
-                turn, {key: held(b"v%d" % turn, turn) for key in NAMES[turn * 10 : turn * 10 + 20]}
-            )
-            settle(engine, turn)
-    with closing(sqlite3.connect(path / "table.db", isolation_level=None)) as table:
-        for name in ("places", "leaves", "hints", "facts"):
-            table.execute(f"DROP TABLE {name}")
-        table.execute("DELETE FROM meta WHERE key IN ('indexed', 'flushing')")
-    yield path
-
-
-def test_an_old_directory_is_indexed_once(old_directory: Path) -> None:
-    """At its first open the tree is built from the rows, and saved; at the second there is nothing
-    to do.
-    """
-    with opening(old_directory, NO_FLUSH) as engine:
-        assert engine.stats().counters["rows_indexed"] == 60
-        assert_tree_is_exact(engine, NAMES, "indexed")
-    assert_saved_leaves_are_exact(old_directory)
-
-    with opening(old_directory, NO_FLUSH) as engine:
-        assert engine.stats().counters["rows_indexed"] == 0
-        assert_tree_is_exact(engine, NAMES, "opened again")
-
-
-def test_an_old_directory_with_a_damaged_row_is_indexed_too(old_directory: Path) -> None:
-    """The row's key has its place, so that whoever asks for the leaf is told."""
-    edit(old_directory / "table.db", "UPDATE kv SET value=zeroblob(60) WHERE key=?", NAMES[20])
-
-    with opening(old_directory, NO_FLUSH) as engine:
-        assert (NAMES[20], None) in engine.leaf(leaf_of(NAMES[20]))
-
-
-def test_a_crash_while_a_directory_is_indexed_leaves_it_to_be_done(
-    old_directory: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """All of it or nothing."""
-
-    def crash(*_: object) -> None:
-        raise sqlite3.OperationalError("out of room")
-
-    with monkeypatch.context() as patched:
-        patched.setattr("kvnode.shell.sqlite.indexing._save_leaves", crash)
-        with pytest.raises(StoreFailed, match="out of room"):
-            SqliteEngine(old_directory, "n1", "fsync", NO_FLUSH)
-    assert edit(old_directory / "table.db", "SELECT count(*) FROM places") == [(0,)]
-
-    with opening(old_directory, NO_FLUSH) as engine:
-        assert engine.stats().counters["rows_indexed"] == 60
-        assert_tree_is_exact(engine, NAMES, "indexed")

@@ -217,7 +217,7 @@ class EngineMachine(RuleBasedStateMachine):
     def teardown(self) -> None:
         if self.base != Path():
             self.engine.close()
-            if not meta(self.path / "table.db", "flushing"):
+            if not meta(self.path / "table.db", "target"):
                 assert_saved_leaves_are_exact(self.path)
             shutil.rmtree(self.base)
             config.FLUSH_ROWS, config.FLUSH_STATEMENTS = self.flush_limits

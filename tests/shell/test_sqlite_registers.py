@@ -13,10 +13,9 @@ from kvnode.config import Settings
 from kvnode.core.values.hashtree import LEAVES, NOTHING, Span, leaf_of
 from kvnode.core.values.store import Aside, Unreadable
 from kvnode.shell.disk.directory import TABLE
-from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.engines import open_engine
 from tests.harness.shell.engines import ENGINE_CASES
-from tests.harness.shell.sqlite import NO_FLUSH, edit, meta, opening, settle
+from tests.harness.shell.sqlite import NO_FLUSH, edit, opening, settle
 from tests.harness.shell.store import assert_tree_is_exact, everything, held, register, wait
 
 EVERY_TURN = Settings(memtable_bytes=0, cache_bytes=0)
@@ -100,27 +99,6 @@ def test_a_register_is_there_after_a_crash(settings: Settings, tmp_path: Path) -
             assert all(engine.register(key) == kept.get(key, b"") for key in (*kept, b"k6"))
             assert engine.stats().keys == 6
             assert_tree_is_exact(engine, kept, "registers")
-
-
-def test_a_directory_whose_index_knew_no_registers_is_indexed_again(tmp_path: Path) -> None:
-    """Their places, leaves and counts are made at its next open."""
-    with opening(tmp_path / "n1", EVERY_TURN) as engine:
-        for turn in range(1, 5):
-            engine.submit(
-                turn, {b"v%d" % turn: held(b"v", turn)}, registers(**{f"r{turn}": b"r%d" % turn})
-            )
-            settle(engine, turn)
-    table = tmp_path / "n1" / "table.db"
-    edit(table, "UPDATE meta SET value = ? WHERE key = 'indexed'", encode_meta("indexed", b"1"))
-    edit(table, "DELETE FROM places WHERE key IN (SELECT key FROM registers)")
-    rows = edit(table, "SELECT count(*) FROM registers")[0][0]
-    keys = encode_meta("keys", str(meta(table, "keys") - int(str(rows))).encode())
-    edit(table, "UPDATE meta SET value = ? WHERE key = 'keys'", keys)
-
-    with opening(tmp_path / "n1", NO_FLUSH) as engine:
-        assert engine.stats().counters["rows_indexed"] >= 4
-        assert engine.stats().keys == 8
-        assert_tree_is_exact(engine, [b"r1", b"r4", b"v1"], "indexed again")
 
 
 def test_a_damaged_register_is_never_read(tmp_path: Path) -> None:

@@ -26,7 +26,9 @@ from kvnode import __version__
 
 if TYPE_CHECKING:
     from kvctl.backup.chain import BackupChain
+    from kvctl.backup.create import ClusterSnapshot
     from kvctl.backup.file import BackupBase, Manifest
+    from kvctl.client.blocking import Client
 
 app = group("Create, verify and restore backups.")
 
@@ -65,9 +67,8 @@ def create(
     changes since that backup cannot be determined.
     """
     from kvctl.backup.chain import open_chain
-    from kvctl.backup.create import ClusterSnapshot
-    from kvctl.backup.file import BackupSource, new_backup
-    from kvctl.backup.members import LiveMembers, reasons
+    from kvctl.backup.create import HiddenDamage
+    from kvctl.backup.members import reasons
 
     bytes_per_s, target, started = byte_rate(rate), Path(path), time.monotonic()
     if path in ("", "-") or path.endswith("/") or (target.exists() and not target.is_file()):
@@ -80,6 +81,32 @@ def create(
         base, hashes = (_base_of(chain, target), chain.hashes()) if chain else (None, None)
         if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
             return
+        try:
+            snapshot, manifest = _take(client, target, bytes_per_s, chain, base, hashes)
+        except HiddenDamage:
+            ctl.note("a node's table is damaged: the backup begins again while it is rebuilt")
+            snapshot, manifest = _take(client, target, bytes_per_s, chain, base, hashes)
+    if snapshot.absent:
+        ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
+    brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
+    brief += f", with the changes since {show(since)}: keep both" if since else ""
+    ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
+
+
+def _take(
+    client: Client,
+    target: Path,
+    bytes_per_s: int,
+    chain: BackupChain | None,
+    base: BackupBase | None,
+    hashes: dict[int, bytes] | None,
+) -> tuple[ClusterSnapshot, Manifest]:
+    """One attempt at a backup. The last three arguments describe the backup that it follows."""
+    from kvctl.backup.create import ClusterSnapshot
+    from kvctl.backup.file import BackupSource, new_backup
+    from kvctl.backup.members import LiveMembers
+
+    with ExitStack() as stack:
         with new_backup(target) as writer:
             snapshot = stack.enter_context(ClusterSnapshot(LiveMembers(client)))
             if chain:
@@ -98,11 +125,7 @@ def create(
             )
             manifest = writer.finish(source, snapshot.leaves, base)
         snapshot.note_finished()
-    if snapshot.absent:
-        ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
-    brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
-    brief += f", with the changes since {show(since)}: keep both" if since else ""
-    ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
+    return snapshot, manifest
 
 
 def _base_of(chain: BackupChain, target: Path) -> BackupBase:

@@ -236,6 +236,10 @@ EXAMPLES = {
         kvctl repair resume
         kvctl repair resume -o json
     """,
+    "repair scrub": """
+        kvctl repair scrub
+        kvctl repair scrub n2 --timeout 10m
+    """,
     "repair waive": """
         kvctl repair waive --dry-run                # what would be given up
         kvctl repair waive --yes
@@ -251,6 +255,10 @@ EXAMPLES = {
     "fault pause": """
         kvctl fault pause n3 --for 5s
         kvctl fault pause n3 --dry-run
+    """,
+    "fault bitrot": """
+        kvctl fault bitrot n2 --dry-run
+        kvctl fault bitrot n2 --part page --yes
     """,
     "fault wipe": """
         kvctl fault wipe n2 --dry-run

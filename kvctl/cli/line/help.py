@@ -26,7 +26,7 @@ WIDEST = 120
 """How wide a page gets at most. Longer lines are hard to read."""
 SETTINGS: dict[str, Any] = {"help_option_names": ["-h", "--help"], "max_content_width": WIDEST}
 """What every context of the command tree begins with."""
-HARMFUL = {"fault": ("wipe",)}
+HARMFUL = {"fault": ("wipe", "bitrot")}
 """In these groups only these commands do what cannot be undone."""
 FIRST_STEPS = (
     ("kvctl up", "Start a cluster of five nodes on this machine."),

@@ -12,6 +12,7 @@ What they show is found in `kvctl/facts` and drawn in `kvctl/render`. What they 
     ring.py          `kvctl ring`
     hints.py         `kvctl hints`
     repair.py        `kvctl repair`
+    damage.py        `kvctl repair scrub` and `kvctl fault bitrot`
     events.py        `kvctl events`
     fault.py         `kvctl fault`, with the faults of processes; `nodefault.py` has those inside
                      a node, and `faultheal.py` ends both

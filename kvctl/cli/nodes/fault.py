@@ -17,6 +17,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import seconds, some_seconds
 from kvctl.cli.nodes import nodefault
+from kvctl.cli.nodes.damage import bitrot
 from kvctl.cli.nodes.faultheal import heal
 from kvctl.cli.nodes.localcluster import (
     ClusterName,
@@ -41,6 +42,12 @@ app = group("Inject and heal process, network, disk and clock faults.")
 def register(parent: typer.Typer) -> None:
     """Add this group."""
     nodefault.add(app)
+    damages = Destroys(
+        question="DAMAGE THE TABLE FILE of {0}. It repairs itself from the other replicas.",
+        result="the table of {0} was damaged",
+        loses_data=True,
+    )
+    command(app, damages)(bitrot)
     command(app, Changes())(heal)
     parent.add_typer(app, name="fault")
 

@@ -19,6 +19,7 @@ from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.watching import EVERY, Every, Watch, shown
 from kvctl.cli.line.words import seconds
+from kvctl.cli.nodes.damage import scrub
 from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused
 from kvctl.effects import Changes, Destroys, Reads
 
@@ -35,6 +36,7 @@ Show = Callable[["Run", "ClusterReport"], None]
 
 def register(parent: typer.Typer) -> None:
     """Add this group."""
+    command(app, Changes())(scrub)
     parent.add_typer(app, name="repair")
 
 

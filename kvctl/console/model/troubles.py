@@ -42,6 +42,7 @@ WORDING = {
     "needs repair": ("replicas differ", "with the next repair"),
     "recovering": ("nodes are recovering", "when repair has caught up"),
     "votes": ("nodes cannot vote", "when they have caught up"),
+    "damage": ("a table is damaged", "when its rows are repaired"),
     "disk": ("disk space is low", "when you free disk space"),
     "balance": ("partitions are unbalanced", "when you commit a plan"),
     "messages": ("invalid messages arrive", "when their sender stops"),

@@ -21,6 +21,7 @@ from kvnode.core.healing.schedule import Schedule
 from kvnode.core.healing.scrubber import Scrubber
 from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
+from kvnode.core.values.leafsets import LeafSet
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
@@ -34,15 +35,17 @@ class Healing:
         differing: Differing,
         *,
         heal: Callable[[bytes, tuple[NodeId, ...]], None],
+        lose: Callable[[LeafSet], None],
         urgent: Callable[[], list[tuple[int, NodeId]]],
         unsettled: Callable[[int], str],
         hints_since: Callable[[], WallMillis],
-        exchanged: Callable[[int, NodeId], None],
+        exchanged: Callable[[int, NodeId, Millis], None],
         on_register: Callable[[bytes], None],
         visit_register: Callable[[bytes, bytes], object],
     ) -> None:
         """`heal` fetches a damaged copy from all other owners. `exchanged` is told of each
-        partition and owner whose exchange is over. The others are explained where they are used.
+        partition and owner whose exchange is over, and when it began.
+        The others are explained where they are used.
         """
         self._local = local
         self._exchanged = exchanged
@@ -63,7 +66,7 @@ class Healing:
             local, self.exchanges.agreement, unsettled=unsettled, hints_since=hints_since
         )
         self.scrubber = Scrubber(
-            local, heal, on_record=self.reaper.visit, on_register=visit_register
+            local, heal, lose=lose, on_record=self.reaper.visit, on_register=visit_register
         )
 
     def rows(self) -> tuple[Handled, ...]:
@@ -92,5 +95,6 @@ class Healing:
         self.rounds.on_exchanged(pair, since, alike=alike)
         local = self._local
         if alike:
-            local.promises.on_alike(*pair, since - local.started, local.routes)
-        self._exchanged(*pair)
+            began = since - max(local.started, local.standing.lost_at)
+            local.promises.on_alike(*pair, began, local.routes)
+        self._exchanged(*pair, since)

@@ -34,6 +34,8 @@ STEADY = "steady"
 """The fact that keeps the last time of the steady clock."""
 WHOLE = "whole"
 """The fact that this disk has held everything at some time."""
+SELF_REPORTED = "self-reported-loss"
+"""The fact that this disk has had a loss of which no other member knows, so that none can vouch for it."""
 YES = b"yes"
 
 
@@ -159,6 +161,10 @@ class Recovery:
         self._exchanged.clear()
         self._save()
 
+    def refuse_vouching(self) -> None:
+        """The store has reported a loss. After a restart, too, only copies give back its votes."""
+        self._outbox.note(SELF_REPORTED, YES)
+
     def on_confirmed(self) -> None:
         """One more member knows of this boot, and remembers nothing that this disk lacks."""
         sure = {p for p in self._held if self._heard(self._others(p))}
@@ -170,6 +176,8 @@ class Recovery:
 
     def vouched(self, partition: int) -> bool:
         """Whether every other owner of a partition says that this disk lost nothing."""
+        if self._outbox.fact(SELF_REPORTED):
+            return False
         others = set(self._others(partition))
         return not self._amnesiac and others.issubset(self._vouching()) and self._can_know(others)
 

@@ -1,7 +1,8 @@
 """A frozen view: what a store and the hints held at the end of one turn, while the store goes on.
 
 Promises: a page has every record, hint and register that the selected leaves had then, and nothing
-later. Never: leaves out a key that it cannot read, or keeps an overwritten row outside its scratch table.
+later. Never: leaves out a damaged key without naming it, or keeps an overwritten row outside its
+scratch table.
 
     page = rows of the store, scanned or by listed keys ◄─ old rows in their place ◄─ hints merged in
 """
@@ -18,7 +19,7 @@ from kvnode import config
 from kvnode.core.state.outbox import Turn
 from kvnode.core.values.hashtree import leaves_of
 from kvnode.core.values.leafsets import LeafHashes, LeafSet, each_leaf, leaf_set, short_hashes
-from kvnode.core.values.store import Hint, Store, Unreadable, is_hole
+from kvnode.core.values.store import HOLE, Hint, Store, Unreadable
 from kvnode.core.values.versions import merge_held
 from kvnode.protocol.backup.snapshots import SnapshotPage
 
@@ -78,9 +79,13 @@ class FrozenView:
             self.bytes += sum(map(len, chain.from_iterable(old)))
 
     def _stored(self, kind: bytes, key: bytes) -> bytes:
-        if kind == REGISTER:
-            return self._store.register(key)
-        held = self._store.get(key)
+        """A row of the store. A damaged one of either kind is a `HOLE`."""
+        try:
+            if kind == REGISTER:
+                return self._store.register(key)
+            held = self._store.get(key)
+        except Unreadable:
+            return HOLE
         return b"" if held is None else held.blob
 
     def select(self, leaves: LeafSet) -> None:
@@ -116,13 +121,19 @@ class FrozenView:
         hints = self._cut(self._hinted_rows(after, end))
         end = _first_end((*stored, *old, hints))
         records, registers = stored[0].rows | old[0].rows, stored[1].rows | old[1].rows
+        damaged: dict[bytes, bytes] = {}
+        for rows in (records, registers):
+            damaged |= {key: rows.pop(key) for key in [k for k in rows if rows[k][:1] == HOLE]}
         for key, hint in hints.rows.items():
             own = records.get(key)
             records[key] = merge_held(merge_held(None, hint), own).blob if own else hint
-        page = SnapshotPage(0, self._shown(records, end), self._shown(registers, end), end)
-        for key, register in page.registers.items():
-            if is_hole(register):
-                raise Unreadable(key)
+        page = SnapshotPage(
+            rid=0,
+            records=self._shown(records, end),
+            registers=self._shown(registers, end),
+            end=end,
+            damaged=tuple(self._shown(damaged, end)),
+        )
         size = sum(map(len, chain(records.values(), registers.values())))
         fitting = config.SNAPSHOT_PAGE_BYTES * (len(records) + len(registers)) // (size + 1)
         self._limit = max(2, min(fitting, 4 * self._limit, config.SNAPSHOT_PAGE_KEYS))
@@ -137,9 +148,29 @@ class FrozenView:
         if kind == REGISTER:
             run = self._cut(self._store.scan_registers(after, b"", self._limit))
         else:
-            run = self._cut((r.key, r.held.blob) for r in self._store.scan(after, b"", self._limit))
+            run = self._cut(self._scanned_records(after))
         self._ahead[kind] = after, run
         return run
+
+    def _scanned_records(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """A scan ends at a damaged record, so another one goes on after it."""
+        while True:
+            try:
+                for row in self._store.scan(after, b"", self._limit):
+                    yield row.key, row.held.blob
+            except Unreadable as error:
+                if not error.args:
+                    raise
+                (after,) = error.args
+                yield after, HOLE
+            else:
+                return
+
+    def restart(self) -> None:
+        """Forget what was read ahead from a table that is being rebuilt."""
+        self._ahead.clear()
+        if self.selected is not None:
+            self.select({})
 
     def _listed(self, kind: bytes, after: bytes) -> RowRun:
         listed = self._scratched(LISTED, after, b"")
@@ -166,10 +197,8 @@ class FrozenView:
         page: dict[bytes, bytes] = {}
         size = 0
         for key, row in rows:
-            if row is None:
-                raise Unreadable(key)
-            page[key] = row
-            size += len(row)
+            page[key] = HOLE if row is None else row
+            size += len(page[key])
             if size >= config.SNAPSHOT_PAGE_BYTES or len(page) == self._limit:
                 return RowRun(page, key)
         return RowRun(page, b"")

@@ -4,7 +4,7 @@ Promises: while a fence is up, no later write is acknowledged or shown. Never: k
 time, or takes the last room of a disk for a snapshot.
 Input: the requests of `protocol/backup/snapshots.py`, finished turns, ticks.
 
-    open ─► fence up ─ release ─► leaves and pages are read ─ close, idle, no room, damage ─► dropped
+    open ─► fence up ─ release ─► leaves and pages are read ─ close, idle, no room ─► dropped
                └─ lapses ─► dropped
 
 The fence is a cap on the turn that `core/driver.py` takes for durable: to all mechanisms it is a slow
@@ -56,6 +56,7 @@ class Snapshot(Struct):
     due: Millis
     """When its fence lapses; without a fence, when it counts as abandoned."""
     fenced: bool = True
+    names_damaged: bool = False
     hints: list[dict[bytes, Hint]] = []
     view: FrozenView | None = None
     """Made when it is first needed: after the writes of its turn, and before any later ones."""
@@ -64,11 +65,9 @@ class Snapshot(Struct):
 class OpenSnapshots:
     """The open snapshots of one node."""
 
-    def __init__(self, local: Local, hints: HintCopies, heal: Callable[[bytes], None]) -> None:
-        """`heal` fetches a damaged record from the other owners."""
+    def __init__(self, local: Local, hints: HintCopies) -> None:
         self._local = local
         self._hints = hints
-        self._heal = heal
         self.open: dict[int, Snapshot] = {}
         self._dropped: dict[int, str] = {}
         """Why the latest few snapshots were dropped, for whoever asks for them again."""
@@ -132,10 +131,11 @@ class OpenSnapshots:
                 return local.outbox.send(client, self._leaves(view, snapshot.lost, ask))
             if isinstance(ask, SelectLeaves):
                 view.select(ask.leaves)
+                snapshot.names_damaged = ask.name_damaged
                 return local.outbox.send(client, Done(ask.rid, 1))
             if ask.after < view.merged:
                 return self._refuse(client, ask.rid, "the pages of a snapshot are read in order")
-            return local.outbox.send(client, self._page(view, snapshot.lost, ask))
+            return local.outbox.send(client, self._page_or_wait(snapshot, ask))
         except FAILURES as error:
             return self._refuse(client, ask.rid, self._drop_failed(ask.snapshot, error))
 
@@ -153,6 +153,26 @@ class OpenSnapshots:
             hinted={slot: view.hinted[slot] for slot in slots[:most] if slot in view.hinted},
             following=slots[most] if len(slots) > most else 0,
         )
+
+    def _page_or_wait(self, snapshot: Snapshot, ask: ReadSnapshot) -> SnapshotPage:
+        """The next page; during a rebuild, the word to ask again. Raises one of `FAILURES`."""
+        view, health = self._view(snapshot), self._local.store.health
+        try:
+            if not health.damage:
+                page = self._page(view, snapshot.lost, ask)
+        except Unreadable:
+            if not health.damage:
+                raise
+        if health.damage:
+            if health.waits or not snapshot.names_damaged:
+                raise Unreadable
+            view.restart()
+            return SnapshotPage(ask.rid, {}, {}, b"", again=True)
+        for key in page.damaged:
+            self._local.damage.notice(key)
+        if page.damaged and not snapshot.names_damaged:
+            raise Unreadable
+        return page
 
     def _page(self, view: FrozenView, lost: frozenset[int], ask: ReadSnapshot) -> SnapshotPage:
         """A page without the lost partitions: an old disk may have what was deleted since."""
@@ -215,8 +235,6 @@ class OpenSnapshots:
             return self._drop(number, f"it cannot keep what was overwritten meanwhile: {error}")
         if not isinstance(error, Unreadable):
             return self._drop(number, f"a key has too many siblings ({error})")
-        for key in error.args:
-            self._heal(key)
         return self._drop(number, "it has met a damaged copy")
 
     def _close(self, number: int) -> None:

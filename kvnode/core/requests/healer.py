@@ -1,14 +1,16 @@
 """The healer: replaces a damaged copy of a key by the merge of what all other owners hold.
 
-Promises: a damaged copy is overwritten only after *every* other owner has said what it holds; until
-then it stays unreadable, and counts toward nothing. Never: serves a client, but the put that needs the
+Promises: a damaged copy is overwritten only after *every* other owner has said what it holds, or by
+the version that the hash tree names. Until then it stays unreadable, and counts toward nothing.
+Never: serves a client, but the put that needs the
 copy before it can be made. Input: damaged copies, ReplicaRead, ReplicaRefused, lost peers, ticks.
 
     damaged copy ─ ReadReplica ─► every other owner ─ all have answered ─► merge ─► write
 
 Why every owner, and not R of them? The damaged copy may have held a write that only one other owner
 has. If the merge of R owners replaced it, that write could be left on a single owner, and a later
-quorum would miss it. An owner whose copy is damaged as well has told all that it can.
+quorum would miss it. Owners whose copies are damaged as well must be a minority of the others.
+See docs/internals/damage.md "Repairing a row".
 """
 
 from __future__ import annotations
@@ -23,7 +25,8 @@ from kvnode.core.requests.quorum import GetQuorum
 from kvnode.core.requests.rules import anew
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
-from kvnode.core.values.store import Unreadable
+from kvnode.core.values.damage import LOST_LEAVES
+from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
 from kvnode.protocol.messages import Error, Get, Put, ReadReplica, ReplicaRead, ReplicaRefused
 from kvnode.protocol.replication import UNREADABLE
@@ -62,6 +65,8 @@ class Healer:
         """Members that were down when an operator gave up what they alone hold."""
         self._stuck: set[bytes] = set()
         """Keys that could not be healed, because not all other owners answered, or there is none."""
+        self._waived_keys: set[bytes] = set()
+        """Those for which an operator has accepted whatever can still be read."""
         self._healing: set[bytes] = set()
         """Keys that are being healed. Invariant: each has a quorum that is not done, or the key would
         never be healed again."""
@@ -70,13 +75,14 @@ class Healer:
 
     def heal(self, key: bytes, peers: tuple[NodeId, ...]) -> None:
         """This node's copy of a key is damaged. peers: the key's other owners."""
+        self._local.damage.notice(key)
         if not peers and not self._saved(key):
             self._wait_for_waiver(key)
         if key in self._healing or not peers or len(self._healing) >= config.HEALING_MAX:
             return
-        self._local.event(
-            "unreadable", f"own copy of {key!r} fails its checksum; asking all other owners"
-        )
+        if not self._healing and key not in self._stuck:
+            text = f"own copy of {key!r} fails its checksum; asking all other owners"
+            self._local.event("unreadable", text)
         self._healing.add(key)
         self._open(self._quorum(NOBODY, 0, key, peers, None), 0)
 
@@ -147,7 +153,9 @@ class Healer:
         self._waived = silent
         partition = self._local.routes.partition
         waiting: set[int] = {partition(key) for key in self._stuck}
-        for key in sorted(self._stuck):
+        self._waived_keys = set(self._stuck)
+        # A good row in a lost leaf cannot be read either, until this waiver is stored.
+        for key in () if self._local.store.fact(LOST_LEAVES) else sorted(self._stuck):
             if self._local.routes.peers[partition(key)] == () and not self._saved(key):
                 self._local.event("unreadable", f"an operator gave up the only copy of {key!r}")
                 self._outbox.erase(key)
@@ -175,6 +183,8 @@ class Healer:
         digest = merge_held(None, read.record).digest if read.record else ABSENT
         quorum.seen = [*(quorum.seen or ()), (sender, digest)]
         quorum.held = merged
+        if quorum.done:
+            self._restore(quorum)
         return self._step(read.rid, quorum)
 
     def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
@@ -190,17 +200,43 @@ class Healer:
         """Without one owner there is no healing now. It begins anew when the copy is met again."""
         self.ledger.out(rid, quorum, owner, why)
         if quorum.done:
-            self._give_up(quorum.key)
+            self._give_up(quorum)
 
-    def _give_up(self, key: bytes) -> None:
-        self._healing.discard(key)
-        self._wait_for_waiver(key)
+    def _give_up(self, quorum: GetQuorum) -> None:
+        self._healing.discard(quorum.key)
+        if not self._restore(quorum):
+            self._wait_for_waiver(quorum.key)
+
+    def _restore(self, quorum: GetQuorum) -> bool:
+        """Take what some owners have sent if it is provably the lost version. True if the own copy
+        can be read afterwards.
+        """
+        key, held = quorum.key, quorum.held or GONE
+        if not self._saved(key):
+            if not self._local.damage.proves(key, held.digest, register=False):
+                return False
+            self._local.counters["healed"] += 1
+            self._outbox.write(key, held)
+        self._stuck.discard(key)
+        return True
+
+    def _may_replace(self, quorum: GetQuorum) -> bool:
+        """Every other owner has answered, or is given up. Whether enough could read their copies."""
+        readable = len(quorum.seen or ()) + len(self._given_up().intersection(quorum.peers))
+        if readable > len(quorum.peers) // 2 or quorum.key in self._waived_keys:
+            return True
+        return self._restore(quorum)
 
     def _wait_for_waiver(self, key: bytes) -> None:
-        if len(self._stuck) < config.HEALING_MAX:
+        self._local.damage.notice(key)
+        if len(self._stuck) < config.HOLES_MAX:
             self._stuck.add(key)
 
     def _step(self, rid: int, quorum: GetQuorum) -> None:
+        if not quorum.done and quorum.enough and not self._may_replace(quorum):
+            text = "most copies of the key are damaged"
+            self.ledger.fail(quorum, Error.UNAVAILABLE, text, "kvctl check")
+            self._give_up(quorum)
         if not quorum.done and quorum.enough:
             quorum.done = True
             self._replace(quorum)
@@ -216,6 +252,7 @@ class Healer:
         assert quorum.have == len(quorum.peers), f"not all owners have told of {quorum.key!r}"
         self._healing.discard(quorum.key)
         self._stuck.discard(quorum.key)
+        self._waived_keys.discard(quorum.key)
         if quorum.held is None:
             if self._saved(quorum.key):
                 return None  # it was written meanwhile, and others may have that from here only
@@ -288,6 +325,6 @@ class Healer:
         if self._waived:
             self._waived &= self._local.peers.suspected  # who is back is waited for the next time
         for _, quorum in self.ledger.expire(now):
-            self._give_up(quorum.key)
+            self._give_up(quorum)
             if quorum.seen is not None:
                 self._mend(quorum)

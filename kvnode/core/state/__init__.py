@@ -11,6 +11,7 @@ ballots.py     fresh ballots for proposers
 promises.py    the promises that are in memory only, and the durable ceiling above them
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
+damage.py      the damaged rows that were met, and the proof of which version one was
 floors.py      below which ballot a partition takes nothing for a register that is not there
 intake.py      stores row files, for transfers and restores
 sweep.py       finds the rows that are due to expire or to be reaped

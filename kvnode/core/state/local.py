@@ -20,6 +20,7 @@ from random import Random
 from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
 from kvnode.core.state.activity import Activity
+from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.outbox import Outbox
@@ -46,12 +47,43 @@ class Local:
     """One node's own state, shared by its mechanisms."""
 
     __slots__ = (
-        "_steady_ahead", "_wall_ahead", "activity", "ahead", "boot", "clock", "clocks_apart",
-        "counters", "deaf", "disk_id", "durability", "events", "functions", "generation", "intake", "latency",
-        "majority_ahead", "me", "median_ahead", "now", "outbox", "peers", "promises", "protocol", "questions",
-        "rng", "routes", "settings", "skewed", "standing", "started", "steady", "store", "turns",
+        "_steady_ahead",
+        "_wall_ahead",
+        "activity",
+        "ahead",
+        "boot",
+        "clock",
+        "clocks_apart",
+        "counters",
+        "damage",
+        "deaf",
+        "disk_id",
+        "durability",
+        "events",
+        "functions",
+        "generation",
+        "intake",
+        "latency",
+        "majority_ahead",
+        "me",
+        "median_ahead",
+        "now",
+        "outbox",
+        "peers",
+        "promises",
+        "protocol",
+        "questions",
+        "rng",
+        "routes",
+        "settings",
+        "skewed",
+        "standing",
+        "started",
+        "steady",
+        "store",
+        "turns",
         "waiting_since",
-    )  # fmt: skip
+    )
 
     def __init__(
         self,
@@ -84,6 +116,7 @@ class Local:
         self.settings = settings
         self.outbox = Outbox(store, me)
         self.intake = FileIntake(store, self.outbox)
+        self.damage = DamagedRows(store)
         self.routes = Routes(ring, me)
         self.promises = Promises(self.outbox, self.routes)
         self.peers = Peers(settings.avoid_ms)

@@ -35,6 +35,8 @@ from kvnode.protocol.types import Ballot, Millis, NodeId, Time, WallMillis
 
 CEILING = "ceiling"
 """The fact that names a time above all promises that are in no row."""
+HIGHEST_IN_ROW = "highest-promise"
+"""The fact that names the time of the highest promise that went to its row at once."""
 
 
 class Promises:
@@ -112,6 +114,7 @@ class Promises:
         if not self.fits_in_memory(ballot, wall):
             packed = pack_ballot(ballot)
             self._outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
+            self._note_in_row(ballot)
             return False
         durable = self.cover(ballot)
         self.remember(registers, ballot)
@@ -162,10 +165,28 @@ class Promises:
         if idle and not self.unverified:
             self._note(0)
 
+    def _note_in_row(self, ballot: Ballot) -> None:
+        if ballot.time > int(self._outbox.fact(HIGHEST_IN_ROW) or b"0"):
+            self._outbox.note(HIGHEST_IN_ROW, b"%d" % ballot.time)
+
+    # ---- after damage ----------------------------------------------------------------------
+
+    def above_all(self, wall: WallMillis) -> Ballot:
+        """A ballot above all that this node has promised, for a row whose own promise is lost."""
+        in_row = int(self._outbox.fact(HIGHEST_IN_ROW) or b"0")
+        return Ballot(max(_time(wall), self._noted, in_row + 1), 0)
+
+    def on_rebuilt(self, wall: WallMillis, routes: Routes) -> None:
+        """A rebuild cannot tell whether a promise is gone, since no hash has it. Act as after a start."""
+        self._note(max(self._noted, _time(wall)))
+        self._at_start = pack_ballot(Ballot(self._noted, 0))
+        shared = [p for p, peers in enumerate(routes.asked) if peers or p in routes.taking]
+        self.unverified = {partition: set() for partition in shared}
+
     # ---- after a start ---------------------------------------------------------------------
 
     def on_alike(self, partition: int, peer: NodeId, began: Millis, routes: Routes) -> None:
-        """An exchange has found no register that differs. began: how long after this node's start."""
+        """An exchange has found no register that differs. began: how long after the start or rebuild."""
         alike = self.unverified.get(partition)
         if alike is not None and began > config.BALLOTS_DEAD_MS and partition not in routes.pending:
             alike.add(peer)

@@ -23,6 +23,7 @@ class Standing:
         "_reasons",
         "heard_at",
         "known",
+        "lost_at",
         "maybe_flipped",
         "recovering",
         "refilling",
@@ -39,6 +40,8 @@ class Standing:
         nothing of it is spread."""
         self.heard_at = 0
         """When others last heard of a write to this disk before this boot, by its steady clock."""
+        self.lost_at = -1.0
+        """When the store was last rebuilt, or lost rows. An exchange that began by then proves nothing."""
         self.recovering: set[int] = set()
         """Partitions in which this node may lack acknowledged writes."""
         self.refilling: set[int] = set()

@@ -76,8 +76,9 @@ class Sweep(Generic[Row]):
         """Begin a pass if anything is due, and go on with it as far as the credit reaches."""
         passed, self._ticked = min(now - self._ticked, config.POLL_MS_MAX), now
         local = self._local
-        if self._intakes != local.intake.finished:
-            self._intakes, self._due = local.intake.finished, 0
+        intakes = local.intake.finished + local.store.health.rebuilds  # either writes the index
+        if self._intakes != intakes:
+            self._intakes, self._due = intakes, 0
         if self._pass is None and now >= self._next_pass and self.is_due(self._due):
             wall, grace_ms = max(local.wall, local.cluster_wall), local.settings.grace_ms
             self._pass = local.store.due_keys(wall, grace_ms, registers=self._registers)

@@ -193,6 +193,8 @@ class Leftovers:
                 self._local.counters["unreadable_leaves"] += 1
                 continue
             done += len(keys[1:])
+            if not keys:
+                self._local.damage.noticed.add(leaf)  # the tree has a row that the index hides
             for key in keys:
                 if _has(store.get, key):
                     outbox.erase(key)

@@ -2,7 +2,7 @@
 
 Promises: a file has everything that is held in its leaves, with all promises that the receiver needs, and
 leaves once that is durable. It names registers that cannot be read here. Never: sends a partition
-that this node does not own, or may not hold completely; leaves out a damaged record.
+that this node does not own, or may not hold completely; leaves a damaged record out of a move.
 Input: AskFile, ticks. The other side is `receiver.py`.
 """
 
@@ -31,7 +31,7 @@ from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.replication import BUSY, RECOVERING, UNREADABLE, ReplicaRefused
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.topology import LOST_VOTES, AskFile, Purpose, SpanFile
-from kvnode.protocol.types import Ballot, NodeId
+from kvnode.protocol.types import Ballot, Millis, NodeId
 
 
 class Export(Struct, frozen=True, kw_only=True):
@@ -43,6 +43,7 @@ class Export(Struct, frozen=True, kw_only=True):
     since: int
     floor: Ballot
     """Epoch and floor of the partition when it was asked for."""
+    asked: Millis
     job: EngineJob[MadeFile]
 
 
@@ -90,6 +91,7 @@ class Source:
             runs=runs,
             since=local.routes.since[partition],
             floor=local.promises.floor(partition, local.routes),
+            asked=local.now,
             job=local.store.make_file(wanted) if self._holds_any(wanted) else nothing,
         )
         if export.job.result is None:
@@ -136,6 +138,8 @@ class Source:
         why = self._refusal(export.receiver, request)
         if local.routes.since[partition] != export.since:
             why = "its owners have changed"
+        if export.asked <= local.standing.lost_at:
+            why = UNREADABLE  # it was read from a table that has been rebuilt since
         if why := why or self._damage(request, made):
             return self._outbox.send(export.receiver, ReplicaRefused(request.rid, why))
         self.bytes_sent += len(made.data) - len(NO_ROWS)
@@ -158,21 +162,27 @@ class Source:
         return self._outbox.ack(export.receiver, file)
 
     def _damage(self, request: AskFile, made: MadeFile) -> str:
-        """Have damaged rows mended. Returns why the file may not leave; empty if it lacks only
-        registers, and those are still damaged.
+        """Have damaged rows repaired. Returns why the file may not leave; empty if it may.
+
+        The exchanges after a refill bring what its files lack. Any other file may lack only registers
+        that are still damaged, because its receiver takes them for lost.
         """
-        store, sound = self._local.store, bool(made.data)
+        local = self._local
+        try:
+            leaves = {*made.suspect, *map(leaf_of, made.damaged)}
+            rows = {leaf: local.damage.rows_in(leaf) for leaf in sorted(leaves)}
+        except Unreadable:
+            return UNREADABLE
+        complete = not made.lacks_records
         for key in made.damaged:
-            try:
-                records, registers = store.leaf(leaf_of(key)), store.registers_in(leaf_of(key))
-            except Unreadable:
-                return UNREADABLE
-            if (key, None) in records:
-                self._heal(key, self._local.routes.peers[request.partition] or ())
-            if lost := is_hole(dict(registers).get(key, b"")):
+            if (key, None) in rows[leaf_of(key)].records:
+                self._heal(key, local.routes.peers[request.partition] or ())
+            if is_hole(dict(rows[leaf_of(key)].registers).get(key, b"")):
                 self._outbox.on_hole(key)
-            sound = sound and lost
-        return "" if sound and not made.lacks_records else UNREADABLE
+            else:
+                complete = False
+        refill = request.purpose in (Purpose.REFILL, Purpose.RECORDS)
+        return "" if made.data and (complete or refill) else UNREADABLE
 
 
 def differing_runs(tree: HashTree, request: AskFile) -> list[tuple[int, int]]:

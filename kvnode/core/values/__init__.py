@@ -11,6 +11,7 @@ message, no time.
     consensus.py   a register, its ballots, and how a proposer counts votes
     marks.py       what a register is to the hash tree
     store.py       the port that every storage engine serves
+    damage.py      what a store reports about damage
     rowfile.py     rows in bulk, as they travel; `bulk.py` has what core and engine exchange for that
     due.py         from when a row needs a reaper
     contents.py    a store in dicts: what the memory engine and the simulated disk have in common

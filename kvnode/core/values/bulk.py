@@ -58,6 +58,8 @@ class MadeFile(Struct, frozen=True, kw_only=True):
     """Keys with a row that could not be read, and is left out."""
     lacks_records: bool = False
     """Whether any of those rows may be a record."""
+    suspect: list[int] = []
+    """Leaves whose rows did not add up to their hash. They were written meanwhile, or are damaged."""
 
 
 class IncomingFile(Struct, frozen=True):

@@ -19,6 +19,7 @@ from kvnode.core.values.bulk import (
     IncomingFile,
     MadeFile,
 )
+from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.due import due_in_memory, record_due, register_due
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
@@ -41,6 +42,7 @@ class Contents:
         """Keys whose record fails its checksum."""
         self.damaged_registers: set[bytes] = set()
         """Keys whose register fails its checksum."""
+        self.health = TableHealth()
         self.fullness = ROOMY
         self.room = 1 << 62
         """Bytes that would still fit."""
@@ -75,16 +77,17 @@ class Contents:
             raise Unreadable(key)
         return self.records.get(key)
 
+    def refresh(self) -> None:
+        """Nothing to do: there is no table."""
+
     def prefetch(self, keys: Iterable[bytes]) -> None:
         """Nothing to do: all is in memory."""
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> list[Stored]:
+    def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterable[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order."""
         keys = self._order.page(after, prefix, limit)
-        if self.damaged:
-            for key in keys:
-                if key in self.damaged:
-                    raise Unreadable(key)
+        if not self.damaged.isdisjoint(keys):
+            return (Stored(key, self.get(key) or GONE) for key in keys)
         return [Stored(key, self.records[key]) for key in keys]
 
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:

@@ -209,6 +209,11 @@ class HashTree:
         page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
         return page is None or not (page[at] or page[at + 1])
 
+    def is_only(self, leaf: int, key: bytes, digest: bytes) -> bool:
+        """Whether a leaf has this key with this digest, and nothing else."""
+        page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
+        return contribution(key, digest) == ((page[at], page[at + 1]) if page else (0, 0))
+
     def changed(self, span: Span) -> int:
         """The second in which a span of whole slots changed last. This computes no hash."""
         start, size = span

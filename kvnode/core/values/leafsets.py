@@ -56,3 +56,8 @@ def overlay(hashes: LeafHashes, newer: LeafHashes, leaves: LeafSet) -> None:
         slot, start = leaf >> 6, (leaf & 63) * SHORT_BYTES
         old, new, end = hashes.get(slot, NO_HASHES), newer.get(slot, NO_HASHES), start + SHORT_BYTES
         hashes[slot] = old[:start] + new[start:end] + old[end:]
+
+
+def has_leaf(leaves: LeafSet, leaf: int) -> bool:
+    """Whether a set has this leaf."""
+    return bool(leaves.get(leaf >> 6, 0) >> (leaf & 63) & 1)

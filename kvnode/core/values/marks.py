@@ -51,6 +51,28 @@ HOLE = Weight(blake2b(b"a hole", digest_size=MARK_BYTES, person=b"kvctl-register
 drop it, must not pass it over."""
 
 
+def unknown_mark(register: bool) -> bytes:
+    """Stands for a damaged row in a leaf that is computed anew. No copy then adds up to that leaf."""
+    return b"an unknown register" if register else b"an unknown record"
+
+
+class LeafRows(Struct, frozen=True):
+    """The rows of one leaf in byte order; None for a damaged one."""
+
+    records: list[tuple[bytes, Held | None]]
+    registers: list[tuple[bytes, bytes | None]]
+
+    def entries(self) -> list[tuple[bytes, bytes]]:
+        """Key and digest of each row that can be read, as `leaf_hash` takes them."""
+        entries = [(key, held.digest) for key, held in self.records if held is not None]
+        return entries + [(key, weigh(row).mark) for key, row in self.registers if row is not None]
+
+    def damaged(self) -> list[tuple[bytes, bool]]:
+        """The key of each other row, and whether it is a register."""
+        damaged = [(key, False) for key, held in self.records if held is None]
+        return damaged + [(key, True) for key, row in self.registers if row is None]
+
+
 def weigh(register: bytes) -> Weight:
     """The weight of an encoded register."""
     if not register:

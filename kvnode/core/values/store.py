@@ -18,6 +18,7 @@ from kvnode.core.values.bulk import (
     IncomingFile,
     MadeFile,
 )
+from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.scratch import Scratch
@@ -92,6 +93,15 @@ class Store(Protocol):
         ...
 
     @property
+    def health(self) -> TableHealth:
+        """Whether the table is being rebuilt. A rebuild ends between two turns."""
+        ...
+
+    def refresh(self) -> None:
+        """Flush recent writes soon, and read the table from the disk again, as a scrub needs it."""
+        ...
+
+    @property
     def any_records(self) -> bool:
         """False only if `get` shows nothing of any key, and raises nothing."""
         ...
@@ -108,7 +118,7 @@ class Store(Protocol):
         """Up to `limit` keys above `after` that start with `prefix`, in byte order.
 
         They are read as the caller takes them, which must be within the same turn. Raises
-        `Unreadable` at the damaged key, or earlier.
+        `Unreadable` with the key at a damaged row, and without one where the keys cannot be read.
         """
         ...
 

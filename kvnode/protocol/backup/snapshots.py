@@ -86,7 +86,9 @@ class SnapshotPage(Wire, frozen=True, tag=114):
     end: Cursor
     """The last key of the range; empty if the range has no end."""
     again: bool = False
-    """The node is still listing the keys of the selection, and this is no page yet."""
+    """The node is still listing the keys of the selection, or rebuilding its table: ask again."""
+    damaged: tuple[WireKey, ...] = ()
+    """Keys of the range with a row that cannot be read."""
 
 
 class ReadLeaves(Wire, frozen=True, tag=160):
@@ -122,6 +124,8 @@ class SelectLeaves(Wire, frozen=True, tag=162):
     rid: Rid
     snapshot: Count
     leaves: dict[Slot, Count]
+    name_damaged: bool = False
+    """Whether the reader knows `SnapshotPage.damaged`. If not, a damaged row ends the snapshot."""
 
 
 class NoteBackup(Wire, frozen=True, tag=163):

@@ -1,7 +1,8 @@
 """The exporter: a thread that reads spans of the ring into row files.
 
 Promises: each key is as it was at the request, or later; each row has passed its checksum, and the
-keys of the others are named. Never: writes, or looks into a memtable outside the loop.
+keys of the others are named. So are leaves that do not add up (`leafcheck.py`).
+Never: writes, or looks into a memtable outside the loop.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
+from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.rowfile import SpanRow, build_file
+from kvnode.shell.bulk.leafcheck import LeafCheck
 from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.format import Damaged, decode_register_row, record_in
 from kvnode.shell.disk.keyfilter import KeyFilter
@@ -49,6 +52,9 @@ class Unflushed:
                         self.registers[key] = register
 
 
+ExportJob = tuple[FileRequest, Unflushed, LeafCheck | None, EngineJob[MadeFile]]
+
+
 class Exporter(Thread):
     """Makes one file after another. It starts with the first."""
 
@@ -57,22 +63,21 @@ class Exporter(Thread):
         super().__init__(name="exporter", daemon=True)
         self._open_table = open_table
         self._key_filter = key_filter
-        self._jobs: SimpleQueue[tuple[FileRequest, Unflushed, EngineJob[MadeFile]] | None] = (
-            SimpleQueue()
-        )
+        self._jobs: SimpleQueue[ExportJob | None] = SimpleQueue()
         self._stopping = Event()
 
     def make_file(
-        self, request: FileRequest, memtables: tuple[Memtable, ...]
+        self, request: FileRequest, memtables: tuple[Memtable, ...], tree: HashTree | None
     ) -> EngineJob[MadeFile]:
-        """Begin a file. Called by the loop."""
+        """Begin a file, whose rows are compared with the tree if one is given. Called by the loop."""
         start = request.runs[0][0]
         if any(len(memtable.leaves) > config.FILE_LEAVES_MAX for memtable in memtables):
             end = min(request.end, start + config.FILE_LEAVES_MAX)
             runs = [(first, min(last, end)) for first, last in request.runs if first < end]
             request = replace(request, runs=runs, end=end)
         job: EngineJob[MadeFile] = EngineJob()
-        self._jobs.put((request, Unflushed(memtables, start, request.end), job))
+        check = None if tree is None else LeafCheck(tree, request)
+        self._jobs.put((request, Unflushed(memtables, start, request.end), check, job))
         if self.ident is None:
             self.start()
         return job
@@ -92,14 +97,19 @@ class Exporter(Thread):
 
     def run(self) -> None:
         """Make files until told to stop."""
-        while (work := self._jobs.get()) is not None and not self._stopping.is_set():
-            request, unflushed, job = work
+        while (work := self._jobs.get()) is not None:
+            request, unflushed, check, job = work
+            if self._stopping.is_set():
+                job.result = MadeFile(data=b"")
+                continue
             try:
-                job.result = self._read(request, unflushed)
+                job.result = self._read(request, unflushed, check)
             except UNUSABLE:
                 job.result = MadeFile(data=b"")
 
-    def _read(self, request: FileRequest, unflushed: Unflushed) -> MadeFile:
+    def _read(
+        self, request: FileRequest, unflushed: Unflushed, check: LeafCheck | None
+    ) -> MadeFile:
         rest = Resting(self._stopping, lambda: request.gentle)
         until = time.monotonic() + config.FILE_S_MAX
 
@@ -108,7 +118,16 @@ class Exporter(Thread):
             return time.monotonic() < until
 
         with closing(self._open_table()) as table:
-            return build_file(request, _newest(table, self._key_filter, request, unflushed), go_on)
+            rows = _newest(table, self._key_filter, request, unflushed)
+            if check is not None:
+                rows = check.passing(rows)
+            if not request.records:
+                rows = ((leaf, key, b"", register) for leaf, key, _, register in rows)
+            try:
+                made = build_file(request, rows, go_on)
+            except UNUSABLE as error:
+                raise table.broken(error) from error
+        return made if check is None else replace(made, suspect=check.suspect(made, rest))
 
 
 def _newest(
@@ -132,9 +151,7 @@ def _newest(
             if record is register is record_row is register_row is None:
                 yield leaf, key, None, None  # the index names it: the key in its row is damaged
                 continue
-            if not request.records:
-                record = b""
-            elif record is None:
+            if record is None:
                 record = b"" if record_row is None else _sound(record_in, key, record_row)
             if not request.registers:
                 register = b""

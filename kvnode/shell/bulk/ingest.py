@@ -25,6 +25,7 @@ from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
 from kvnode.core.values.versions import ABSENT
 from kvnode.shell.bulk.resting import Resting
+from kvnode.shell.disk.directory import COUNTERS
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
 from kvnode.shell.sqlite.flushthread import FlushThread, NewRows
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
@@ -65,6 +66,12 @@ class Ingest:
         self.begun = self.done = False
         self.job: EngineJob[HandedBack] = EngineJob(gentle=gentle)
 
+    def again(self, layers: Layers) -> Ingest:
+        """The same job, for a table that was rebuilt before it ended."""
+        again = Ingest(self._files, layers, self._open_table, direct=self._direct, gentle=False)
+        again.job = self.job
+        return again
+
     # ---- the flusher's thread --------------------------------------------------------------
 
     def run(self, flusher: FlushThread) -> None:
@@ -90,7 +97,7 @@ class Ingest:
         All steps are taken for one file after another, while its rows are in the processor's cache.
         """
         live = self._layers.key_filter.copy()
-        new = NewRows(CheckedRows({}, {}), {}, {}, live.copy())
+        new = NewRows(CheckedRows({}, {}), {}, {}, live.copy(), {})
         slots: set[int] = set()
         for at, back in enumerate(self._back):
             own = back or CheckedRows({}, {})
@@ -105,7 +112,7 @@ class Ingest:
             self._new.append(own)
             first_met = {leaf // SLOT_LEAVES for leaf in leaves.values()} - slots
             slots |= first_met
-            # A damaged page stays as it is: the next start adds it up from the rows.
+            # A damaged page stays as it is: the next start notices it.
             for some in slices(sorted(first_met), rest):
                 self._saved |= (saved := table.sound_pages(some))
                 self._added.begin_with(saved)
@@ -120,6 +127,9 @@ class Ingest:
         self._layers.table.hidden = self._leaves = new.leaves
         self._chunks = new.key_filter.changed_since(live)
         new.pages.update({slot: self._added.page(slot) for slot in sorted(self._saved)})
+        added_counts = self._keys, self._value_bytes, len(new.rows.registers)
+        for name, more in zip(COUNTERS, added_counts, strict=True):
+            new.counters[name] = table.meta(name) + more
         return new
 
     def _count(

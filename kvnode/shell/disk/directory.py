@@ -2,11 +2,11 @@
 trusted.
 
 Promises: it refuses, each with one clear sentence: a second process, the directory of another node
-or engine, a newer format, a corrupt file, and files that do not belong together. The boot number is
+or engine, a newer format, a corrupt log, and files that do not belong together. The boot number is
 durable, and outside any WAL, before anything else is written. Below durability `fsync` it is known
 whether the last end may have lost acknowledged writes. If it may, a log whose tail is missing or torn
 counts as whole.
-Never: repairs or deletes anything by itself.
+Never: repairs anything: it tells the engine of a damaged table.
 """
 
 from __future__ import annotations
@@ -16,23 +16,33 @@ import fcntl
 import os
 import secrets
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import msgspec
 
+from kvnode import config
 from kvnode.core.values.store import CUT
 from kvnode.protocol.ring import Ring
-from kvnode.shell.disk.format import FORMAT, UNSEALED, decode_meta, encode_meta
+from kvnode.shell.disk.format import FORMAT, UNSEALED, Damaged, decode_meta, encode_meta
 from kvnode.shell.disk.space import RESERVE, DiskSpace
 from kvnode.shell.disk.wal import wal_frames
-from kvnode.shell.disk.worker import FULL_FSYNC, is_full
-from kvnode.shell.store import Identity, StoreFailed, StoreLocked
+from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES, is_damage, is_full
+from kvnode.shell.store import FileDamaged, Identity, StoreFailed, StoreLocked
 
 WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"
 LOG, TABLE = "log.db", "table.db"
 TABLES = {"sqlite": TABLE, "rocksdb": "table.rocks"}
 """Engine -> the name of its table. By that name a directory tells which engine made it."""
+NEW_TABLE, REBUILT_TABLE = "table.db.new", "table.db.rebuilt"
+RESTORED_MARK = "restored"
+"""The file that `kvnode mark-restored` leaves for the next start."""
+FACTS = "facts"
+"""Meta of the log: `SavedFacts`. Without it the facts are in the table, as up to format 4."""
+FLUSH_MARKS = ("mark", "target", "saved_slots", "flushing")
+"""Meta of the table: how far it holds the log (`sqlite/steps.py`). One that is missing is damage."""
+COUNTERS = ("keys", "value_bytes", "registers")
+WITH_DUE_INDEX = 4
 SCHEMAS = {
     LOG: ("CREATE TABLE IF NOT EXISTS log (n INTEGER PRIMARY KEY, batch BLOB NOT NULL)",),
     TABLE: (
@@ -75,7 +85,12 @@ class Directory:
 
     def __init__(self, path: Path, node: str, durability: str, headroom_bytes: int) -> None:
         """Open and lock the directory, or create it. Raises `StoreFailed`."""
+        refuse_old_sqlite()
         self.path = path
+        self.damage = ""
+        """Why the table cannot be opened before it is rebuilt; empty if it can."""
+        self._migrated = False
+        """Whether the facts are beside the log. Then the table has today's format, too."""
         self.table = path / TABLES[self.engine]
         self.node = node
         self.disk_id = 0
@@ -127,25 +142,49 @@ class Directory:
 
     def _open_files(self) -> None:
         """Check both files, then find out whose they are."""
-        with contextlib.ExitStack() as stack:
-            log, table = (
-                stack.enter_context(contextlib.closing(self._open(name))) for name in (LOG, TABLE)
-            )
-            with refusing_damage(self.path):
-                self._identify(log, read_meta(table, "disk_id"))
-                write_meta(table, {"format": FORMAT, "disk_id": self.disk_id})
-                checkpoint_if_room(table, "TRUNCATE")
+        with contextlib.closing(self._open(LOG)) as log, refusing_damage(self.path):
+            self._migrated = read_meta(log, FACTS) is not None
+            self.install_rebuilt()
+            try:
+                with contextlib.closing(self._open(TABLE)) as table, refusing_damage(self.table):
+                    self._join(log, table)
+            except FileDamaged as error:
+                if not self._migrated:
+                    raise
+                self.damage = str(error.__cause__)
+                if not self.boot:
+                    self._identify(log, None)
+
+    def _join(self, log: sqlite3.Connection, table: sqlite3.Connection) -> None:
+        missing = [name for name in FLUSH_MARKS if read_meta(table, name) is None]
+        self._identify(log, read_meta(table, "disk_id"))
+        write_meta(table, dict.fromkeys(missing, 0) | {"format": FORMAT, "disk_id": self.disk_id})
+        checkpoint_if_room(table, "TRUNCATE")
+
+    def install_rebuilt(self) -> None:
+        """Replace the table by a rebuilt one, if there is one. Nobody has it open. Raises `OSError`."""
+        if (self.path / REBUILT_TABLE).exists():
+            for ending in ("-wal", "-shm"):
+                (self.path / f"{TABLE}{ending}").unlink(missing_ok=True)
+            sync_path(self.path)  # the old WAL must never meet the new table
+            rename_durably(self.path / REBUILT_TABLE, self.table)
 
     def _open(self, name: str) -> sqlite3.Connection:
         """Create a file with its tables, or check the existing one."""
         file = self.path / name
         with refusing_damage(file), contextlib.ExitStack() as undo:
             frames = wal_frames(self.path / f"{name}-wal")
+            in_use = name == TABLE and self._migrated and file.exists() and file.stat().st_size
+            if in_use:
+                check_header(file)
             connection = sqlite3.connect(file, isolation_level=None)
             undo.callback(connection.close)
             connection.execute("PRAGMA wal_autocheckpoint=0")
             connection.execute("PRAGMA synchronous=FULL")
             connection.execute(FULL_FSYNC)
+            connection.execute(NO_TEMP_FILES)
+            if in_use:
+                check_table(connection)
             if connection.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
                 self._check(connection, file)
                 # A table that has lost commits does not join on to the log, so its check can wait.
@@ -190,6 +229,8 @@ class Directory:
                 "Nothing was changed. To go back to this version, start it on an empty directory, "
                 "one node at a time"
             )
+        if found < FORMAT and file.name == LOG:
+            self._need_room_to_migrate(found)
         if known:
             kept = connection.execute("SELECT key, value FROM meta").fetchall()
             if found == UNSEALED:
@@ -202,12 +243,22 @@ class Directory:
                 connection.execute("COMMIT")
             for name, row in kept:
                 # A damaged name must be noticed here: in a new directory it would just be missing.
-                decode_meta(name, row)
+                decode_meta(str(name), row)
         names = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
         for part in ["1"] if file.name == LOG else sorted(names.intersection(READ_AT_START)):
             verdict = connection.execute(f"PRAGMA quick_check({part})").fetchone()[0]
             if verdict != "ok":
-                raise StoreFailed(f"{file} is corrupt ({verdict[:200]}). {WAY_OUT}")
+                raise Damaged(" ".join(verdict.split())[:200])
+
+    def _need_room_to_migrate(self, found: int) -> None:
+        needed = config.MIGRATION_ROOM_BYTES
+        if found < WITH_DUE_INDEX:
+            needed += int(self.disk_bytes() * config.MIGRATION_ROOM_SHARE)
+        if (free := self.space.free_bytes()) < needed:
+            raise StoreFailed(
+                f"{self.path} needs {needed:,} free bytes to go from format {found} to {FORMAT}, and "
+                f"has {free:,}. Nothing was changed: make room, or start the earlier version"
+            )
 
     # ---- whose it is -----------------------------------------------------------------------
 
@@ -271,6 +322,52 @@ class Directory:
             self._lock = -1
 
 
+def refuse_old_sqlite() -> None:
+    """Raise `StoreFailed` if this Python's SQLite lacks a statement that we use."""
+    if sqlite3.sqlite_version_info < config.SQLITE_VERSION_MIN:
+        least = ".".join(map(str, config.SQLITE_VERSION_MIN))
+        raise StoreFailed(
+            f"this Python uses SQLite {sqlite3.sqlite_version}, and kvnode needs {least} or newer. "
+            "Nothing was changed"
+        )
+
+
+def check_header(file: Path) -> None:
+    """Raise `Damaged` if SQLite would take the table for read-only, or for one without a WAL."""
+    with file.open("rb") as table:
+        if table.read(20)[16:] != PAGE_BYTES[TABLE].to_bytes(2) + b"\2\2":
+            raise Damaged("its header is wrong")
+
+
+def check_table(table: sqlite3.Connection) -> None:
+    """Raise `Damaged` if a table of today's format lacks a part, which would be made anew and empty."""
+    found = {sql for (sql,) in table.execute("SELECT sql FROM sqlite_master")}
+    if not found.issuperset(sql.replace("IF NOT EXISTS ", "") for sql in (*SCHEMAS[TABLE], META)):
+        raise Damaged("its schema is wrong")
+    if any(read_meta(table, name) is None for name in FLUSH_MARKS):
+        raise Damaged("it lacks the marks of its last flush")
+    if not WITH_DUE_INDEX < int(read_meta(table, "format") or 0) <= FORMAT:
+        raise Damaged("it names another format than the log")
+
+
+def mark_restored(path: Path) -> None:
+    """Declare that a stopped directory was put back from a copy. Raises `StoreFailed`."""
+    try:
+        if not (path / LOG).is_file():
+            raise StoreFailed(f"{path} is no data directory: it has no {LOG}")
+        with contextlib.ExitStack() as stack:
+            # It may run as another user than the node, which could not open a new lock file.
+            if (path / "lock").exists():
+                lock = stack.enter_context((path / "lock").open("rb"))
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            (path / RESTORED_MARK).touch()
+            sync_path(path)
+    except BlockingIOError as error:
+        raise StoreLocked(f"{path} is in use: stop its node first") from error
+    except OSError as error:
+        raise StoreFailed(f"cannot mark {path}: {error.strerror}") from error
+
+
 def checkpoint_if_room(
     connection: sqlite3.Connection, mode: str, *, needed: bool = False
 ) -> int | None:
@@ -296,12 +393,12 @@ def refusing_damage(file: Path) -> Iterator[None]:
     """Turn an error of SQLite or the system about a file into one clear sentence."""
     try:
         yield
-    except sqlite3.OperationalError as error:
+    except (sqlite3.DatabaseError, ValueError, MemoryError) as error:
+        if is_damage(error):
+            raise FileDamaged(f"{file} is damaged ({error}). {WAY_OUT}") from error
         raise StoreFailed(
             f"{file} cannot be opened ({error}): put the disk right, then start again"
         ) from error
-    except (sqlite3.DatabaseError, ValueError) as error:
-        raise StoreFailed(f"{file} is damaged ({error}). {WAY_OUT}") from error
     except OSError as error:
         raise StoreFailed(f"{file} cannot be read ({error.strerror}). {WAY_OUT}") from error
 
@@ -324,7 +421,7 @@ def read_meta(connection: sqlite3.Connection, name: str) -> bytes | None:
     return None if row is None else decode_meta(name, row[0])
 
 
-def write_meta(connection: sqlite3.Connection, values: dict[str, object]) -> None:
+def write_meta(connection: sqlite3.Connection, values: Mapping[str, object]) -> None:
     """Keep meta values, in one transaction."""
     connection.execute("BEGIN IMMEDIATE")
     for name, value in values.items():
@@ -339,8 +436,20 @@ def make_durably(path: Path) -> None:
     missing = [p for p in (path, *path.parents) if not p.exists()]
     path.mkdir(parents=True, exist_ok=True)
     for parent in {p.parent for p in missing}:
-        descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_path(parent)
+
+
+def rename_durably(file: Path, to: Path) -> None:
+    """Rename a file within its directory. A power cut leaves it whole, under one of the names."""
+    sync_path(file)
+    file.replace(to)
+    sync_path(to.parent)
+
+
+def sync_path(path: Path) -> None:
+    """Sync a file or a directory."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

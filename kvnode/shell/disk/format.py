@@ -39,12 +39,16 @@ from kvnode.core.values.versions import NO_ACTOR, Held, held_of
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId, decode_record
 
-UNSEALED, FORMAT = 1, 4
+UNSEALED, FORMAT = 1, 5
 """Version of the whole data directory. A newer one is refused. Format 1 has no checksums in meta.
 Registers of formats 1 and 2 have no write ids and no intents, and are read as they are. Those of
 formats 1 to 3 are msgpack, and get their fixed head as they are read (`core/values/consensus.py`).
 Format 4 may lack promises that lie below its ceiling (`core/state/promises.py`).
+Format 5 keeps its facts beside the log, and a flush saves leaves before rows (`sqlite/steps.py`).
 """
+
+DAMAGED_ROW = b""
+"""What a rebuild stores for a row that it has not found. It fails every checksum."""
 
 PLAIN, ZLIB = 0, 1
 _HEAD = Struct(">BQQ")
@@ -270,6 +274,22 @@ class LogRow(msgspec.Struct, frozen=True):
 
     writes: dict[bytes, Held]
     aside: Aside | None
+
+    def add(self, later: LogRow) -> None:
+        """Lay a later batch over this one, which has an aside."""
+        assert self.aside is not None
+        self.writes.update(later.writes)
+        if later.aside is not None:
+            self.aside.hints.update(later.aside.hints)
+            self.aside.facts.update(later.aside.facts)
+            self.aside.registers.update(later.aside.registers)
+
+
+class SavedFacts(msgspec.Struct, frozen=True, array_like=True):
+    """All facts as of a batch that the table holds. The log is not trimmed beyond that batch."""
+
+    mark: int
+    facts: dict[str, bytes]
 
 
 class _Aside(msgspec.Struct, array_like=True):

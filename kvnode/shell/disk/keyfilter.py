@@ -48,6 +48,10 @@ class KeyFilter:
         bits = self.bits[kind + leaf]
         return bits != 0 and not mask_of(key) & ~bits
 
+    def is_alone(self, key: bytes, leaf: int) -> bool:
+        """Whether this key is very likely the only one that its leaf ever had."""
+        return self.bits[RECORDS + leaf] | self.bits[REGISTERS + leaf] == mask_of(key)
+
     def add(self, kind: int, key: bytes, leaf: int) -> None:
         """Note that a key has a row."""
         self.bits[kind + leaf] |= mask_of(key)
@@ -68,6 +72,11 @@ class KeyFilter:
         while found := _USED.search(self.bits, REGISTERS + start, REGISTERS + min(end, LEAVES)):
             start = found.end() - REGISTERS
             yield start - 1
+
+    @property
+    def any_records(self) -> bool:
+        """False if there never was a record."""
+        return self.bits.count(0, RECORDS, REGISTERS) < LEAVES
 
     @property
     def any_registers(self) -> bool:

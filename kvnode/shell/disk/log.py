@@ -12,22 +12,27 @@ failure. A batch that finds no room stays in flight, and is sent again until it 
 
 When the log is trimmed, the last batch that the table holds stays. So a log that was lost, cut, or
 taken from another time does not join on to the table, and the next start notices.
+Facts do not go to the table: they are saved beside the log before it is trimmed.
 """
 
 from __future__ import annotations
 
+import sqlite3
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Iterator
 from pathlib import Path
+
+import msgspec
 
 from kvnode import config
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
-from kvnode.shell.disk.directory import LOG_PAGE_BYTES, WAY_OUT, open_to_read
+from kvnode.shell.disk.directory import FACTS, LOG_PAGE_BYTES, WAY_OUT, open_to_read, read_meta
 from kvnode.shell.disk.format import (
     Damaged,
     LogRow,
+    SavedFacts,
     decode_batch,
     encode_batch,
     encode_meta,
@@ -43,6 +48,66 @@ COMMIT_NS_MAX = config.COMMIT_S_MAX * 1_000_000_000
 STALL_NS = config.STALL_MS * 1_000_000
 """Most time that counts between two looks at a commit. If more has passed, this process itself
 stood still (SIGSTOP)."""
+
+
+SAVE_META = "INSERT OR REPLACE INTO meta VALUES (?, ?)"
+
+
+class LogReader:
+    """One state of a log, as a context. All of it raises `StoreFailed`."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._connection = open_to_read(path)
+        self._connection.execute("PRAGMA wal_autocheckpoint=0")
+        self._connection.execute("BEGIN")
+
+    def __enter__(self) -> LogReader:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._connection.close()
+        if isinstance(error, sqlite3.Error | ValueError):
+            raise StoreFailed(f"{self._path} cannot be read ({error}). {WAY_OUT}") from error
+
+    def saved_facts(self) -> SavedFacts | None:
+        """None in a log that is new, or of format 4 or older."""
+        saved = read_meta(self._connection, FACTS)
+        return None if saved is None else msgspec.msgpack.decode(saved, type=SavedFacts)
+
+    def check_ends(self, mark: int, logged: int) -> None:
+        """Refuse a log that cannot be the one from which a table was filled. The table has all batches
+        up to `mark`, and something of those up to `logged`.
+        """
+        execute = self._connection.execute
+        first, last = execute("SELECT min(n), max(n) FROM log").fetchone()
+        if first is None or last is None:
+            if logged:
+                raise self._hole(f"it is empty, but the table holds batches up to {logged}")
+        elif first > mark + 1:
+            raise self._hole(f"it begins with batch {first}, the table ends with {mark}")
+        elif last < logged:
+            raise self._hole(
+                f"it ends with batch {last}, but the table holds batches up to {logged}"
+            )
+        for number, batch in execute("SELECT n, batch FROM log WHERE n <= ?", (mark,)):
+            if not is_sound(number, batch):  # it may be a later batch under another number
+                raise self._hole(f"batch {number} fails its checksum")
+
+    def batches(self, after: int) -> Iterator[tuple[int, int, LogRow]]:
+        """Number, size and content of each later batch."""
+        rows = self._connection.execute("SELECT n, batch FROM log WHERE n > ? ORDER BY n", (after,))
+        for expected, (number, row) in enumerate(rows, after + 1):
+            if number != expected:
+                raise self._hole(f"batch {expected} is missing")
+            try:
+                batch = decode_batch(number, row)
+            except Damaged as error:
+                raise self._hole(f"of batch {number}, {error}") from error
+            yield number, len(row), batch
+
+    def _hole(self, what: str) -> StoreFailed:
+        return StoreFailed(f"there is a hole in the log {self._path}: {what}. {WAY_OUT}")
 
 
 class CommitLog:
@@ -74,6 +139,10 @@ class CommitLog:
         self._sizes: deque[tuple[int, int]] = deque()
         """Number and bytes of each batch in the log."""
         self._trim_to = 0
+        self.unsaved: SavedFacts | None = None
+        """The facts of the last flush, until they are durable."""
+        self._saving: StatementResult | None = None
+        self._save_at = 0.0
         self.appended_bytes = 0
         """Bytes of all batches that this process has written or replayed."""
         self._since_checkpoint = 0
@@ -92,68 +161,52 @@ class CommitLog:
         return not self._queued_turn and not self._flying_turn
 
     @property
+    def between_batches(self) -> bool:
+        """Whether every turn so far is in a batch up to `last_batch`."""
+        return not self._queued_turn
+
+    @property
     def last_batch(self) -> int:
         """The number of the last batch handed to the disk."""
         return self._next - 1
 
     # ---- opening ---------------------------------------------------------------------------
 
-    def replay(self, mark: int, logged: int, apply: Callable[[LogRow], object]) -> None:
-        """Apply every batch after the table's mark, in order. Raises `StoreFailed` when one is
-        missing.
+    def saved_facts(self) -> SavedFacts | None:
+        """The facts as they were saved last, if they ever were. Raises `StoreFailed`."""
+        with LogReader(self._path) as reader:
+            return reader.saved_facts()
 
-        `logged` is a batch by which everything in the table was durable in this log. During a
-        flush, and after it, the table holds more than the mark says.
+    def replay(self, after: int, logged: int) -> Iterator[tuple[int, LogRow]]:
+        """Every batch after this one, in order. Raises `StoreFailed` when one is missing.
+
+        `logged` is a batch by which everything in the table was durable in this log.
         """
-        connection = open_to_read(self._path)
-        try:
-            connection.execute("PRAGMA wal_autocheckpoint=0")
-            self._check_ends(
-                mark,
-                max(mark, logged),
-                *connection.execute("SELECT min(n), max(n) FROM log").fetchone(),
-            )
-            for number, batch in connection.execute(
-                "SELECT n, batch FROM log WHERE n <= ?", (mark,)
-            ):
-                # It may be a later batch under another number.
-                if not is_sound(number, batch):
-                    raise self._hole(f"batch {number} fails its checksum")
-            expected = mark + 1
-            for number, batch in connection.execute(
-                "SELECT n, batch FROM log WHERE n > ? ORDER BY n", (mark,)
-            ):
-                if number != expected:
-                    raise self._hole(f"batch {expected} is missing")
-                try:
-                    apply(decode_batch(number, batch))
-                except Damaged as error:
-                    raise self._hole(f"of batch {number}, {error}") from error
-                self._sizes.append((number, len(batch)))
-                self.appended_bytes += len(batch)
-                expected += 1
-        finally:
-            connection.close()
-        self._next = expected
-        self.durable_batch = expected - 1
-        # Batches up to the mark may be here still, because of a crash or a late trim. They go with
-        # the next one.
-        self._sizes.appendleft((mark, 0))
+        assert self.idle
+        # Earlier batches may be here still, because of a crash or a late trim. They go with this one.
+        self._sizes = deque([(after, 0)])
+        self.appended_bytes = 0
+        with LogReader(self._path) as reader:
+            reader.check_ends(after, logged)
+            for number, size, batch in reader.batches(after):
+                self._sizes.append((number, size))
+                self.appended_bytes += size
+                yield number, batch
+        self.durable_batch = self._sizes[-1][0]
+        self._next = self.durable_batch + 1
 
-    def _check_ends(self, mark: int, logged: int, first: int | None, last: int | None) -> None:
-        """Refuse a log that cannot be the one from which the table was filled."""
-        if first is None or last is None:
-            if logged:
-                raise self._hole(f"it is empty, but the table holds batches up to {logged}")
-        elif first > mark + 1:
-            raise self._hole(f"it begins with batch {first}, the table ends with {mark}")
-        elif last < logged:
-            raise self._hole(
-                f"it ends with batch {last}, but the table holds batches up to {logged}"
-            )
+    def bytes_up_to(self, mark: int) -> int:
+        """The size of the replayed batches up to this one."""
+        return sum(size for number, size in self._sizes if number <= mark)
 
-    def _hole(self, what: str) -> StoreFailed:
-        return StoreFailed(f"there is a hole in the log {self._path}: {what}. {WAY_OUT}")
+    def note_now(self, facts: dict[str, bytes]) -> None:
+        """Log facts outside any turn, and wait until they are durable. Raises `StoreFailed`."""
+        assert self.idle
+        batch = encode_batch(self._next, {}, Aside({}, facts))
+        self._write_now("INSERT INTO log VALUES (?, ?)", self._next, batch)
+        self._sizes.append((self._next, len(batch)))
+        self.durable_batch = self._next
+        self._next += 1
 
     # ---- writing ---------------------------------------------------------------------------
 
@@ -250,6 +303,8 @@ class CommitLog:
         # between.
         returned = self._returned
         self.check()
+        if self.unsaved is not None:
+            self._save_facts(self.unsaved)
         if self._flying_turn and (self._result is None or (returned and self._result.full)):
             self._wait_for_room()
         elif returned:
@@ -290,10 +345,28 @@ class CommitLog:
             upto = sizes[0][0] if sizes else self._trim_to
             self._worker.run("DELETE FROM log WHERE n < ?", (min(upto, self._trim_to),))
 
-    def trim(self, mark: int) -> None:
-        """Forget the batches before this one, piece by piece, because the table holds them."""
-        assert mark <= self.durable_batch
-        self._trim_to = mark
+    def trim(self, facts: SavedFacts) -> None:
+        """Save these facts, and then forget the batches before their mark, piece by piece."""
+        assert facts.mark <= self.durable_batch
+        self.unsaved, self._saving = facts, None
+        self._save_facts(facts)
+
+    def _save_facts(self, facts: SavedFacts) -> None:
+        """Take the next step of that, without waiting for the disk."""
+        if self._saving is None:
+            if time.monotonic() >= self._save_at:
+                self._sync("FULL")
+                row = FACTS, encode_meta(FACTS, msgspec.msgpack.encode(facts))
+                self._saving = self._worker.begin(SAVE_META, row, self._wake.ring)
+        elif self._saving.ended:
+            self.check()
+            if self._saving.full:
+                self._space.release(0, for_log=True)
+                self._worker.run(CHECKPOINT)
+                self._save_at = time.monotonic() + config.FULL_RETRY_S
+            else:
+                self._trim_to, self.unsaved = facts.mark, None
+            self._saving = None
 
     # ---- the rest --------------------------------------------------------------------------
 
@@ -301,13 +374,15 @@ class CommitLog:
         """Keep a value beside the log. It is durable when this returns, and so is everything before
         it. Raises `StoreFailed`.
         """
+        self._write_now(SAVE_META, name, encode_meta(name, value))
+
+    def _write_now(self, sql: str, name: str | int, row: bytes) -> None:
         self._sync("FULL")
-        row = name, encode_meta(name, value)
         try:
-            self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", row)
+            self._worker.ask(sql, (name, row))
         except DiskFull:
-            self._space.release(2 * len(value), for_log=True)
-            self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", row)
+            self._space.release(2 * len(row), for_log=True)
+            self._worker.ask(sql, (name, row))
 
     def check(self) -> None:
         """Raise `StoreFailed` if anything has ever failed."""

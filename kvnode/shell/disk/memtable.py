@@ -27,21 +27,36 @@ class Emptied(Protocol):
 
 
 class Memtable:
-    """Records, hints, facts and registers written since the last flush began."""
+    """Records, hints and registers written since the last flush began."""
 
     __slots__ = (
-        "bytes", "crowded", "facts", "hints", "leaves", "mended", "order", "pages", "records",
-        "register_order", "registers", "replaced", "replaced_registers", "rewritten", "rewritten_registers",
+        "bytes",
+        "crowded",
+        "flushed_records",
+        "flushed_registers",
+        "hints",
+        "leaves",
+        "mended",
+        "order",
+        "pages",
+        "records",
+        "register_order",
+        "registers",
+        "replaced",
+        "replaced_registers",
+        "resumed",
+        "rewritten",
+        "rewritten_registers",
+        "saved_slots",
         "undue",
-    )  # fmt: skip
+    )
 
     def __init__(self) -> None:
         self.records: dict[bytes, Held] = {}
         """Newest record of each key; `GONE` where the table's row is to be deleted."""
         self.replaced: dict[bytes, int] = {}
-        """Key -> what the row that it replaces in the table adds to the counters (`counted`). A
-        crash in the middle of a flush leaves some rows new and some old, and this keeps the
-        counters right for both."""
+        """Key -> what the row that it replaces in the table adds to the counters (`counted`). So the
+        flush knows which rows it must find, and which of them may have pieces."""
         self.leaves: dict[int, bytes] = {}
         """Leaf of the hash tree -> one of its keys. Most leaves have only one: a container for each
         would cost memory, and time in the garbage collector."""
@@ -56,7 +71,6 @@ class Memtable:
         self.rewritten: list[bytes] = []
         """Keys that were written again since the freeze."""
         self.hints: dict[HintKey, Hint | None] = {}
-        self.facts: dict[str, bytes] = {}
         self.registers: dict[bytes, bytes] = {}
         """Newest register of each key, encoded; empty where the table's row is to be deleted."""
         self.replaced_registers: dict[bytes, int] = {}
@@ -65,6 +79,13 @@ class Memtable:
         """The same as `rewritten`, for registers."""
         self.undue: set[tuple[bool, bytes]] = set()
         """Outdated entries in the index of due rows: whether of a register, and the key."""
+        self.resumed = False
+        """Whether a flush of it was interrupted. Then a row in the table may lack its place."""
+        self.saved_slots = 0
+        """That flush has saved the leaves of the slots below this one."""
+        self.flushed_records: set[bytes] = set()
+        self.flushed_registers: set[bytes] = set()
+        """The rows that it has written. So a node that is killed again and again still gets on."""
         self.order = KeyOrder(config.SCAN_SORT_MAX)
         self.register_order = KeyOrder(config.SCAN_SORT_MAX)
         self.bytes = 0
@@ -100,11 +121,10 @@ class Memtable:
             self.crowded.setdefault(leaf, []).append(key)
 
     def set_aside(self, aside: Aside) -> None:
-        """Take in hints and facts. They count towards the size, so that a node that gets nothing else
-        flushes too.
+        """Take in hints. They and facts count towards the size, so that the log of a node that gets
+        nothing else is trimmed too.
         """
         self.hints |= aside.hints
-        self.facts |= aside.facts
         self.bytes += _noted_bytes(aside)
 
 

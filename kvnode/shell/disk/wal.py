@@ -19,14 +19,14 @@ exactly at a commit.
 from __future__ import annotations
 
 from pathlib import Path
-from struct import Struct
+from struct import Struct, iter_unpack
 
 from msgspec import Struct as Value
 
 _HEADER = Struct(">8I")
 _FRAME = Struct(">4I")
 FRAME_HEADER_BYTES = 24
-MAGICS = {0x377F0682: "<6I", 0x377F0683: ">6I"}
+MAGICS = {0x377F0682: "<2I", 0x377F0683: ">2I"}
 
 
 class WalFrames(Value, frozen=True):
@@ -75,9 +75,38 @@ def _salts(header: bytes) -> tuple[int, int] | None:
     magic, _, page_bytes, _, salt_1, salt_2, sum_1, sum_2 = _HEADER.unpack(header)
     if magic not in MAGICS or not 512 <= page_bytes <= 65536:
         return None
-    words = Struct(MAGICS[magic]).unpack(header[:24])
-    a = b = 0
-    for x, y in zip(words[::2], words[1::2], strict=True):
+    return (salt_1, salt_2) if _checksum(magic, header[:24], 0, 0) == (sum_1, sum_2) else None
+
+
+def _checksum(magic: int, data: bytes, a: int, b: int) -> tuple[int, int]:
+    for x, y in iter_unpack(MAGICS[magic], data):
         a = (a + x + b) & 0xFFFFFFFF
         b = (b + y + a) & 0xFFFFFFFF
-    return (salt_1, salt_2) if (a, b) == (sum_1, sum_2) else None
+    return a, b
+
+
+def committed_pages(path: Path, page_bytes: int) -> tuple[dict[int, int], int]:
+    """The pages that SQLite would read from a WAL, each with its offset there; and how many pages the
+    database has after the last commit, or 0 without one.
+    """
+    committed: dict[int, int] = {}
+    pending: dict[int, int] = {}
+    pages, frame_bytes = 0, FRAME_HEADER_BYTES + page_bytes
+    if not path.exists():
+        return committed, pages
+    with path.open("rb") as file:
+        header = file.read(_HEADER.size)
+        if _salts(header) is None:
+            return committed, pages
+        magic, *_, a, b = _HEADER.unpack(header)
+        while len(frame := file.read(frame_bytes)) == frame_bytes:
+            a, b = _checksum(magic, frame[:8] + frame[FRAME_HEADER_BYTES:], a, b)
+            if frame[8:24] != header[16:24] + a.to_bytes(4) + b.to_bytes(4):
+                break
+            number, size_after_commit, *_ = _FRAME.unpack_from(frame)
+            pending[number] = file.tell() - page_bytes
+            if size_after_commit:
+                committed |= pending
+                pending.clear()
+                pages = size_after_commit
+    return committed, pages

@@ -22,6 +22,7 @@ The traps (sqlitedict 2.1.0; each was seen by running it), and what is done abou
 
 from __future__ import annotations
 
+import errno
 import logging
 import sqlite3
 from collections.abc import Callable
@@ -32,13 +33,25 @@ from typing import Any
 from sqlitedict import SqliteDict
 
 from kvnode import config
-from kvnode.shell.store import DiskFull, StoreFailed
+from kvnode.shell.store import DiskFull, FileDamaged, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
 DAMAGED = "the file is damaged; start the node with an empty directory: its peers hold the data"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 FULL_FSYNC = "PRAGMA fullfsync=ON"
 """On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""
+NO_TEMP_FILES = "PRAGMA temp_store=MEMORY"
+"""Or SQLite would write pages of the table to the system's temporary folder, to undo a statement."""
+BAD_CONTENT = (
+    sqlite3.SQLITE_ERROR,
+    sqlite3.SQLITE_CORRUPT,
+    sqlite3.SQLITE_NOTADB,
+    sqlite3.SQLITE_CONSTRAINT,
+    sqlite3.SQLITE_MISMATCH,
+    sqlite3.SQLITE_TOOBIG,
+)
+"""Errors that our statements get only from a damaged file: a bad schema makes "no such column"."""
+BAD_SECTOR = ("SQLITE_IOERR_READ", "SQLITE_IOERR_CORRUPTFS")
 LEVELS = {"FULL": 2, "NORMAL": 1, "OFF": 0}
 """Sync level -> what SQLite answers when it is asked for it."""
 
@@ -49,7 +62,17 @@ logging.getLogger("sqlitedict").addHandler(logging.NullHandler())
 
 def is_full(error: BaseException) -> bool:
     """Whether SQLite found no room for a write. A failed sync is another error."""
+    if isinstance(error, OSError):
+        return error.errno == errno.ENOSPC
     return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+
+
+def is_damage(error: BaseException) -> bool:
+    """Whether an error comes from what is in a file, and not from the state of the machine."""
+    code = getattr(error, "sqlite_errorcode", None)
+    if code is None:  # text that is no UTF-8, or a size that no memory has
+        return isinstance(error, sqlite3.OperationalError | ValueError | MemoryError)
+    return code & 0xFF in BAD_CONTENT or getattr(error, "sqlite_errorname", "") in BAD_SECTOR
 
 
 def _same(value: bytes) -> bytes:
@@ -63,6 +86,7 @@ class StatementResult:
         self._ended = ended
         self._tell = tell
         self.rows: list[tuple[Any, ...]] = []
+        self.ended = False
         self.full = False
         """Whether the statement found no room on the disk."""
 
@@ -72,6 +96,7 @@ class StatementResult:
             self.rows.append(row)
         else:
             self.full = self._ended()
+            self.ended = True
             self._tell()
 
 
@@ -86,6 +111,8 @@ class Worker:
         self._path = path
         self.failure = ""
         """Why nothing more can be written; empty while all is well. It is never reset."""
+        self.damage = ""
+        """SQLite's message, if that is because the file is damaged."""
         try:
             self._dict: Any = SqliteDict(
                 str(path),
@@ -113,6 +140,7 @@ class Worker:
         self.ask("PRAGMA wal_autocheckpoint=0")
         self.ask("PRAGMA secure_delete=OFF")
         self.ask(FULL_FSYNC)
+        self.ask(NO_TEMP_FILES)
         self.ask(f"PRAGMA journal_size_limit={config.WAL_BYTES_KEPT}")
         self.ask(f"PRAGMA synchronous={synchronous}")
         found = self.ask("PRAGMA synchronous"), self.ask("PRAGMA journal_mode")
@@ -167,6 +195,8 @@ class Worker:
         if failed and is_full(failed[1]):
             return True
         if failed:
+            if is_damage(failed[1]) and not self.failure:
+                self.damage = str(failed[1]) or repr(failed[1])
             self.fail(str(failed[1]))
         return False
 
@@ -175,7 +205,7 @@ class Worker:
     def check(self) -> None:
         """Raise `StoreFailed` if a statement has ever failed, or the worker is gone."""
         if self.failure:
-            raise StoreFailed(self.failure)
+            raise (FileDamaged if self.damage else StoreFailed)(self.failure)
         if not self._conn.is_alive():
             raise self.fail("its writing thread has died")
 

@@ -58,9 +58,13 @@ class Database:
         except Exception as error:
             raise Damaged(str(error)) from error
 
-    def under(self, prefix: bytes, first: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """The names that start with `prefix`, from `first` on, with their rows. Raises `Damaged`."""
-        reading, end = rocksdict.ReadOptions(), upper_bound(prefix)
+    def under(
+        self, prefix: bytes, first: bytes = b"", end: bytes | None = None
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """The names that start with `prefix`, from `first` to before `end`, with their rows. Raises
+        `Damaged`.
+        """
+        reading, end = rocksdict.ReadOptions(), end or upper_bound(prefix)
         assert end is not None
         reading.set_iterate_upper_bound(end)
         cursor = self._db.iter(reading)
@@ -77,7 +81,12 @@ class Database:
 
     def names(self, span: KeySpan, limit: int) -> list[bytes]:
         """The first `limit` names of a span. Raises `Damaged`."""
-        cursor, found = self._db.iter(rocksdict.ReadOptions()), list[bytes]()
+        if span.low >= span.high:
+            return []
+        reading = rocksdict.ReadOptions()  # without bounds a step walks over all deleted neighbours
+        reading.set_iterate_lower_bound(span.low)
+        reading.set_iterate_upper_bound(span.high)
+        cursor, found = self._db.iter(reading), list[bytes]()
         try:
             cursor.seek_for_prev(span.high) if span.reverse else cursor.seek(span.low)
             while len(found) < limit and cursor.valid() and span.low <= cursor.key() <= span.high:
@@ -155,6 +164,8 @@ def _options() -> rocksdict.Options:
     options.set_write_buffer_size(config.ROCKS_BUFFER_BYTES)
     options.set_arena_block_size(config.ROCKS_ARENA_BYTES)
     options.set_avoid_unnecessary_blocking_io(True)  # or the end of a scan may delete files
+    # The index of due rows is a queue: each pass would walk over all entries that were removed.
+    options.add_compact_on_deletion_collector_factory(*config.ROCKS_DELETIONS, 0.0)
     options.set_max_log_file_size(config.ROCKS_TEXT_LOG_BYTES)
     options.set_keep_log_file_num(config.ROCKS_TEXT_LOGS)
     return options

@@ -52,6 +52,7 @@ class RocksEngine(SqliteEngine):
     """An open data directory whose table is in RocksDB. Only the loop's thread calls it."""
 
     name = "rocksdb"
+    can_rebuild = False
     _directory: RocksDirectory
 
     def _open_directory(self, path: Path, node: str) -> RocksDirectory:
@@ -66,4 +67,4 @@ class RocksEngine(SqliteEngine):
         return 2 * super()._bytes_to_come() + compacted
 
     def _open_table(self) -> RocksTable:
-        return RocksTable(self._directory.database, self.identity.boot)
+        return RocksTable(self._directory.database, self.identity.boot, self.health)

@@ -1,10 +1,9 @@
 """The flusher of the rocksdb engine: it turns a frozen memtable into rows.
 
-Promises: after each batch the rows, their places and the counters agree. A flush is finished only
-when it is synced. Never: tries a failed sync again.
+Promises: after each batch the rows and their places agree. A flush is finished only when it is synced.
+Never: tries a failed sync again, or writes a batch so large that the loop would wait for it.
 
-    frozen ─► hints, facts, records, registers, saved leaves ─► mark ─► sync ─► `finished`
-              └─ in batches, each with the counters ───────┘
+    frozen ─► first marks, saved leaves, hints, records, registers, last marks ─► sync ─► `finished`
 
 A node that is told to stop leaves a flush half done. The marks that tell the next start of it are
 those of `kvnode/shell/sqlite/steps.py`.
@@ -13,14 +12,16 @@ those of `kvnode/shell/sqlite/steps.py`.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import chain
+from threading import Event
 
 from kvnode import config
 from kvnode.core.values.due import DueTime, record_due, register_due
 from kvnode.core.values.hashtree import leaf_of
-from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE
+from kvnode.core.values.versions import Held
 from kvnode.shell.disk.format import (
     Damaged,
     encode_fact,
@@ -29,8 +30,6 @@ from kvnode.shell.disk.format import (
     encode_register_row,
     encode_row,
 )
-from kvnode.shell.disk.keyfilter import KeyFilter
-from kvnode.shell.disk.memtable import Memtable
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.rocks.database import Change, Database
 from kvnode.shell.rocks.table import (
@@ -42,12 +41,11 @@ from kvnode.shell.rocks.table import (
     RECORD,
     REGISTER,
     due_name,
-    meta_of,
     meta_rows,
     numbered,
 )
-from kvnode.shell.sqlite.flushthread import COUNTERS, Flush, FlushThread, NewRows
-from kvnode.shell.sqlite.steps import DueEntries, Rest, slots_of
+from kvnode.shell.sqlite.flushthread import Flush, FlushThread, NewRows
+from kvnode.shell.sqlite.steps import DueEntries, Rest, saved_leaves, without
 from kvnode.shell.wake import Wake
 
 UNCOMPRESSED = sys.maxsize
@@ -63,7 +61,6 @@ class RocksFlusher(FlushThread):
         self._database = database
         self._boot = boot
         self._compacts_early = False
-        self._counts = {name: meta_of(database, name) for name in COUNTERS}
 
     def _write(self, job: Flush) -> None:
         # RocksDB does not get over a failed write, so a flush begins only when it will fit.
@@ -86,23 +83,22 @@ class RocksFlusher(FlushThread):
     def insert(self, new: NewRows, rest: Rest) -> bool:
         if 3 * new.size > self._space.free_bytes() - self._space.headroom:
             return False
-        rows, batch = Memtable(), []
-        rows.records, rows.registers = new.rows.records, new.rows.registers
-        for changes in self._rows(rows, new.key_filter):
-            batch += changes
+        # The batches are durable together: RocksDB writes its buffer only when it is asked to. So
+        # they go on when the node stops, or closing would save a part of them.
+        pages = (_page_rows({s: encode_page(s, page)}) for s, page in new.pages.items())
+        rows = self._rows(new.rows.records, new.rows.registers)
+        summary = _page_rows(self._filter_rows(new.key_filter)) + meta_rows(new.counters)
+        for batch in _batches(chain(rows, pages, [summary])):
+            while not self._database.write(batch):
+                Event().wait(config.ROCKS_STALL_S)
             rest()
-        batch += [
-            (numbered(PAGE, slot), encode_page(slot, page)) for slot, page in new.pages.items()
-        ]
-        written = self._apply(batch, {})
         self._database.sync()
-        return written
+        return True
 
     def index_due(
         self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]
     ) -> None:
         kind, (name, value) = REGISTER if registers else RECORD, fact
-        self._counts["registers"] = marks["registers"]
         batch = [change for key, due in entries.items() for change in self._due(kind, key, due)]
         self._apply(
             [*batch, (FACT + name.encode(), encode_fact(name, value) if value else None)], marks
@@ -111,61 +107,46 @@ class RocksFlusher(FlushThread):
 
     def _copy(self, job: Flush) -> bool:
         """Hand all rows to RocksDB. False if the thread was told to stop before."""
-        for batch in self._batches(job):
-            if not self._apply(batch, {"logged": job.logged, "flushing": 1}):
+        for batch in _batches(self._changes(job)):
+            if not self._apply(batch, {}):
                 return False
             self._rest()
-        return self._apply([], {"mark": job.mark, "flush": job.number, "flushing": 0})
+        return self._apply([], job.last_marks)
 
     def _apply(self, batch: list[Change], marks: dict[str, int]) -> bool:
         """Write a batch as soon as RocksDB takes it. False if the thread was told to stop before."""
         pause = config.ROCKS_PAUSE_S
         while not self.stopping.wait(pause):
-            if self._database.write(batch + meta_rows(self._counts | marks)):
+            if self._database.write(batch + meta_rows(marks)):
                 return True
             pause = config.ROCKS_STALL_S
         return False
 
-    def _batches(self, job: Flush) -> Iterator[list[Change]]:
-        """At least one batch. When one is handed out, the counters include it and nothing later."""
-        batch: list[Change] = []
-        size = 0
-        for changes in self._changes(job):
-            batch += changes
-            size += len(changes[0][1] or b"")
-            if len(batch) >= config.FLUSH_ROWS or size >= config.FLUSH_BYTES:
-                yield batch
-                batch, size = [], 0
-        yield batch
-
     def _changes(self, job: Flush) -> Iterator[list[Change]]:
-        """Each row, together with its place if it has one."""
+        """The changes of a flush, in groups that have to be in one batch."""
         memtable = job.memtable
+        yield meta_rows(job.first_marks) + _page_rows(self._filter_rows(job.summary.key_filter))
+        for rows, saved_slots in saved_leaves(memtable, job.tree, self._rest):
+            yield _page_rows(rows) + meta_rows({"saved_slots": saved_slots})
         for (owner, key), hint in memtable.hints.items():
             row = None if hint is None else encode_hint((owner, key), hint, UNCOMPRESSED)
             yield [(HINT + owner.encode() + b"\0" + key, row)]
-        for name, fact in memtable.facts.items():
-            yield [(FACT + name.encode(), encode_fact(name, fact) if fact else None)]
         for registers, key in memtable.undue:
             if changes := self._due(REGISTER if registers else RECORD, key, None):
                 yield changes
-        yield from self._rows(memtable, job.key_filter)
-        for slot in slots_of(memtable, self._rest):
-            now = job.tree.page(slot)  # first: if there is no copy after this, it had not changed
-            yield [(numbered(PAGE, slot), encode_page(slot, memtable.pages.get(slot, now)))]
+        yield from self._rows(
+            without(memtable.records, memtable.flushed_records),
+            without(memtable.registers, memtable.flushed_registers),
+        )
 
-    def _rows(self, memtable: Memtable, key_filter: KeyFilter) -> Iterator[list[Change]]:
+    def _rows(
+        self, records: dict[bytes, Held], registers: dict[bytes, bytes]
+    ) -> Iterator[list[Change]]:
         """The changes for each record and register."""
-        if saved := self._filter_rows(key_filter):
-            yield [(numbered(PAGE, slot), row) for slot, row in saved.items()]
-        for key, held in memtable.records.items():
-            self._count(memtable.replaced.get(key, 0), counted(key, held))
+        for key, held in records.items():
             row = None if held is GONE else encode_row(key, held, self._boot, UNCOMPRESSED)
             yield self._placed(RECORD, key, row, record_due(held))
-        for key, register in memtable.registers.items():
-            old = memtable.replaced_registers.get(key)
-            self._count(old or 0, counted_in(key, register))
-            self._counts["registers"] += bool(register) - (old is not None)
+        for key, register in registers.items():
             row = encode_register_row(key, register) if register else None
             yield self._placed(REGISTER, key, row, register_due(register))
 
@@ -190,6 +171,19 @@ class RocksFlusher(FlushThread):
             changes += (name, b""), (DUE_OF + kind + key, name)
         return changes
 
-    def _count(self, old: int, new: int) -> None:
-        self._counts["keys"] += bool(new) - bool(old)
-        self._counts["value_bytes"] += new - old
+
+def _page_rows(rows: dict[int, bytes]) -> list[Change]:
+    return [(numbered(PAGE, slot), row) for slot, row in rows.items()]
+
+
+def _batches(groups: Iterable[list[Change]]) -> Iterator[list[Change]]:
+    """Whole groups of changes, joined up to the limits of a batch."""
+    batch: list[Change] = []
+    size = 0
+    for changes in groups:
+        batch += changes
+        size += len(changes[0][1] or b"")
+        if len(batch) >= config.FLUSH_ROWS or size >= config.FLUSH_BYTES:
+            yield batch
+            batch, size = [], 0
+    yield batch

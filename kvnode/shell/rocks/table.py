@@ -15,16 +15,15 @@ checksum of a block covers the names in it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby, islice
 
 from kvnode import config
-from kvnode.core.values.marks import weigh
+from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
-from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId, WallMillis
 from kvnode.shell.disk.directory import refusing_damage
 from kvnode.shell.disk.format import (
@@ -72,8 +71,8 @@ def meta_of(database: Database, name: str) -> int:
 class RocksTable(Table):
     """Reads single rows and ranges, beside the thread that writes."""
 
-    def __init__(self, database: Database, boot: int) -> None:
-        super().__init__(boot)
+    def __init__(self, database: Database, boot: int, health: TableHealth) -> None:
+        super().__init__(boot, health)
         self._database = database
 
     def get(self, key: bytes) -> Held | None:
@@ -104,10 +103,8 @@ class RocksTable(Table):
 
     def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
         get, head = self._database.get, 1 + NUMBER_BYTES
-        places = self._database.under(PLACE, numbered(PLACE, start))
+        places = self._database.under(PLACE, numbered(PLACE, start), numbered(PLACE, end))
         for leaf, group in groupby(places, lambda place: int.from_bytes(place[0][1:head])):
-            if leaf >= end:
-                return
             names = {name[head:] for name, _ in group}
             for key in sorted({name[1:] for name in names}):
                 if (leaf, key) > (start, after):
@@ -153,25 +150,17 @@ class RocksTable(Table):
         except Damaged as error:
             raise self._unreadable() from error
 
-    def is_orphan(self, leaf: int, key: bytes) -> bool:
-        """No key is: a damaged name fails the checksum of its block."""
-        return False
-
     def close(self) -> None:
         """The directory closes the database, once the flusher has ended."""
 
     # ---- at boot: damage to anything but records refuses the start -----------------------------
 
-    def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
-        return {leaf: list(self._digests_in(leaf)) for leaf in leaves}
-
-    def _digests_in(self, leaf: int) -> Iterator[tuple[bytes, bytes]]:
-        for key in self.keys_in(leaf):
+    def registers(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        found = {}
+        for key in keys:
             with suppress(Unreadable):
-                if held := self.get(key):
-                    yield key, held.digest
-            if register := self.register(key):
-                yield key, weigh(register).mark
+                found[key] = self.register(key)
+        return found
 
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
         found = {}
@@ -183,18 +172,11 @@ class RocksTable(Table):
     def register_keys(self) -> Iterator[bytes]:
         return (name[1:] for name, _ in self._database.under(REGISTER))
 
-    def pages(self) -> Iterator[tuple[int, bytes | None]]:
-        """All slots. One without a row is empty, or the replay of a cut flush adds it up."""
-        empty = set(range(SLOTS))
+    def pages(self) -> Iterator[tuple[int, bytes]]:
         for name, row in self._database.under(PAGE):
             slot = int.from_bytes(name[1:])
-            empty.discard(slot)
             if slot < FILTER_SLOT:
                 yield slot, decode_page(slot, row)
-        yield from ((slot, b"") for slot in empty)
-
-    def leaves(self, start: int, end: int) -> Iterator[int]:
-        raise AssertionError("only slots without a page are added up, and `pages` names all")
 
     def hints(self) -> dict[HintKey, Hint | None]:
         found: dict[HintKey, Hint | None] = {}

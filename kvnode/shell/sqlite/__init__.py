@@ -8,5 +8,5 @@ flusher.py     copies full memtables into the table on that thread; `steps.py` a
 table.py       reads the table
 duekeys.py     finds the keys that are due to expire or to be reaped
 migration.py   gives a table of an older format its index of due rows
-indexing.py    builds the index of a table that has none
+recount.py     corrects the counters while the store serves
 """

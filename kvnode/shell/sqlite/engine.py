@@ -2,8 +2,8 @@
 
 Promises: a write is visible when `submit` returns and durable when `durable` says so; nothing
 reaches the table before it is in the log, and nothing leaves the log before it is in the table.
-Never: waits for the disk, except to open, to close and to save a ring; acknowledges anything after
-a failure.
+Never: waits for the disk, except to open, to close, to save a ring and to change to a rebuilt
+table; acknowledges anything after a failure.
 
     submit ─► log ─► durable
          └──► memtable ─► frozen, once the log has it ─► flusher ─► table ─► the log is trimmed
@@ -31,6 +31,14 @@ from kvnode.core.values.bulk import (
     IncomingFile,
     MadeFile,
 )
+from kvnode.core.values.damage import (
+    DAMAGED_LEAVES,
+    LOST_LEAVES,
+    MARKED_RESTORED,
+    TableHealth,
+    decode_leaves,
+    encode_leaves,
+)
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
@@ -39,20 +47,32 @@ from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import WallMillis
 from kvnode.shell.bulk.export import Exporter
 from kvnode.shell.bulk.ingest import Ingest
-from kvnode.shell.disk.directory import ENDS_WITH, LOG, UNESCAPED, WAY_OUT, Directory
+from kvnode.shell.disk.directory import (
+    ENDS_WITH,
+    FACTS,
+    LOG,
+    NEW_TABLE,
+    RESTORED_MARK,
+    UNESCAPED,
+    WAY_OUT,
+    Directory,
+    refusing_damage,
+)
+from kvnode.shell.disk.format import SavedFacts
 from kvnode.shell.disk.keyfilter import REGISTERS
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.disk.scratch import FileScratch
+from kvnode.shell.rebuild.job import REBUILD_ID, Rebuild
 from kvnode.shell.sqlite.duekeys import due_keys
 from kvnode.shell.sqlite.flusher import Flusher
 from kvnode.shell.sqlite.flushthread import Flush, FlushThread
-from kvnode.shell.sqlite.indexing import index_table
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
 from kvnode.shell.sqlite.migration import migrate
+from kvnode.shell.sqlite.recount import Recount
 from kvnode.shell.sqlite.replay import Replay
 from kvnode.shell.sqlite.table import Table, TableReader
-from kvnode.shell.store import EngineStats, StoreFailed
+from kvnode.shell.store import EngineStats, FileDamaged, StoreFailed
 from kvnode.shell.wake import Wake
 
 SYNCHRONOUS = {"fsync": "FULL", "os": "NORMAL", "none": "NORMAL"}
@@ -69,13 +89,17 @@ class SqliteEngine:
     """An open data directory. Only the loop's thread calls it."""
 
     name = "sqlite"
+    can_rebuild = True
 
     def __init__(self, path: Path, node: str, durability: str, settings: Settings) -> None:
         """Open or create the directory, and replay what the table lacks. Raises `StoreFailed`."""
         self.durability = durability
         self._settings = settings
         self._haste = haste_of(node)
-        self._frozen_turn = 0
+        self.health = TableHealth()
+        self._rebuild: Rebuild | None = None
+        self._rebuilt_at: deque[float] = deque(maxlen=config.REBUILDS_MAX)
+        self._freeze_wanted = False
         self._frozen_mark = 0
         self._frozen_bytes = 0
         """How much the log had been given when the last flush began."""
@@ -87,7 +111,6 @@ class SqliteEngine:
         self._flush_waits = False
         self._last_turn = 0
         self._flushes = 0
-        self._rows_indexed = 0
         self._closed = False
         self._ingest: Ingest | None = None
         self._votes: deque[int] = deque()
@@ -100,47 +123,158 @@ class SqliteEngine:
             self.identity, self._space = self._directory.identity(), self._directory.space
             self._log = CommitLog(path / LOG, SYNCHRONOUS[durability], self._wake, self._space)
             undo.callback(self._log.close, config.STOP_S_MAX)
-            self._flusher = self._open_flusher()
-            undo.callback(self._flusher.stop, config.STOP_S_MAX)
-            self._layers = self._open_layers(self._directory.table)
-            undo.callback(self._layers.close)
-            self._exporter = Exporter(self._open_table, self._layers.key_filter)
-            self._frozen_value_bytes = self._layers.value_bytes
-            self._look_at_disk()
-            self._flusher.start()
+            if (path / NEW_TABLE).exists() and self.can_rebuild:
+                self.health.report("its last rebuild did not end")
+            self._open_or_rebuild()
             undo.pop_all()
 
     def _open_directory(self, path: Path, node: str) -> Directory:
         return Directory(path, node, self.durability, self._settings.disk_headroom_bytes)
 
     def _open_flusher(self) -> FlushThread:
-        table = self._directory.table
-        self._rows_indexed = index_table(table)
+        table, boot = self._directory.table, self.identity.boot
         compress_min = self._settings.compress_min_bytes
-        return Flusher(table, self.identity.boot, compress_min, self._wake, self._space)
+        return Flusher(table, boot, compress_min, self._wake, self._space, self.health)
 
     def _open_table(self) -> Table:
-        return TableReader(self._directory.table, self.identity.boot)
+        return TableReader(self._directory.table, self.identity.boot, self.health)
 
-    def _open_layers(self, path: Path) -> Layers:
-        """Begin with what the table holds, then apply the newer batches of the log."""
-        try:
-            table = self._open_table()
-            migrate(table, self._flusher)
-            layers = Layers(table, self._settings.cache_bytes)
-            replay = Replay(layers)
-            self._log.replay(layers.table.meta("mark"), layers.table.meta("logged"), replay.apply)
-        except UNUSABLE as error:
-            raise StoreFailed(f"{path.parent} cannot be read ({error}). {WAY_OUT}") from error
-        if layers.lost_facts:
+    def _open_or_rebuild(self) -> None:
+        """Open the table. One that is too damaged for that is rebuilt first."""
+        damage = self._directory.damage
+        if not damage:
+            try:
+                return self._attach_table()
+            except FileDamaged as error:
+                if not self.can_rebuild or self._log.saved_facts() is None:
+                    raise
+                damage = str(error.__cause__ or "") or "a page is malformed"
+        self.health.report(damage)
+        Rebuild(self._directory, self.health, lambda: True).build()
+        return self._attach_rebuilt()
+
+    def _attach_table(self) -> None:
+        """Open all that reads or writes the table, and replay what it lacks. Raises `StoreFailed`."""
+        with contextlib.ExitStack() as undo:
+            self._flusher = self._open_flusher()
+            undo.callback(self._flusher.stop, config.STOP_S_MAX)
+            try:
+                table = undo.enter_context(contextlib.closing(self._open_table()))
+                self._replay(table)
+                self._log_losses(table.facts()[0])
+                if not table.checks_pages:
+                    table.hints()  # now, while damage can still be rebuilt
+            except UNUSABLE as error:
+                path = self._directory.path
+                raise FileDamaged(f"{path} cannot be read ({error}). {WAY_OUT}") from error
+            self._exporter = Exporter(self._open_table, self._layers.key_filter)
+            self._recount = Recount(self._layers)
+            self._frozen_value_bytes = self._layers.value_bytes
+            self._look_at_disk()
+            self._flusher.start()
+            undo.pop_all()
+
+    def _replay(self, table: Table) -> None:
+        saved = self._log.saved_facts() or self._move_facts(table)
+        migrate(table, self._flusher)
+        self._layers = Layers(table, self._settings.cache_bytes, saved.facts)
+        replay = Replay(self._layers)
+        if replay.mark < saved.mark:
+            raise StoreFailed(
+                f"{self._directory.table} is not the one that {LOG} was flushed to: it ends with batch "
+                f"{replay.mark}, and had batch {saved.mark}. {WAY_OUT}"
+            )
+        logged = max(replay.mark, replay.target, table.meta("logged"))
+        replay.run(self._log.replay(saved.mark, logged))
+        if saved.mark < replay.mark:
+            self._log.trim(SavedFacts(replay.mark, replay.facts_at_mark))
+        self._flush_waits = bool(replay.target)
+        self._frozen_mark = replay.target or replay.mark
+        self._frozen_bytes = self._log.bytes_up_to(self._frozen_mark)
+        self._flushed_bytes = self._log.bytes_up_to(replay.mark)
+
+    def _move_facts(self, table: Table) -> SavedFacts:
+        """Save the facts beside the log for the first time. Up to format 4 the table has them."""
+        facts, lost = table.facts()
+        mark = table.meta("mark")
+        for _, batch in self._log.replay(mark, mark) if lost else ():
+            if batch.aside is not None:
+                lost -= batch.aside.facts.keys()
+        if lost:
             # Facts are promises, votes and the ring. A node that went on without one would break
             # its word.
-            layers.close()
-            names = ", ".join(sorted(layers.lost_facts))
             raise StoreFailed(
-                f"{path} is damaged: what was noted as {names!r} cannot be read. {WAY_OUT}"
+                f"{self._directory.table} is damaged: what was noted as "
+                f"{', '.join(sorted(lost))!r} cannot be read. {WAY_OUT}"
             )
-        return layers
+        saved = SavedFacts(mark, facts)
+        self._log.save_meta(FACTS, msgspec.msgpack.encode(saved))
+        return saved
+
+    def _log_losses(self, of_table: dict[str, bytes]) -> None:
+        """Make facts of what a rebuild or `kvnode mark-restored` has left, for the core to act on."""
+        known, facts = self._layers.fact, {}
+        if of_table.get(REBUILD_ID, known(REBUILD_ID)) != known(REBUILD_ID):
+            facts[REBUILD_ID] = of_table[REBUILD_ID]
+            for name in (DAMAGED_LEAVES, LOST_LEAVES):
+                both = known(name), of_table.get(name, b"")
+                facts[name] = encode_leaves(*map(decode_leaves, both))
+        mark = self._directory.path / RESTORED_MARK
+        if mark.exists():
+            facts[MARKED_RESTORED] = b"1"
+        if facts:
+            self._log.note_now(facts)
+            self._layers.note_facts(facts)
+            with refusing_damage(mark):
+                mark.unlink(missing_ok=True)
+
+    # ---- a damaged table -------------------------------------------------------------------
+
+    def _tend_rebuild(self) -> None:
+        """Begin a rebuild, or change to its table once the log has all turns. Raises `StoreFailed`."""
+        if self._rebuild is None:
+            self._refuse_failing_disk()
+            flusher = self._flusher
+            self._rebuild = Rebuild(
+                self._directory, self.health, lambda: flusher.stop(config.STOP_S_MAX)
+            )
+            self._rebuild.start()
+        elif not self._rebuild.is_alive() and self._log.idle and not self._closed:
+            if self._rebuild.failure:
+                raise StoreFailed(self._rebuild.failure)
+            if not self._exporter.stop(config.STOP_S_MAX):
+                return
+            self._rebuild = None
+            self._layers.close()
+            self._attach_rebuilt()
+            if self._ingest is not None:
+                self._ingest = self._ingest.again(self._layers)
+
+    def _refuse_failing_disk(self) -> None:
+        times, now = self._rebuilt_at, time.monotonic()
+        if len(times) == config.REBUILDS_MAX and now - times[0] < config.REBUILDS_WINDOW_S:
+            raise StoreFailed(
+                f"{self._directory.table} is damaged again after {len(times)} rebuilds "
+                f"({self.health.damage}): replace the disk"
+            )
+        times.append(now)
+
+    def _attach_rebuilt(self) -> None:
+        with refusing_damage(self._directory.table):
+            self._directory.install_rebuilt()
+        self.health.damage = ""
+        self.health.percent = 0
+        self.health.rebuilds += 1
+        self._attach_table()
+
+    def refresh(self) -> None:
+        """Flush recent writes soon, and read the table from the disk again."""
+        self._freeze_wanted = bool(self._layers.memtable.leaves)
+        with contextlib.suppress(*UNUSABLE):
+            self._layers.table.drop_cache()
+        self._wake.ring()
+
+    # ---- the directory ---------------------------------------------------------------------
 
     def save_ring(self, ring: Ring) -> None:
         """Keep this ring; durable when it returns. Raises `StoreFailed`."""
@@ -186,7 +320,7 @@ class SqliteEngine:
 
     def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
         """The keys and records in a leaf; None for a damaged record. Raises `Unreadable`."""
-        return self._layers.leaf(leaf)
+        return self._layers.rows_in(leaf).records if self._layers.records_kept else []
 
     def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf, some of which may have no row any more. Raises `Unreadable`."""
@@ -251,7 +385,9 @@ class SqliteEngine:
 
     def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
         """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
-        return self._layers.registers_in(leaf)
+        if not self._layers.key_filter.bits[REGISTERS + leaf]:
+            return []
+        return self._layers.rows_in(leaf).registers
 
     def fact(self, name: str) -> bytes:
         """The fact last noted under this name; empty when none was."""
@@ -263,9 +399,16 @@ class SqliteEngine:
 
     def make_file(self, request: FileRequest) -> EngineJob[MadeFile]:
         """Have the exporter make a row file. Raises `StoreFailed`."""
+        if self.health.damage:
+            return EngineJob(MadeFile(data=b""))
         if self._exporter.died:
             raise StoreFailed("the thread that makes row files has stopped, for a bug in kvnode")
-        return self._exporter.make_file(request, (self._layers.frozen, self._layers.memtable))
+        layers = self._layers
+        # An exchange proves the records afterwards. A register that is left out would be a lost vote.
+        first = next(layers.register_leaves(request.runs[0][0], request.end), None)
+        checked = request.registers and first is not None and not layers.table.checks_pages
+        memtables = layers.frozen, layers.memtable
+        return self._exporter.make_file(request, memtables, layers.tree if checked else None)
 
     def take_in(
         self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
@@ -281,19 +424,23 @@ class SqliteEngine:
         if ingest.done:
             ingest.publish()
             self._ingest = None
-            if self._flusher.fill > 1:
-                self._freeze()
-        elif not ingest.begun and self._layers.memtable.mended:
-            self._freeze()  # the intake adds to the saved leaves, so they have to be right
+            self._freeze_wanted |= self._flusher.fill > 1
             self._wake.ring()
-        elif not ingest.begun:
+        elif not ingest.begun and self._layers.memtable.mended:
+            self._freeze_wanted = (
+                True  # the intake adds to the saved leaves, so they have to be right
+            )
+        elif not ingest.begun and not self._freeze_wanted and self._log.unsaved is None:
+            # A table that loses its marks replays from the saved facts on, which must not undo this.
             ingest.begun = True
             self._flusher.call(ingest.run)
 
     @property
     def _table_busy(self) -> bool:
-        """Whether a flush or an intake is under way, so that no memtable may be frozen."""
-        return self._layers.frozen is not EMPTY or (self._ingest is not None and self._ingest.begun)
+        """Whether a flush, an intake or a rebuild is under way, so that no memtable may be frozen."""
+        if self._layers.frozen is not EMPTY or self.health.damage:
+            return True
+        return self._ingest is not None and self._ingest.begun
 
     def space(self) -> tuple[int, int]:
         """About how many bytes the rows take on disk, and how many more would fit."""
@@ -319,6 +466,8 @@ class SqliteEngine:
         self._log.append(number, writes, aside)
         self._last_turn = number
         layers = self._layers
+        if layers.count_doubts:
+            self._recount.before_write(writes, aside)
         if writes:
             layers.apply(writes)
         if aside is not None:
@@ -331,7 +480,7 @@ class SqliteEngine:
         if layers.frozen is not EMPTY:
             both = layers.memtable.bytes + layers.frozen.bytes
             layers.cache.lend(both - 2 * self._settings.memtable_bytes)
-        elif fill > 1 and not self._table_busy:
+        elif fill > 1 or self._freeze_wanted:
             self._freeze()
         if self.durability == "none":
             if aside is not None and (aside.facts or aside.registers):
@@ -339,15 +488,17 @@ class SqliteEngine:
             self._wake.ring()
 
     def _freeze(self) -> None:
-        """Begin a new memtable at the end of a turn, and have the full one flushed.
+        """Begin a new memtable and have the full one flushed, now or as soon as that is possible.
 
-        The mark is the last batch that was handed to the disk. The memtable holds all of it, but it
-        may not be durable yet, and later turns may wait for the next commit. So the flush waits for
-        both.
+        It must be between two batches of the log. Otherwise a start would replay turns that the table
+        holds, and their drops would hit rows that an intake has added since.
         """
+        self._freeze_wanted = self._table_busy or not self._log.between_batches
+        if self._freeze_wanted or not self._log.last_batch:
+            return
+        self._wake.ring()
         self._layers.freeze()
         self._flusher.late, self._flusher.fill = max(0.0, self._flusher.fill - 1), 0
-        self._frozen_turn = self._last_turn
         self._frozen_mark = self._log.last_batch
         self._frozen_bytes = self._log.appended_bytes
         self._frozen_value_bytes, self._frozen_at = self._layers.value_bytes, time.monotonic()
@@ -358,8 +509,10 @@ class SqliteEngine:
         return self._log.appended_bytes - self._flushed_bytes
 
     def _look_at_disk(self) -> None:
-        """Measure the free space, and begin a flush if that would free some."""
+        """Go on with a recount, measure the free space, and begin a flush if that would free some."""
         space, layers, now = self._space, self._layers, time.monotonic()
+        if layers.count_doubts:
+            self._recount.step()
         space.look(self._bytes_to_come(), layers.value_bytes)
         self.fullness = space.fullness
         room = max(config.FLUSH_BYTES_MIN, space.free // config.FLUSH_FREE_SHARE)
@@ -378,20 +531,21 @@ class SqliteEngine:
         self._flushes += 1
         number = self.identity.boot << 32 | self._flushes
         layers = self._layers
+        assert layers.summary is not None
         flush = Flush(
             memtable=layers.frozen,
             tree=self.tree,
             mark=self._frozen_mark,
-            logged=self._log.durable_batch,
             number=number,
-            key_filter=layers.key_filter,
-            reindex=layers.table.misplaced,
+            summary=layers.summary,
         )
         self._flusher.flush(flush)
 
     def gather(self, more: bool) -> None:
         """Let the next commit wait for the turn under way, or no longer. Raises `StoreFailed`."""
         self._log.gather(more)
+        if self._freeze_wanted:
+            self._freeze()
 
     def durable(self) -> int:
         """The last turn that is durable. Raises `StoreFailed`."""
@@ -402,14 +556,18 @@ class SqliteEngine:
         self._flusher.slow_commits = self._log.slow_commits
         if self._log.appended_bytes > self._next_look_bytes or time.monotonic() >= self._next_look:
             self._look_at_disk()
-        if self._flush_waits:
+        if self.health.damage:
+            self._tend_rebuild()
+        elif self._flush_waits:
             # The log comes first: nothing may reach the table that a crash could still undo.
-            if self._log.durable_turn >= self._frozen_turn:
+            if self._log.durable_batch >= self._frozen_mark:
                 self._start_flush()
         elif self._layers.frozen is not EMPTY:
             self._thaw()
-        if self._ingest is not None and self._layers.frozen is EMPTY:
+        elif self._ingest is not None:
             self._tend_ingest(self._ingest)
+        if self._freeze_wanted:
+            self._freeze()
         if self.durability != "none":
             return self._log.durable_turn
         votes = self._votes
@@ -423,20 +581,27 @@ class SqliteEngine:
             done = self._flusher.finished.get_nowait()
         except Empty:
             return
-        if self._layers.table.meta("flush") != done.number:
+        try:
+            visible = self._layers.table.meta("flush") == done.number
+        except UNUSABLE as error:
+            self._layers.table.broken(error)
+            visible = False
+        if not visible:
             self._flusher.finished.put(done)  # looked at again the next time
             return
         if not self._layers.frozen.drop_rewritten():  # half of its keys are too many for one turn
             self._flusher.finished.put(done)
             self._wake.ring()
             return
-        self._log.trim(done.mark)
+        self._log.trim(SavedFacts(done.mark, done.summary.facts))
         self._flushed_bytes = self._frozen_bytes
         self._flusher.forget(self._layers.thaw())
 
     @property
     def behind(self) -> bool:
         """Whether flushes or commits are so late that the node should stop reading."""
+        if self._rebuild is not None and not self._rebuild.is_alive():
+            return True  # until the log is idle
         bound = config.MEMTABLE_FACTOR_MAX * self._settings.memtable_bytes
         flush_is_behind = self._layers.memtable.bytes > bound and self._table_busy
         return flush_is_behind or self._log.queued_bytes > config.LOG_QUEUE_BYTES_MAX
@@ -463,15 +628,18 @@ class SqliteEngine:
             "unreadable_rows": layers.table.unreadable,
             "unreadable_hints": layers.table.unreadable_hints,
             "leaves_rebuilt": layers.leaves_rebuilt,
-            "index_damaged": int(layers.table.misplaced),
-            "rows_indexed": self._rows_indexed,
+            "index_damaged": int(bool(self.health.damage)),
+            "rows_indexed": 0,  # released clients read it
+            "table_rebuilds": self.health.rebuilds,
+            "flushing": int(self._freeze_wanted or layers.frozen is not EMPTY),
+            "recounting": int(bool(layers.count_doubts)),
             "registers": max(0, layers.register_rows),
             "memtable_bytes": layers.memtable.bytes,
         }
         disk, free = directory.disk_bytes(), self._space.free_bytes()
         return EngineStats(
-            keys=layers.keys,
-            value_bytes=layers.value_bytes,
+            keys=max(0, layers.keys),
+            value_bytes=max(0, layers.value_bytes),
             disk_bytes=disk,
             disk_free_bytes=free,
             counters=counters,
@@ -486,7 +654,8 @@ class SqliteEngine:
         with contextlib.suppress(StoreFailed):  # it was reported when it happened
             self._finish()
         self._layers.close()
-        flusher_ended = self._flusher.stop(config.STOP_S_MAX)
+        rebuild_ended = self._rebuild is None or self._rebuild.stop(config.STOP_S_MAX)
+        flusher_ended = self._flusher.stop(config.STOP_S_MAX) and rebuild_ended
         log_ended = self._log.close(config.STOP_S_MAX)
         if self._exporter.stop(config.STOP_S_MAX) and flusher_ended and log_ended:
             self._directory.release()
@@ -500,7 +669,7 @@ class SqliteEngine:
         poller = select.poll()
         poller.register(self._wake, select.POLLIN)
         self.durable()
-        while not self._log.idle and time.monotonic() < deadline:
+        while (self._log.unsaved or not self._log.idle) and time.monotonic() < deadline:
             poller.poll(config.POLL_MS_MAX)
             self.durable()
         if self.durability != "fsync" and self._log.idle:

@@ -1,12 +1,10 @@
 """The flusher: a thread that copies frozen memtables into the table.
 
-Promises: after each transaction the rows and the counters agree. It names the log batch that its
-rows need, and the last transaction of a flush names the batch after which a replay starts. So a
-crash at any moment costs a replay and nothing else. Never: is read from, or is used by two threads
-of ours.
+Promises: a crash at any moment costs a replay and nothing else (`steps.py`). A transaction that meets
+damage is rolled back, and is the last one. Never: is read from, or is used by two threads of ours.
 
-    frozen ─► steps, counters │ steps, counters │ steps, counters, mark ─► `finished`
-              └─ transaction ─┘                                              the loop drops the memtable
+    frozen ─► first marks, steps │ steps │ steps, last marks ─► `finished`
+              └── transaction ───┘                               the loop drops the memtable
 
 It waits for each statement, and rests between them as `flushthread.py` says.
 
@@ -22,12 +20,14 @@ from itertools import chain
 from pathlib import Path
 from queue import Empty
 
+from msgspec.structs import replace
+
 from kvnode import config
+from kvnode.core.values.damage import TableHealth
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
-from kvnode.shell.disk.format import decode_meta, encode_meta
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
-from kvnode.shell.sqlite.flushthread import COUNTERS, Flush, FlusherJob, FlushThread, NewRows
+from kvnode.shell.sqlite.flushthread import Flush, FlusherJob, FlushThread, NewRows
 from kvnode.shell.sqlite.steps import (
     DueEntries,
     Rest,
@@ -36,9 +36,19 @@ from kvnode.shell.sqlite.steps import (
     due_steps,
     fact_steps,
     leaves_steps,
+    meta_step,
 )
-from kvnode.shell.store import DiskFull
+from kvnode.shell.store import DiskFull, FileDamaged, StoreFailed
 from kvnode.shell.wake import Wake
+
+COUNT_REMOVED = (
+    "PRAGMA recursive_triggers=ON",  # or REPLACE would fire none
+    "CREATE TEMP TABLE removed AS SELECT 0 AS n",
+    "CREATE TEMP TRIGGER of_kv AFTER DELETE ON kv BEGIN UPDATE removed SET n = n + 1; END",
+    "CREATE TEMP TRIGGER of_registers AFTER DELETE ON registers BEGIN UPDATE removed SET n = n + 1; END",
+)
+"""In a B-tree that is out of order, a write may miss the row that it replaces. The old row would keep its
+valid checksum, and show again later. So each transaction counts the rows that it has removed."""
 
 
 class GivenUp(DiskFull):
@@ -49,15 +59,28 @@ class Flusher(FlushThread):
     """The thread for a table in SQLite."""
 
     def __init__(
-        self, path: Path, boot: int, compress_min: int, wake: Wake, space: DiskSpace
+        self,
+        path: Path,
+        boot: int,
+        compress_min: int,
+        wake: Wake,
+        space: DiskSpace,
+        health: TableHealth,
     ) -> None:
         """Open the file. Raises `StoreFailed`. The caller calls `start` afterwards."""
         super().__init__(wake, space)
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
-        (last_piece,) = self._worker.ask("SELECT max(id) FROM pieces") or (0,)
-        self._steps = Steps(boot, compress_min, self._rest, last_piece or 0)
-        self._counts = {name: self._count(name) for name in COUNTERS}
+        self._health = health
+        try:
+            for sql in ("PRAGMA cell_size_check=ON", *COUNT_REMOVED):
+                self._worker.ask(sql)
+            (last_piece,) = self._worker.ask("SELECT max(id) FROM pieces") or (0,)
+        except StoreFailed:
+            self._close(config.STOP_S_MAX)
+            raise
+        self._steps = Steps(boot, compress_min, self._rest, max(0, last_piece or 0) % (1 << 55))
+        self._removed = 0
         self._shrinks = bool(self._pragma("auto_vacuum"))
         """False for a table that was made without `auto_vacuum`: it only reuses its free pages."""
         self._keeps_wal = False
@@ -65,9 +88,11 @@ class Flusher(FlushThread):
         """Whether another job has interrupted `_reclaim`."""
         self._note_free_pages()
 
-    def _count(self, name: str) -> int:
-        row = self._worker.ask("SELECT value FROM meta WHERE key=?", (name,))
-        return 0 if row is None else int(decode_meta(name, row[0]))
+    def _on_failure(self, error: StoreFailed) -> None:
+        if isinstance(error, FileDamaged):
+            self._health.report(self._worker.damage or str(error))
+        else:
+            super()._on_failure(error)
 
     def _pragma(self, name: str) -> int:
         row = self._worker.ask(f"PRAGMA {name}")
@@ -75,21 +100,18 @@ class Flusher(FlushThread):
         return int(row[0])
 
     def _write(self, job: Flush) -> None:
-        counts = {"logged": job.logged}
-        steps: list[Statement] = []
-        for step in self._steps.of(job.memtable, job.tree, self._filter_rows(job.key_filter)):
+        steps = [_marking(job.first_marks)]
+        key_filter = self._filter_rows(job.summary.key_filter)
+        for step in self._steps.of(job.memtable, job.tree, key_filter):
             steps.append(step)
             self._rest()
             # The WAL needs room for a whole transaction.
             tight = self._space.free < config.FLUSH_STATEMENTS**2 * config.FLUSH_BYTES
-            if tight or len(steps) == config.FLUSH_STATEMENTS:
-                if not self._transact(steps, counts) or self.stopping.is_set():
+            if tight or len(steps) >= config.FLUSH_STATEMENTS:
+                if not self._transact(steps) or self.stopping.is_set():
                     return
                 steps = []
-        marks = {"mark": job.mark, "flush": job.number, "flushing": 0}
-        if job.reindex:
-            marks["indexed"] = 0
-        if self._transact(steps, counts, marks):
+        if self._transact([*steps, _marking(job.last_marks)]):
             self.finished.put(job)
             self._wake.ring()
 
@@ -113,11 +135,12 @@ class Flusher(FlushThread):
         steps = chain(
             leaves_steps(self._filter_rows(new.key_filter)),
             self._steps.of_new(new.rows, new.leaves, new.pages),
+            [_marking(new.counters)],
         )
         if large := size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
             self._keeps_wal = True
             self._worker.ask("PRAGMA journal_size_limit=-1")
-        if self._commit(self._all_new(steps, rest), {}):
+        if self._commit(self._all_new(steps, rest)):
             self._saved_filter = None
             return False
         rest()
@@ -142,23 +165,17 @@ class Flusher(FlushThread):
     def index_due(
         self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]
     ) -> None:
-        self._counts["registers"] = marks["registers"]
-        if error := self._commit(
-            chain(due_steps(registers, entries), fact_steps(dict([fact]))), marks
-        ):
+        steps = chain(due_steps(registers, entries), fact_steps(dict([fact])), [_marking(marks)])
+        if error := self._commit(steps):
             raise error
         self._checkpoint()
 
-    def _transact(
-        self, steps: list[Statement], counts: dict[str, int], marks: dict[str, int] | None = None
-    ) -> bool:
-        """Commit statements, with marks that hold once all have. False if told to stop before."""
-        meta = counts | (marks or {})
+    def _transact(self, steps: list[Statement]) -> bool:
+        """Commit statements. False if told to stop before."""
         wait = SpaceWait(self._space, for_log=False)
-        while error := self._commit(steps, meta):
+        while error := self._commit(steps):
             if len(steps) > 1:
-                singly = all(self._transact([step], counts) for step in steps)
-                return singly and self._transact([], counts, marks)
+                return all(self._transact([step]) for step in steps)
             if self.stopping.wait(wait.pause_s(error, config.RESERVE_PIECE_BYTES)):
                 return False
             self._checkpoint()
@@ -167,29 +184,25 @@ class Flusher(FlushThread):
                 return False
         return True
 
-    def _commit(self, steps: Iterable[Statement], meta: dict[str, int]) -> DiskFull | None:
+    def _commit(self, steps: Iterable[Statement]) -> DiskFull | None:
         """One transaction. Returns the error if it found no room, and was rolled back."""
-        counts = dict(self._counts)
+        removed = self._removed
         try:
             self._worker.ask("BEGIN")
             for step in steps:
                 for part in (*step.before, step):
                     self._worker.ask(part.sql, part.args)
-                for name in COUNTERS:
-                    counts[name] += getattr(step, name)
+                removed += step.removes
                 self._rest()
-            for name, number in (
-                meta | dict(sorted(counts.items() - self._counts.items()))
-            ).items():
-                row = encode_meta(name, str(number).encode())
-                self._worker.ask("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
+            if self._health.damage or self._worker.ask("SELECT n FROM removed") != (removed,):
+                raise FileDamaged("a flush has not found the rows that it replaces")
             self._worker.ask("COMMIT")
         except DiskFull as error:
             # SQLite may have rolled back by itself. A savepoint begins a transaction only then.
             self._worker.ask("SAVEPOINT any_state")
             self._worker.ask("ROLLBACK")
             return error
-        self._counts = counts
+        self._removed = removed
         return None
 
     def _checkpoint(self) -> DiskFull | None:
@@ -208,7 +221,7 @@ class Flusher(FlushThread):
         if self._shrinks and free and (free > many or self._space.fullness or self._vacuuming):
             # A statement for each page: Python 3.11 stops a longer one after its first page.
             steps = [Statement("PRAGMA incremental_vacuum(1)", ())] * config.VACUUM_PAGES
-            while free and self._jobs.empty() and not self._commit(steps, {}):
+            while free and self._jobs.empty() and not self._commit(steps):
                 self._checkpoint()
                 free = self._pragma("freelist_count")
             self._vacuuming = bool(free)
@@ -221,3 +234,9 @@ class Flusher(FlushThread):
 
     def _close(self, seconds: float) -> bool:
         return self._worker.close(seconds)
+
+
+def _marking(marks: dict[str, int]) -> Statement:
+    """A step that keeps all these numbers, or none."""
+    last, *others = (meta_step(name, number) for name, number in marks.items())
+    return replace(last, before=tuple(others))

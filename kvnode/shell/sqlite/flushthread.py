@@ -29,15 +29,13 @@ from kvnode.shell.disk.format import FILTER_SLOT, encode_filter
 from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.disk.memtable import Emptied, Memtable
 from kvnode.shell.disk.space import DiskSpace
+from kvnode.shell.sqlite.layers import Summary
 from kvnode.shell.sqlite.steps import (
     DueEntries,
     Rest,
 )
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
-
-COUNTERS = ("keys", "value_bytes", "registers")
-"""The meta values that agree with the rows after each transaction."""
 
 
 class Flush(Struct, frozen=True, eq=False):
@@ -48,15 +46,23 @@ class Flush(Struct, frozen=True, eq=False):
     """The live tree. For a page that has changed since the freeze, the memtable's `pages` has the
     old one."""
     mark: int
-    """The last log batch that this memtable or an earlier one holds."""
-    logged: int
-    """A log batch by which all of it was durable. A log that ends earlier has lost something."""
+    """The last log batch that this memtable or an earlier one holds. It holds nothing of a later one."""
     number: int
     """A number that is never used again. Once it can be read in the table, the whole flush can."""
-    key_filter: KeyFilter
-    """The live one. It is saved before any row."""
-    reindex: bool = False
-    """Whether the index was found damaged: the next start builds it again."""
+    summary: Summary
+
+    @property
+    def first_marks(self) -> dict[str, int]:
+        """The meta of its first transaction (`steps.py`)."""
+        return self.summary.counters | {
+            "target": self.mark,
+            "saved_slots": self.memtable.saved_slots,
+        }
+
+    @property
+    def last_marks(self) -> dict[str, int]:
+        """The meta of its last one."""
+        return {"mark": self.mark, "flush": self.number, "target": 0, "flushing": 0}
 
 
 class NewRows(Struct, frozen=True):
@@ -69,6 +75,8 @@ class NewRows(Struct, frozen=True):
     """Slot -> its saved leaves with these rows."""
     key_filter: KeyFilter
     """A copy of the live one, with these rows."""
+    counters: dict[str, int]
+    """The table's counters with these rows."""
 
     @property
     def size(self) -> int:
@@ -147,14 +155,16 @@ class FlushThread(Thread, ABC):
                     self._reclaim()
                 del job  # or its rows would stay in memory until the next one
         except StoreFailed as error:
-            self.failure = str(error)
+            self._on_failure(error)
         except BaseException as error:  # a bug of ours: the loop must hear of it
             self.failure = f"the flusher stopped: {error!r}"
             raise
         finally:
             self._close(config.STOP_S_MAX)
-            if self.failure:
-                self._wake.ring()
+            self._wake.ring()
+
+    def _on_failure(self, error: StoreFailed) -> None:
+        self.failure = str(error)
 
     def _next_job(self) -> FlusherJob | None:
         return self._jobs.get()
@@ -174,8 +184,8 @@ class FlushThread(Thread, ABC):
         """Commit a step of `migration.py`, before the thread starts. Raises `StoreFailed`."""
 
     def _filter_rows(self, key_filter: KeyFilter) -> dict[int, bytes]:
-        """The rows of the key filter that have changed since it was saved last, by slot."""
-        earlier, self._saved_filter = self._saved_filter, key_filter.copy()
+        """The rows of a copy of the key filter that have changed since it was saved last, by slot."""
+        earlier, self._saved_filter = self._saved_filter, key_filter
         changed = self._saved_filter.changed_since(earlier)
         return {FILTER_SLOT + n: encode_filter(n, chunk) for n, chunk in changed.items()}
 

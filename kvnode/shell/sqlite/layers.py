@@ -23,8 +23,7 @@ asks the newest layer first, and the first answer counts:
 
 Hash tree and counters are not computed from the layers, but changed with each write, by the
 difference between the new record and the one it replaces. For the first write of a key that needs a
-read (`_replace`); after it the old record is in the memtable. The memtable remembers what it
-replaces in the table, so that the flusher's counters agree with its rows after every transaction.
+read (`_replace`); after it the old record is in the memtable.
 
 A flush saves the leaves of the tree, too, as they were at the freeze. The tree goes on changing
 meanwhile, so `apply` copies a page of leaves into `frozen.pages` before it changes the page for the
@@ -37,8 +36,8 @@ Warning
   `Steps` must read the tree before it looks for a copy.
 - The cache stands below `frozen`. Whoever writes a key must take it out of the cache, or the old
   record would be back after the thaw.
-- What a damaged row added to its leaf is unknown. A write over it makes the leaf doubtful, and the
-  leaf is then added up again from all that can be read (`_settle_doubts`).
+- What a damaged row added to its leaf is unknown. A write over it leaves the hash as it is, and the
+  leaf is added up again once all its rows can be read (`_settle_doubts`).
 """
 
 from __future__ import annotations
@@ -49,38 +48,61 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any
 
+from msgspec import Struct
+
 from kvnode import config
 from kvnode.core.values.bulk import (
     CheckedRows,
 )
+from kvnode.core.values.damage import LOST_LEAVES, decode_leaves
 from kvnode.core.values.hashtree import (
-    NOTHING,
     SLOT_LEAVES,
     HashTree,
     Span,
+    leaf_hash,
     leaf_of,
     leaves_of,
 )
-from kvnode.core.values.marks import NOT_LIVE, counted, counted_in, terms_of, weigh
+from kvnode.core.values.leafsets import LeafSet, has_leaf
+from kvnode.core.values.marks import (
+    NOT_LIVE,
+    LeafRows,
+    counted,
+    counted_in,
+    terms_of,
+    unknown_mark,
+    weigh,
+)
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
-from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
+from kvnode.shell.disk.format import Damaged
+from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS, KeyFilter
 from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
 from kvnode.shell.sqlite.table import Table
 
-UNUSABLE = (sqlite3.Error, ValueError, Unreadable)
+UNUSABLE = (sqlite3.Error, ValueError, MemoryError, Unreadable)
 """What reading a damaged file raises, and decoding a number that is damaged."""
+
+
+class Summary(Struct, frozen=True):
+    """What a flush saves beside rows and leaves, as of the freeze."""
+
+    counters: dict[str, int]
+    facts: dict[str, bytes]
+    key_filter: KeyFilter
 
 
 class Layers:
     """All that one data directory holds. Only the loop's thread calls it."""
 
-    def __init__(self, table: Table, cache_bytes: int) -> None:
+    def __init__(self, table: Table, cache_bytes: int, facts: dict[str, bytes]) -> None:
         """Begin with what the table holds. `replay.py` fills the tree. Raises one of `UNUSABLE`."""
         self.table = table
-        self.keys, self.value_bytes = self.table.meta("keys"), self.table.meta("value_bytes")
+        self.load_counters()
+        self.summary: Summary | None = None
+        """That of the frozen memtable."""
         self.memtable = Memtable()
         self.frozen = EMPTY
         self.cache = HotCache(cache_bytes)
@@ -88,20 +110,32 @@ class Layers:
         self.tree = HashTree()
         self._held = self.memtable.records
         self._absent: set[bytes] = set()
-        self._nameless: set[bytes] = set()
-        """Keys that were asked for and have a place in the index, but no row: the key in the row is
-        damaged."""
-        self._facts, self.lost_facts = self.table.facts()
-        """Facts by name, and the names of damaged facts that nothing has been noted under since."""
-        self.register_rows = table.meta("registers")
-        """How many registers there are, tombstones and bare promises included."""
         self.records_kept = self._has_records()
         """False means that there never was a record, as in a store that only Redis clients use."""
+        self.facts: dict[str, bytes] = {}
+        self._lost: LeafSet = {}
+        self.note_facts(facts)
         self.key_filter = table.key_filter(any_records=self.records_kept)
         """It has the keys of all layers. One that it denies is not looked for in the table."""
+        self.records_kept |= self.key_filter.any_records  # damage may hide them all
         self._registers_kept = self.key_filter.any_registers
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
+
+    def load_counters(self) -> None:
+        """Take the counters that the last flush has saved."""
+        self.keys = self.table.meta("keys")
+        self.value_bytes = self.table.meta("value_bytes")
+        self.register_rows = self.table.meta("registers")
+        """How many registers there are, tombstones and bare promises included."""
+        self.count_doubts = 1 - self.table.meta("counted")
+        """How often the counters came into doubt since they were exact (`recount.py`)."""
+
+    def note_facts(self, facts: dict[str, bytes]) -> None:
+        """Show these facts from now on."""
+        self.facts |= facts
+        if LOST_LEAVES in facts:
+            self._lost = decode_leaves(facts[LOST_LEAVES])
 
     def _has_records(self) -> bool:
         with contextlib.suppress(Unreadable):
@@ -109,15 +143,24 @@ class Layers:
         return True
 
     def read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
-        """Read what a batch replaces by one statement, not by one for each key. What was read."""
-        found = self._flushed_records(
-            [k for k in keys if k not in self._held and self.cache.get(k) is None]
-        )
+        """Read the records that a replay replaces by one statement, and return them."""
+        found = self._flushed_records([key for key in keys if key not in self.frozen.records])
         for key, held in found.items():
             if held is None:
                 self._absent.add(key)
             else:
                 self.cache.put(key, held)
+        return found
+
+    def read_registers_ahead(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """The same for registers."""
+        may_have, frozen = self.key_filter.may_have, self.frozen.registers
+        places = zip(keys, leaves_of(keys), strict=True)
+        found = self.table.registers(
+            [key for key, leaf in places if may_have(REGISTERS, key, leaf) and key not in frozen]
+        )
+        for key, register in found.items():
+            self.cache.put_register(key, register)
         return found
 
     def _flushed_records(self, keys: list[bytes]) -> dict[bytes, Held | None]:
@@ -142,11 +185,9 @@ class Layers:
         if key in self._absent or not self.key_filter.may_have(RECORDS, key, leaf := leaf_of(key)):
             return None
         held = self.table.get(key)
+        self._verify(key, leaf, (held or GONE).digest)
         if held is not None:
             self.cache.put(key, held)
-        elif self.tree.hash(Span(leaf, 1)) != NOTHING and self._is_orphan(leaf, key):
-            self._nameless.add(key)
-            raise Unreadable(key)
         else:
             if len(self._absent) >= config.ABSENT_REMEMBERED:
                 self._absent.clear()
@@ -164,11 +205,32 @@ class Layers:
         found = self._flushed_records(unknown)
         if len(absent) + len(found) > config.ABSENT_REMEMBERED:
             absent.clear()
-        for key, held in found.items():
+        for leaf, (key, held) in zip(leaves_of(list(found)), found.items(), strict=True):
+            try:
+                self._verify(key, leaf, (held or GONE).digest)
+            except Unreadable:
+                continue
             if held is not None:
                 cache.put(key, held)
-            elif self.tree.is_empty(leaf_of(key)):  # else `get` looks for a row without its name
+            else:
                 absent.add(key)
+
+    def _verify(self, key: bytes, leaf: int, digest: bytes) -> None:
+        """Compare what the table has for a key with the hash tree, where that needs no further read.
+        An old version passes its checksum. Raises `Unreadable`.
+        """
+        if self._lost and has_leaf(self._lost, leaf):
+            raise Unreadable(key)
+        if self.table.checks_pages or not self.key_filter.is_alone(key, leaf):
+            return
+        if self.tree.is_only(leaf, key, digest):
+            return
+        try:
+            entries = self.rows_in(leaf).entries()
+        except Unreadable as error:
+            raise Unreadable(key) from error
+        if digest and (key, digest) not in entries:
+            raise self.table.broken(Damaged("the index does not name a row"), key)
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
@@ -182,19 +244,24 @@ class Layers:
     ) -> Iterator[tuple[list[bytes], dict[bytes, bytes]]]:
         """The keys of any layer page by page, dropped ones included, and the table's rows for them."""
         while True:
-            rows, end = self.table.rows(after, prefix, limit, registers=registers)
-            keys = set(rows)
-            for layer in (self.frozen, self.memtable):
-                fresh = (layer.register_order if registers else layer.order).page(
-                    after, prefix, limit
-                )
-                keys.update(fresh)
-                if fresh and len(fresh) == limit:
-                    end = min(end or fresh[-1], fresh[-1])
-            yield sorted(filter(end.__ge__, keys) if end else keys), rows
-            if not end:
+            keys, rows, after = self._page(after, prefix, limit, registers=registers)
+            yield keys, rows
+            if not after:
                 return
-            after, limit = end, config.SCAN_PAGE_MAX
+            limit = config.SCAN_PAGE_MAX
+
+    def _page(
+        self, after: bytes, prefix: bytes, limit: int, *, registers: bool
+    ) -> tuple[list[bytes], dict[bytes, bytes], bytes]:
+        """One such page, and the key after which more may come."""
+        rows, end = self.table.rows(after, prefix, limit, registers=registers)
+        keys = set(rows)
+        for layer in (self.frozen, self.memtable):
+            fresh = (layer.register_order if registers else layer.order).page(after, prefix, limit)
+            keys.update(fresh)
+            if fresh and len(fresh) == limit:
+                end = min(end or fresh[-1], fresh[-1])
+        return sorted(filter(end.__ge__, keys) if end else keys), rows, end
 
     def _newest(self, keys: list[bytes], rows: dict[bytes, bytes]) -> Iterator[Stored]:
         newest, frozen = self._held, self.frozen.records
@@ -207,34 +274,52 @@ class Layers:
             if held is not GONE:
                 yield Stored(key, held)
 
-    def leaf(self, leaf: int) -> list[tuple[bytes, Held | None]]:
-        """The keys and records in a leaf; None for a record that is damaged, or whose row has lost
-        its key.
-
-        Raises `Unreadable` when not even the keys can be told.
+    def sizes(self, after: bytes, *, registers: bool) -> tuple[list[int], bytes]:
+        """What each readable row of the next page adds to the counters, and the last key of that page;
+        none at the end. Raises `Unreadable`.
         """
-        found: list[tuple[bytes, Held | None]] = []
+        keys, rows, end = self._page(after, b"", config.RECOUNT_ROWS, registers=registers)
+        if registers:
+            return [counted_in(k, row) for k, row in self._newest_registers(keys, rows) if row], end
+        sizes = []
+        for key in keys:
+            with contextlib.suppress(Unreadable):
+                sizes += [counted(key, row.held) for row in self._newest([key], rows)]
+        return sizes, end
+
+    def rows_in(self, leaf: int) -> LeafRows:
+        """The rows of a leaf, read past the cache. Raises `Unreadable` if they may not be all."""
+        rows = self._read_leaf(leaf)
+        if self.table.checks_pages:
+            return rows
+        if rows.damaged():
+            if self.table.health.damage:
+                raise Unreadable
+        elif leaf_hash(rows.entries()) != self.tree.hash(Span(leaf, 1)):
+            raise self.table.broken(Damaged(f"the rows of leaf {leaf} do not add up to its hash"))
+        return rows
+
+    def _read_leaf(self, leaf: int) -> LeafRows:
+        rows, may_have = LeafRows([], []), self.key_filter.may_have
         for key in self.keys_in(leaf):
-            held = self._held.get(key) or self.frozen.records.get(key)
-            if held is None:
-                try:
+            try:
+                held = self._held.get(key) or self.frozen.records.get(key)
+                if held is None and may_have(RECORDS, key, leaf):
                     held = self.table.get(key)
-                except Unreadable:
-                    found.append((key, None))
-                    continue
-                if held is None and self._is_orphan(leaf, key):
-                    found.append((key, None))
-            if held is not None and held is not GONE:
-                found.append((key, held))
-        return found
-
-    def _is_orphan(self, leaf: int, key: bytes) -> bool:
-        """Whether the index names this key but there is neither a record nor a register: the key in
-        its row is damaged.
-        """
-        if key in self.memtable.registers or key in self.frozen.registers:
-            return False
-        return self.table.is_orphan(leaf, key)
+                if held is not None and held is not GONE:
+                    rows.records.append((key, held))
+            except Unreadable:
+                rows.records.append((key, None))
+            try:
+                register = self.memtable.registers.get(key, self.frozen.registers.get(key))
+                if register is None and may_have(REGISTERS, key, leaf):
+                    register = self.table.register(key)
+                if register:
+                    rows.registers.append((key, register))
+            except Unreadable:
+                self.cache.take_register(key)  # or it would hide the damage from its repair
+                rows.registers.append((key, None))
+        return rows
 
     def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf. Some of them may have neither a record nor a register any more."""
@@ -255,7 +340,7 @@ class Layers:
 
     def fact(self, name: str) -> bytes:
         """The fact last noted under this name; empty when none was."""
-        return self._facts.get(name, b"")
+        return self.facts.get(name, b"")
 
     def register(self, key: bytes) -> bytes:
         """The register of a key; empty where there is none. Raises `Unreadable`."""
@@ -268,7 +353,8 @@ class Layers:
             return b""
         (found,) = self.cache.registers((key,))
         if found is None:
-            found = self._flushed_register(key)
+            found = self.table.register(key)
+            self._verify(key, leaf_of(key), weigh(found).mark)
             self.cache.put_register(key, found)
         return found
 
@@ -288,14 +374,6 @@ class Layers:
             else:
                 found[place] = absent[key] = b""
         self.cache.put_absent(absent)  # a write looks several times
-        return found
-
-    def _flushed_register(self, key: bytes) -> bytes:
-        """The register of a key as the table has it. Raises `Unreadable`."""
-        found = self.table.register(key)
-        fresh = key in self.memtable.records or key in self.frozen.records
-        if not found and not fresh and self.table.is_orphan(leaf_of(key), key):
-            raise Unreadable(key)
         return found
 
     def scan_registers(
@@ -321,30 +399,13 @@ class Layers:
                 register is None
                 and (register := self.table.decode_register(key, rows[key])) is None
             ):
-                self.cache.take_register(key)  # as in `registers_in`
+                self.cache.take_register(key)  # as in `_read_leaf`
             if register != b"":
                 yield key, register
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
         return self.key_filter.register_leaves(start, end if self._registers_kept else start)
-
-    def registers_in(self, leaf: int) -> list[tuple[bytes, bytes | None]]:
-        """The keys and registers in a leaf; None for a damaged register. Raises `Unreadable`."""
-        found: list[tuple[bytes, bytes | None]] = []
-        for key in self.keys_in(leaf) if self.key_filter.bits[REGISTERS + leaf] else ():
-            fresh = key in self.memtable.registers or key in self.frozen.registers
-            try:
-                register = self.register(key) if fresh else self._flushed_register(key)
-            except Unreadable:
-                self.cache.take_register(
-                    key
-                )  # or it would hide the damage from whoever is to mend it
-                found.append((key, None))
-                continue
-            if register:
-                found.append((key, register))
-        return found
 
     # ---- writing ---------------------------------------------------------------------------
 
@@ -358,8 +419,7 @@ class Layers:
             self._settle_doubts()
         if aside.hints or aside.facts:
             self.memtable.set_aside(aside)
-            self._facts |= aside.facts
-            self.lost_facts -= aside.facts.keys()
+            self.note_facts(aside.facts)
 
     def _change_registers(self, registers: dict[bytes, bytes]) -> None:
         """Put registers in place of the old ones, in memtable, tree and counters."""
@@ -405,7 +465,7 @@ class Layers:
             if old is None and (old := take(key)) is None:
                 old = self._replaced_row(key, leaf, news[place])
             if old:
-                replaced[key] = counted_in(key, old)
+                replaced.setdefault(key, counted_in(key, old))
             else:
                 self._registers_kept = True
                 self.key_filter.add(REGISTERS, key, leaf)
@@ -421,9 +481,10 @@ class Layers:
         if not self.key_filter.may_have(REGISTERS, key, leaf):
             return b""
         try:
-            return self._flushed_register(key)
+            return self.table.register(key)
         except Unreadable:
             self._doubtful.add(leaf)  # as in `_replace`
+            self.memtable.replaced_registers[key] = 0
             return register
 
     def apply(self, writes: dict[bytes, Held]) -> None:
@@ -482,62 +543,54 @@ class Layers:
                 return GONE
             try:
                 old = self.table.get(key)
-                lost = old is None and key in self._nameless
             except Unreadable:
-                lost = True
-            if lost:
-                # The old record is damaged. It was counted while it could be read, but nobody knows
-                # with how many bytes: assume those of the new one. What it added to its leaf is
-                # unknown, too, so the leaf is added up once the new record is in.
+                # Assume that the damaged record was this one, as it is in a repair with proof. Its
+                # pieces stay, because their number may be what is damaged.
                 self._doubtful.add(leaf)
-                self._nameless.discard(key)
-                old = held
-                self.memtable.replaced[key] = counted(key, old)
-                return old
+                self.memtable.replaced[key] = 0
+                return held
         if old is None or old is GONE:
             return GONE
         self.memtable.replaced[key] = counted(key, old)
         return old
 
     def _settle_doubts(self) -> None:
-        """Add up the doubtful leaves from all that can be read."""
+        """Add up the doubtful leaves in which no damaged row is left."""
         for leaf in self._doubtful:
-            # Not even the keys can be told: the leaf stays as it was.
             with contextlib.suppress(Unreadable):
-                self.tree.replace(leaf, self._entries(leaf)[0])
+                self.mend_leaf(leaf)
         self.leaves_rebuilt += len(self._doubtful)
+        self.count_doubts += 1
         self._doubtful.clear()
 
     def mend_leaf(self, leaf: int) -> bool:
         """Add up a leaf from what is held, and have the next flush save it. True when it was wrong.
 
-        A leaf with a damaged record stays as it is. Raises `Unreadable` when its keys cannot be
-        told.
+        A leaf with a damaged row stays as it is. Raises `Unreadable` when its keys cannot be told.
         """
-        entries, damaged = self._entries(leaf)
-        if damaged:
+        rows = self._read_leaf(leaf)
+        if rows.damaged() or self.table.health.damage:
             return False
-        wrong = self.tree.replace(leaf, entries)
+        wrong = self.tree.replace(leaf, rows.entries())
         if wrong:
             self.memtable.mended.add(leaf // SLOT_LEAVES)
         return wrong
 
-    def _entries(self, leaf: int) -> tuple[list[tuple[bytes, bytes]], bool]:
-        """The entries of a leaf that can be read, as its hash needs them, and whether there are
-        damaged ones. Raises `Unreadable`.
-        """
-        records, registers = self.leaf(leaf), self.registers_in(leaf)
-        entries = [(key, held.digest) for key, held in records if held is not None]
-        entries += [
-            (key, weigh(register).mark) for key, register in registers if register is not None
-        ]
-        return entries, len(entries) < len(records) + len(registers)
+    def add_up(self, leaves: Iterable[int]) -> None:
+        """Compute leaves whose hash is unknown. Raises `Unreadable`."""
+        for leaf in leaves:
+            rows = self._read_leaf(leaf)
+            unknown = [(key, unknown_mark(register)) for key, register in rows.damaged()]
+            self.tree.replace(leaf, rows.entries() + unknown)
+            self.leaves_rebuilt += 1
 
     def note_added(self, rows: CheckedRows) -> None:
         """An intake has put these rows into the table: forget that their keys were absent."""
         self.records_kept |= bool(rows.records)
         self._registers_kept |= bool(rows.registers)
         self.register_rows += len(rows.registers)
+        if self.count_doubts:
+            self.count_doubts += 1  # a recount has not seen them
         self._absent.clear()
         self.memtable.undue.clear()
         keys = list(rows.registers)
@@ -550,6 +603,14 @@ class Layers:
     def freeze(self) -> None:
         """Begin a new memtable. The old one is to be flushed."""
         assert self.frozen is EMPTY
+        counters = {
+            "keys": self.keys,
+            "value_bytes": self.value_bytes,
+            "registers": self.register_rows,
+            "counted": int(not self.count_doubts),
+        }
+        self.facts = {name: fact for name, fact in self.facts.items() if fact}
+        self.summary = Summary(counters, dict(self.facts), self.key_filter.copy())
         self.frozen, self.memtable = self.memtable, Memtable()
         self._held = self.memtable.records
 
@@ -559,6 +620,8 @@ class Layers:
         """
         assert self.frozen is not EMPTY
         thawed, self.frozen = self.frozen, EMPTY
+        self.summary = None
+        self.table.placed_early = ()
         return self.cache.inherit(thawed) + thawed.dismantle()
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""The migration of tables of formats 1 to 3: it builds the index of due rows, and counts registers.
+"""The migration of tables of formats 1 to 3: it builds the index of due rows.
 
 Promises: it holds one page of rows at a time, logs its progress, and goes on after a kill where it was.
 Never: changes a row, or runs beside the flusher's thread.
@@ -31,14 +31,14 @@ def migrate(table: Table, flusher: FlushThread) -> None:
     stage, rows = table.meta(STAGE), table.meta(ROWS)
     if stage == DONE:
         return
-    after, counted = table.facts()[0].get(CURSOR, b""), table.meta("registers")
+    after = table.facts()[0].get(CURSOR, b"")
     keys, logged = table.meta("keys"), 0.0
     while stage != DONE:
         registers = stage == REGISTERS
         entries, read, after = _read(table, registers, after)
-        rows, counted, stage = rows + read, counted + read * registers, stage + (not after)
+        rows, stage = rows + read, stage + (not after)
         if read or stage == DONE:
-            marks = {STAGE: stage, ROWS: rows, "registers": counted}
+            marks = {STAGE: stage, ROWS: rows}
             flusher.index_due(registers, entries, (CURSOR, after), marks)
         if rows and (stage == DONE or time.monotonic() >= logged + config.MIGRATION_LOG_S):
             logged, total = time.monotonic(), rows if stage == DONE else max(rows, keys)

@@ -1,80 +1,94 @@
-"""The replay: brings the layers from what the table holds to the end of the log, at a start.
+"""The replay: brings the layers from what the table holds to the end of the log.
 
-Promises: the hash tree is exact afterwards, also if a crash has cut a flush or saved leaves are
-damaged. Never: writes to the disk.
+Promises: hash tree and counters are exact afterwards, also if a crash has interrupted a flush. Each key
+of the log is looked up once for each memtable, however large the table is. Never: writes to the disk.
+
+    log batches:  ... facts saved ... mark ............... target ............... end
+                      only their facts    the frozen memtable    the next memtable
+
+An interrupted flush has saved its counters and some or all of its leaves before any row (`steps.py`).
+The replay freezes the same memtable again and takes those from the table, so it need not know which
+rows are old.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from itertools import chain
+from collections.abc import Iterable
 
-from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
-from kvnode.core.values.versions import Held
-from kvnode.protocol.ring import SLOTS
-from kvnode.shell.disk.format import LogRow
+from kvnode.core.values.hashtree import PAGE_BYTES, SLOT_LEAVES
+from kvnode.core.values.store import Aside
+from kvnode.shell.disk.format import Damaged, LogRow
 from kvnode.shell.sqlite.layers import Layers
+from kvnode.shell.sqlite.table import in_chunks
 
 
 class Replay:
     """The start of one store. All of it raises one of `layers.UNUSABLE`."""
 
     def __init__(self, layers: Layers) -> None:
-        """Begin the tree with the saved leaves. Leaves that are damaged or missing are added up
-        from the rows.
-        """
-        self._layers, self._table = layers, layers.table
-        self._interrupted = self._table.meta("flushing") != 0
-        """Whether a crash interrupted the last flush of an earlier boot."""
-        self._added_up: set[int] = set()
-        """Leaves that the replay after such a crash has already added up."""
-        self._slots_added_up = lost = set(range(SLOTS))
-        """Slots that had no saved leaves: all of theirs are added up before the replay."""
+        """Begin the tree with the saved leaves."""
+        self._layers = layers
+        self._table = layers.table
+        self.mark = self._table.meta("mark")
+        self.target = self._table.meta("target")
+        """The last batch of the flush that was interrupted; 0 if none was."""
+        self.facts_at_mark = dict(layers.facts)
+        self._leaves_unknown = bool(self._table.meta("flushing"))
+        """Whether a flush of format 4 or older was interrupted. It saved its leaves last."""
         for slot, page in self._table.pages():
-            if page is not None:
-                lost.discard(slot)
-                if page:
-                    layers.tree.load(slot, page)
-        firsts = sorted(slot * SLOT_LEAVES for slot in lost if slot - 1 not in lost)
-        ends = sorted((slot + 1) * SLOT_LEAVES for slot in lost if slot + 1 not in lost)
-        leaves = list(chain.from_iterable(map(self._table.leaves, firsts, ends)))
-        layers.memtable.mended.update(leaf // SLOT_LEAVES for leaf in leaves)
-        self._add_up(leaves)
+            if page:
+                layers.tree.load(slot, page)
 
-    def apply(self, batch: LogRow) -> None:
-        """Apply a batch of the log."""
+    def run(self, batches: Iterable[tuple[int, LogRow]]) -> None:
+        """Apply the batches after the saved facts."""
+        merged = LogRow({}, Aside({}, {}))
+        for number, batch in batches:
+            if number > self.mark:
+                merged.add(batch)
+            elif batch.aside is not None:
+                self.facts_at_mark |= batch.aside.facts
+                self._layers.note_facts(batch.aside.facts)
+            if number == self.target:
+                self._resume_flush(merged)
+                merged = LogRow({}, Aside({}, {}))
+        self._apply(merged)
+
+    def _resume_flush(self, merged: LogRow) -> None:
         layers = self._layers
-        if self._interrupted:
-            # The table has some rows of this batch, and its saved leaves know of some of those. So
-            # each leaf is added up before the replay first changes it; from then on it is right.
-            registers = batch.aside.registers if batch.aside is not None else {}
-            changes = {leaf_of(key) for key in chain(batch.writes, registers)} - self._added_up
-            self._added_up |= changes
-            self._add_up([e for e in changes if e // SLOT_LEAVES not in self._slots_added_up])
-        there = layers.read_ahead(batch.writes)
-        layers.apply(self._not_flushed(batch.writes, there) if self._interrupted else batch.writes)
-        if batch.aside is not None:
-            layers.set_aside(batch.aside)
+        memtable = layers.memtable
+        memtable.resumed = True
+        memtable.saved_slots = self._table.meta("saved_slots")
+        self._apply(merged)
+        slots = {leaf // SLOT_LEAVES for leaf in memtable.leaves}
+        saved = sorted(slot for slot in slots if slot < memtable.saved_slots)
+        pages = self._table.sound_pages(saved)
+        if len(pages) < len(saved):
+            raise Damaged("saved leaves fail their checksum")
+        for slot, page in pages.items():
+            layers.tree.load(slot, page or bytes(PAGE_BYTES))
+        layers.load_counters()
+        layers.freeze()
 
-    def _not_flushed(
-        self, writes: dict[bytes, Held], there: dict[bytes, Held | None]
-    ) -> dict[bytes, Held]:
-        """The writes that the cut flush had not brought to the table yet. So the next flush has less to
-        do, and a node that is killed again and again gets on with it.
-        """
-        rest: dict[bytes, Held] = {}
-        for key, held in writes.items():
-            old = there.get(key)
-            if old is None or old.digest != held.digest:
-                rest[key] = held
-            else:
-                # Its leaf may not have been saved yet.
-                self._layers.memtable.mended.add(leaf_of(key) // SLOT_LEAVES)
-        return rest
-
-    def _add_up(self, leaves: Collection[int]) -> None:
-        """Compute leaves from the rows in the table."""
-        found = self._table.digests(leaves)
-        for leaf in leaves:
-            self._layers.tree.replace(leaf, found.get(leaf, ()))
-        self._layers.leaves_rebuilt += len(leaves)
+    def _apply(self, merged: LogRow) -> None:
+        """Fill the memtable in key order, so that each page of the table is read once."""
+        layers, aside = self._layers, merged.aside
+        memtable = layers.memtable
+        assert aside is not None
+        if self._leaves_unknown:
+            self._table.placed_early = merged.writes.keys() | aside.registers.keys()
+        for keys in in_chunks(sorted(merged.writes)):
+            writes = {key: merged.writes[key] for key in keys}
+            for key, held in layers.read_ahead(keys).items():
+                if memtable.resumed and held is not None and held.blob == writes[key].blob:
+                    memtable.flushed_records.add(key)
+            layers.apply(writes)
+        for keys in in_chunks(sorted(aside.registers)):
+            registers = {key: aside.registers[key] for key in keys}
+            for key, register in layers.read_registers_ahead(keys).items():
+                if memtable.resumed and register and register == registers[key]:
+                    memtable.flushed_registers.add(key)
+            layers.set_aside(Aside({}, {}, registers))
+        layers.set_aside(Aside(aside.hints, aside.facts))
+        if self._leaves_unknown:
+            self._leaves_unknown = False
+            layers.add_up(memtable.leaves)

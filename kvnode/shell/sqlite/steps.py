@@ -1,17 +1,20 @@
 """The steps of a flush: what it does to the table, statement by statement.
 
-Promises: after every statement the index (`places`) names all rows there are, and maybe some that
-are gone; each statement is bounded in rows and bytes; after the last one the saved leaves agree
-with the rows. Never: commits, passes over all keys without a chance to rest, or walks a B-tree
-twice: each part is written in the order of its table.
+Promises: after every statement each key in the index (`places`) has a row, so one without is damage. Each
+statement is bounded in rows, bytes and variables. Never: commits, passes over all keys without a chance
+to rest, or walks a B-tree twice: each part is written in the order of its table.
 
-    hints, facts ─► places of new rows ─► rows, registers ─► places of dropped rows ─► saved leaves
-                    in leaf order         in key order       in leaf order             in slot order
+    key filter, saved leaves ─► hints ─► places of dropped rows ─► rows, registers ─► places of new rows
+    in slot order                        in leaf order             in key order       in leaf order
 
-The saved leaves are those of the tree at the freeze: what the table holds once the flush is done. A
-crash in between leaves rows, and some saved leaves, newer than the rest. The meta value `flushing`
-says so from the first transaction to the last. The next open then adds up each leaf that its replay
-touches. No other leaf can be wrong, and the next flush saves these.
+Leaves and counters are those of the freeze, and are saved before any row. So after a crash a leaf is
+either saved, or all its rows are still old, and none has to be computed from rows that may be damaged.
+The table's meta says how far it is:
+
+    mark          the last batch of the log that the table holds completely
+    target        the last batch of the flush under way, which has saved its counters; 0 between flushes
+    saved_slots   that flush has saved the leaves of the slots below this one
+    flushing      1 after an interrupted flush of format 4 or older, which saved its leaves last
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from __future__ import annotations
 import itertools
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, compress, islice
+from itertools import chain, compress, filterfalse, islice
 from operator import attrgetter, getitem, itemgetter
 from typing import Any, TypeVar
 
@@ -45,12 +48,9 @@ from kvnode.shell.disk.format import (
     encode_row,
 )
 from kvnode.shell.disk.memtable import Memtable
-from kvnode.shell.sqlite.table import PIECES
+from kvnode.shell.sqlite.table import PIECES, in_chunks
 
-NEITHER = (
-    ") AND NOT EXISTS (SELECT 1 FROM kv WHERE kv.key = places.key)"
-    " AND NOT EXISTS (SELECT 1 FROM registers WHERE registers.key = places.key)"
-)
+UNLESS_ROW_IN = " AND NOT EXISTS (SELECT 1 FROM {0} WHERE {0}.key = places.key)"
 
 UNLESS_SAME = (
     " ON CONFLICT (register, key) DO UPDATE SET dead = excluded.dead, at = excluded.at"
@@ -73,13 +73,12 @@ Rest = Callable[[], None]
 
 
 class Statement(Struct, frozen=True):
-    """One statement, and by how much it changes the table's counters."""
+    """One statement."""
 
     sql: str
     args: tuple[object, ...]
-    keys: int = 0
-    value_bytes: int = 0
-    registers: int = 0
+    removes: int = 0
+    """How many records or registers it has to replace or delete."""
     before: tuple[Statement, ...] = ()
     """Statements that have to precede it in the same transaction."""
 
@@ -96,23 +95,21 @@ class Steps:
     def of(
         self, memtable: Memtable, tree: HashTree, key_filter: dict[int, bytes]
     ) -> Iterator[Statement]:
-        """All statements of a flush, except the marks that end its last transaction."""
-        yield Statement(
-            "INSERT OR REPLACE INTO meta VALUES ('flushing', ?)", (encode_meta("flushing", b"1"),)
-        )
+        """All statements of a flush, except the marks that begin and end it."""
         yield from leaves_steps(key_filter)
+        for rows, saved_slots in saved_leaves(memtable, tree, self._rest):
+            yield replace(meta_step("saved_slots", saved_slots), before=tuple(leaves_steps(rows)))
         yield from self._hints(memtable)
-        yield from fact_steps(memtable.facts)
         for registers in (False, True):
             yield from due_steps(
                 registers, {k: None for of, k in memtable.undue if of == registers}
             )
-        gone: list[bytes] = []
+        yield from _dropped_places(memtable, self._rest)
+        records = without(memtable.records, memtable.flushed_records)
+        yield from self._rows(records, memtable.replaced)
+        kept = without(memtable.registers, memtable.flushed_registers)
+        yield from self._registers(kept, memtable.replaced_registers)
         yield from _new_places(memtable, self._rest)
-        yield from self._rows(memtable.records, memtable.replaced, gone)
-        yield from self._registers(memtable.registers, memtable.replaced_registers, gone)
-        yield from _dropped_places(gone, self._rest)
-        yield from _pages(memtable, tree, slots_of(memtable, self._rest))
 
     def of_new(
         self, rows: CheckedRows, leaves: dict[bytes, int], pages: dict[int, bytes]
@@ -122,8 +119,8 @@ class Steps:
         for keys in slices(sorted(leaves, key=leaves.__getitem__), self._rest):
             places = list(islice(numbers, len(keys))), keys
             yield from _inserts("INSERT OR IGNORE INTO places", places)
-        yield from self._rows(rows.records, {}, [], "IGNORE", config.INTAKE_STATEMENT_ROWS)
-        yield from self._registers(rows.registers, {}, [], "IGNORE", config.INTAKE_STATEMENT_ROWS)
+        yield from self._rows(rows.records, {}, "IGNORE", config.INTAKE_STATEMENT_ROWS)
+        yield from self._registers(rows.registers, {}, "IGNORE", config.INTAKE_STATEMENT_ROWS)
         for slots in slices(pages, self._rest):
             yield from leaves_steps({slot: encode_page(slot, pages[slot]) for slot in slots})
 
@@ -140,11 +137,10 @@ class Steps:
         self,
         records: dict[bytes, Held],
         replaced: dict[bytes, int],
-        gone: list[bytes],
         conflict: str = "REPLACE",
         count: int = 0,
     ) -> Iterator[Statement]:
-        """Write and delete rows, and collect the deleted keys in `gone`."""
+        """Write and delete rows."""
         for keys, helds in _by_size(in_order(records, self._rest, count), records, _record_bytes):
             rows = [
                 b"" if held is GONE else encode_row(key, held, self._boot, self._compress_min)
@@ -153,13 +149,12 @@ class Steps:
             counts = list(map(counted, keys, helds))
             if not all(counts) or any(map(attrgetter("expires_at"), helds)):
                 yield from due_steps(False, _entries(keys, rows, map(record_due, helds)))
-            yield from self._changes("kv", (keys, rows, counts), replaced, gone, conflict)
+            yield from self._changes("kv", (keys, rows, counts), replaced, conflict)
 
     def _registers(
         self,
         kept: dict[bytes, bytes],
         replaced: dict[bytes, int],
-        gone: list[bytes],
         conflict: str = "REPLACE",
         count: int = 0,
     ) -> Iterator[Statement]:
@@ -171,30 +166,28 @@ class Steps:
             if dropped or not LASTING.issuperset(map(itemgetter(0), registers)):
                 yield from due_steps(True, _entries(keys, rows, map(register_due, registers)))
             counts = list(map(counted_in, keys, registers))
-            yield from self._changes("registers", (keys, rows, counts), replaced, gone, conflict)
+            yield from self._changes("registers", (keys, rows, counts), replaced, conflict)
 
     def _changes(
         self,
         table: str,
         columns: Columns,
         replaced: dict[bytes, int],
-        gone: list[bytes],
         conflict: str,
     ) -> Iterator[Statement]:
         """Statements for some keys, their rows (empty to delete one), and what each adds to the counters."""
         keys, rows, counts = columns
         if not all(rows):
             dropped = [key for key, row in zip(keys, rows, strict=True) if not row]
-            gone += dropped
             (step,) = _deletes(f"DELETE FROM {table} WHERE ", "key=?", [(key,) for key in dropped])  # noqa: S608 -- one of two names
-            yield _replacing(step, table, dropped, [], replaced)
+            yield _replacing(step, table, dropped, replaced)
             keys, rows, counts = (list(compress(column, rows)) for column in columns)
         end = 0
         for step in _inserts(f"INSERT OR {conflict} INTO {table}", (keys, rows)):
             start, end = end, end + len(step.args) // 2
             new = counts[start:end]
             whole = self._in_pieces(step, new) if max(new) >= LARGE else step
-            yield _replacing(whole, table, keys[start:end], new, replaced)
+            yield _replacing(whole, table, keys[start:end], replaced)
 
     def _in_pieces(self, insert: Statement, counts: list[int]) -> Statement:
         """An insert of keys and rows, with the large rows kept apart."""
@@ -213,9 +206,9 @@ class Steps:
 
 
 def _replacing(
-    step: Statement, table: str, keys: list[bytes], new: list[int], replaced: dict[bytes, int]
+    step: Statement, table: str, keys: list[bytes], replaced: dict[bytes, int]
 ) -> Statement:
-    """A statement that replaces the rows of these keys: with its counters, and without the old pieces."""
+    """A statement that replaces the rows of these keys, and deletes their pieces."""
     old = [size for size in map(replaced.get, keys) if size is not None] if replaced else []
     before = step.before
     if old and max(old) >= LARGE:
@@ -226,14 +219,7 @@ def _replacing(
             f" WHERE key IN ({','.join('?' * len(large))}) AND typeof(value) = 'integer')"
         )
         before = (Statement(sql, large), *before)
-    more = len(new) - len(old)
-    return replace(
-        step,
-        keys=more + old.count(0) - new.count(0),
-        value_bytes=sum(new) - sum(old),
-        registers=more if table == "registers" else 0,
-        before=before,
-    )
+    return replace(step, removes=len(old), before=before)
 
 
 def _entries(keys: list[bytes], rows: list[bytes], dues: Iterable[DueTime | None]) -> DueEntries:
@@ -242,7 +228,7 @@ def _entries(keys: list[bytes], rows: list[bytes], dues: Iterable[DueTime | None
 
 def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
     """Change the index of due records, or of due registers."""
-    for keys in slices(entries, lambda: None):
+    for keys in in_chunks(list(entries)):
         if timed := [(+registers, +due[0], due[1], key) for key in keys if (due := entries[key])]:
             head = "INSERT OR FAIL INTO due (register, dead, at, key)"
             for step in _inserts(head, list(zip(*timed, strict=True))):
@@ -250,6 +236,17 @@ def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
         if lasting := [key for key in keys if not entries[key]]:
             sql = f"DELETE FROM due WHERE register=? AND key IN ({','.join('?' * len(lasting))})"  # noqa: S608 -- only marks
             yield Statement(sql, (registers, *lasting))
+
+
+def meta_step(name: str, number: int) -> Statement:
+    """Keep a number in the table's meta."""
+    row = encode_meta(name, b"%d" % number)
+    return Statement("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
+
+
+def without(rows: dict[bytes, T], keys: set[bytes]) -> dict[bytes, T]:
+    """These rows, less those of some keys."""
+    return {key: row for key, row in rows.items() if key not in keys} if keys else rows
 
 
 def leaves_steps(rows: dict[int, bytes]) -> Iterator[Statement]:
@@ -292,7 +289,8 @@ def _register_bytes(registers: list[bytes]) -> int:
 def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]:
     """Statements that add rows, each with at most `FLUSH_BYTES` in its last column, or with one row."""
     count, width = len(columns[0]), len(columns)
-    if count > 1 and sum(map(len, columns[-1])) > config.FLUSH_BYTES:
+    too_many = count * width > config.SQL_VARIABLES_MAX
+    if too_many or (count > 1 and sum(map(len, columns[-1])) > config.FLUSH_BYTES):
         for half in (slice(count // 2), slice(count // 2, count)):
             yield from _inserts(head, [column[half] for column in columns])
     elif count:
@@ -314,20 +312,34 @@ def _deletes(
 
 
 def _new_places(memtable: Memtable, rest: Rest) -> Iterator[Statement]:
-    """Add the places of keys that get a row, record or register, and have none in the table now."""
+    """Add the places of keys that get a row, record or register, and had none in the table."""
     new: list[bytes] = []
+    placed = {} if memtable.resumed else memtable.replaced
     for keys in slices(memtable.records, rest):
-        new += [k for k in keys if k not in memtable.replaced and memtable.records[k] is not GONE]
+        new += [k for k in keys if k not in placed and memtable.records[k] is not GONE]
+    placed = {} if memtable.resumed else memtable.replaced_registers
     for keys in slices(memtable.registers, rest):
-        new += [k for k in keys if k not in memtable.replaced_registers and memtable.registers[k]]
+        new += [k for k in keys if k not in placed and memtable.registers[k]]
     for places in _places(new, rest):
         yield from _inserts("INSERT OR IGNORE INTO places", list(zip(*places, strict=True)))
 
 
-def _dropped_places(gone: list[bytes], rest: Rest) -> Iterator[Statement]:
-    """Delete the places of keys that have neither a record nor a register any more."""
-    for places in _places(gone, rest):
-        yield from _deletes("DELETE FROM places WHERE (", "(leaf=? AND key=?)", places, NEITHER)
+def _dropped_places(memtable: Memtable, rest: Rest) -> Iterator[Statement]:
+    """Delete the places of keys that are about to lose their last row."""
+    records: set[bytes] = set()
+    registers: set[bytes] = set()
+    for keys in slices(memtable.records, rest):
+        records.update([key for key in keys if memtable.records[key] is GONE])
+    for keys in slices(memtable.registers, rest):
+        registers.update(filterfalse(memtable.registers.get, keys))
+    for dropped, condition in (
+        (records & registers, ""),
+        (records - registers, UNLESS_ROW_IN.format("registers")),
+        (registers - records, UNLESS_ROW_IN.format("kv")),
+    ):
+        for places in _places(list(dropped), rest):
+            head = "DELETE FROM places WHERE ("
+            yield from _deletes(head, "(leaf=? AND key=?)", places, ")" + condition)
 
 
 def _places(keys: list[bytes], rest: Rest) -> Iterator[list[tuple[int, bytes]]]:
@@ -336,25 +348,23 @@ def _places(keys: list[bytes], rest: Rest) -> Iterator[list[tuple[int, bytes]]]:
     return in_order(chain.from_iterable(pairs), rest)
 
 
-def slots_of(memtable: Memtable, rest: Rest) -> list[int]:
-    """The slots whose leaves a flush saves, in order."""
-    slots = set(memtable.mended)
-    for leaves in slices(memtable.leaves, rest):
-        slots.update([leaf // SLOT_LEAVES for leaf in leaves])
-    return sorted(slots)
-
-
-def _pages(memtable: Memtable, tree: HashTree, slots: list[int]) -> Iterator[Statement]:
-    """Save the leaves of these slots as they were when the memtable was frozen.
+def saved_leaves(
+    memtable: Memtable, tree: HashTree, rest: Rest
+) -> Iterator[tuple[dict[int, bytes], int]]:
+    """The rows of the leaves as of the freeze, some slots at a time, each with `saved_slots` after it.
 
     The loop goes on changing the tree, but copies a page into `pages` before its first change. So
     this reads the tree first: if there is no copy after that, the page had not changed.
     """
+    changed = set(memtable.mended)
+    for leaves in slices(memtable.leaves, rest):
+        changed.update([leaf // SLOT_LEAVES for leaf in leaves])
+    slots = sorted(slot for slot in changed if slot >= memtable.saved_slots)
     for start in range(0, len(slots), config.FLUSH_ROWS):
         some = slots[start : start + config.FLUSH_ROWS]
         now = list(map(tree.page, some))
-        rows = list(map(encode_page, some, map(memtable.pages.get, some, now)))
-        yield from _inserts("INSERT OR REPLACE INTO leaves", (some, rows))
+        rows = map(encode_page, some, map(memtable.pages.get, some, now))
+        yield dict(zip(some, rows, strict=True)), some[-1] + 1
 
 
 def slices(those: Iterable[T], rest: Rest) -> Iterator[list[T]]:

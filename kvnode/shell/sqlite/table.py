@@ -1,6 +1,7 @@
 """The table, where records rest sorted by key, and the connection that reads it.
 
 Promises: a row that fails its checksum is reported under its key; it is neither served nor skipped.
+Any sign of a damaged B-tree is reported to `TableHealth`, so that the table is rebuilt.
 Never: writes, or checkpoints: SQLite before 3.51.3 can corrupt a WAL that two connections reset.
 """
 
@@ -9,22 +10,22 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from abc import ABC, abstractmethod
-from collections import defaultdict
-from collections.abc import Collection, Container, Generator, Iterator, Mapping, Sequence
+from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import Any, TypeVar
 
 from kvnode import config
-from kvnode.core.values.hashtree import leaf_of
-from kvnode.core.values.marks import weigh
-from kvnode.core.values.order import KeySpan, upper_bound
+from kvnode.core.values.damage import TableHealth
+from kvnode.core.values.hashtree import leaf_of, leaves_of
+from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import NodeId, WallMillis
 from kvnode.shell.disk.directory import open_to_read
 from kvnode.shell.disk.format import (
+    DAMAGED_ROW,
     FILTER_SLOT,
     Damaged,
     decode_fact,
@@ -36,6 +37,7 @@ from kvnode.shell.disk.format import (
     decode_row,
 )
 from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, RECORDS, REGISTERS, KeyFilter
+from kvnode.shell.disk.worker import NO_TEMP_FILES, is_damage
 
 ORPHAN = (
     "SELECT 1 FROM places WHERE leaf=? AND key=?"
@@ -60,8 +62,11 @@ PIECES = 16
 """In place of a large row stands a number. The row is in `pieces`, under up to so many ids from there on."""
 StoredRow = tuple[int, bytes, bytes | None, bytes | None]
 """Leaf, key, and the rows of its record and its register, if any."""
-ROWS_AT_ONCE = 512
+ROWS_AT_ONCE = config.SQL_VARIABLES_MAX // 2
 """How many rows one statement looks up, where many are needed."""
+
+READ_ERRORS = (sqlite3.Error, UnicodeError, MemoryError)
+"""What a query raises on a damaged page."""
 
 T = TypeVar("T")
 
@@ -69,13 +74,17 @@ T = TypeVar("T")
 class Table(ABC):
     """What the layers ask of a table, in SQLite or in RocksDB."""
 
-    def __init__(self, boot: int) -> None:
+    checks_pages = True
+    """Whether the library notices damage itself. If not, rows are compared with the hash tree."""
+
+    def __init__(self, boot: int, health: TableHealth) -> None:
+        self.health = health
         self._boot = boot
         self.unreadable = 0
         """Reads that met a damaged row or page."""
         self.unreadable_hints = 0
-        self.misplaced = False
-        """Whether the index has an entry under the wrong leaf. Then some key is in no leaf."""
+        self.placed_early: Container[bytes] = ()
+        """Keys that an interrupted flush of format 4 or older may have indexed without a row."""
         self.hidden: Container[bytes] = ()
         """Keys that an intake is adding. They read as absent; ask after the row was read."""
 
@@ -84,6 +93,7 @@ class Table(ABC):
         try:
             return decode_row(key, row, self._boot)
         except Damaged as error:
+            self._examine("kv", key)
             raise self._unreadable(key) from error
 
     def decode_register(self, key: bytes, row: bytes) -> bytes | None:
@@ -91,8 +101,21 @@ class Table(ABC):
         try:
             return decode_register_row(key, row)
         except Damaged:
+            self._examine("registers", key)
             self.unreadable += 1
             return None
+
+    def _examine(self, table: str, key: bytes) -> None:  # noqa: B027 -- RocksDB checks its keys
+        """A row has failed its checksum: find out whether more than its value is damaged."""
+
+    def drop_cache(self) -> None:  # noqa: B027 -- RocksDB has no call for it
+        """Read pages from the file again."""
+
+    def broken(self, error: Exception, *key: bytes) -> Unreadable:
+        """A read has failed for more than a row. Returns the error to raise."""
+        if not self.checks_pages and is_damage(error):
+            self.health.report(str(error) or repr(error))
+        return self._unreadable(*key)
 
     def _unreadable(self, *key: bytes) -> Unreadable:
         self.unreadable += 1
@@ -117,8 +140,8 @@ class Table(ABC):
                         room -= len(row)
                         if room < 0 or len(page) == limit:
                             return page, key
-        except (sqlite3.Error, Damaged) as error:
-            raise self._unreadable() from error
+        except (*READ_ERRORS, Damaged) as error:
+            raise self.broken(error) from error
         return page, b""
 
     def sound_pages(self, slots: Sequence[int]) -> dict[int, bytes]:
@@ -188,34 +211,20 @@ class Table(ABC):
         """The first `limit` keys of registers in a span. Raises `Unreadable`."""
 
     @abstractmethod
-    def is_orphan(self, leaf: int, key: bytes) -> bool:
-        """Whether the index names a key that has neither a record nor a register. Raises
-        `Unreadable`.
-        """
-
-    @abstractmethod
     def keys_in(self, leaf: int) -> list[bytes]:
         """The keys of a leaf. Some of them may have no row any more. Raises `Unreadable`."""
-
-    @abstractmethod
-    def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
-        """The readable keys of these leaves, by leaf, each with its digest or mark. Raises
-        `Unreadable`.
-        """
 
     @abstractmethod
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
         """What `get` returns for each of these keys. Those that cannot be read are left out."""
 
     @abstractmethod
-    def pages(self) -> Iterator[tuple[int, bytes | None]]:
-        """The saved leaves, slot by slot: empty where all leaves of the slot are, None where they
-        are damaged.
-        """
+    def registers(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """The same for `register`."""
 
     @abstractmethod
-    def leaves(self, start: int, end: int) -> Iterator[int]:
-        """The leaves in a range of which the table has, or had, a key."""
+    def pages(self) -> Iterator[tuple[int, bytes]]:
+        """The saved leaves, slot by slot; empty where all leaves of the slot are. Raises `Damaged`."""
 
     @abstractmethod
     def hints(self) -> dict[HintKey, Hint | None]:
@@ -223,7 +232,7 @@ class Table(ABC):
 
     @abstractmethod
     def facts(self) -> tuple[dict[str, bytes], set[str]]:
-        """The facts that can be read, and the names of the damaged ones."""
+        """The facts of a migration, a rebuild or an older format, and the names of damaged ones."""
 
     @abstractmethod
     def meta(self, name: str) -> int:
@@ -237,19 +246,57 @@ class Table(ABC):
 class TableReader(Table):
     """Reads single rows and ranges, beside the connection that writes."""
 
-    def __init__(self, path: Path, boot: int) -> None:
-        super().__init__(boot)
+    checks_pages = False
+
+    def __init__(self, path: Path, boot: int, health: TableHealth) -> None:
+        super().__init__(boot, health)
         self._connection = open_to_read(path)
         self._whole = partial(whole_row, self._connection)
         self._key_filter: KeyFilter | None = None
         self._connection.execute("PRAGMA wal_autocheckpoint=0")
         self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
+        self._connection.execute(NO_TEMP_FILES)
+
+    def drop_cache(self) -> None:
+        self._connection.execute("PRAGMA shrink_memory")
+
+    def _confirm_absent(self, key: bytes) -> None:
+        """Raise `Unreadable` if the index names a key without any row: a flush never leaves that."""
+        if key not in self.placed_early and self._select(ORPHAN, (leaf_of(key), key), key):
+            raise self.broken(Damaged("the index names a key that has no row"), key)
+
+    def _examine(self, table: str, key: bytes) -> None:
+        """A damaged key puts the B-tree out of order. A write there could add a second row for a key."""
+        nearest = f"SELECT key, value = ?2 FROM {table} WHERE key {{}} ?1 ORDER BY key {{}} LIMIT 3"  # noqa: S608 -- one of two names
+        with contextlib.suppress(Unreadable):
+            above = self._select(nearest.format(">=", "ASC"), (key, DAMAGED_ROW))
+            if above[:1] == [(key, 1)]:
+                return
+            below = self._select(nearest.format("<=", "DESC"), (key, DAMAGED_ROW))
+            keys = [row[0] for row in (*reversed(below), *above[1:])]
+            found = below[:1] == above[:1] == [(key, 0)] and set(map(type, keys)) == {bytes}
+            in_order = found and all(low < high for low, high in pairwise(keys))
+            if not in_order or key not in self.keys_in(leaf_of(key)):
+                self.health.report("the key of a row is damaged")
+
+    def _select(self, sql: str, args: Sequence[object], *key: bytes) -> list[Any]:
+        """All rows of a query. Raises `Unreadable`, with the key if one is given."""
+        try:
+            return self._connection.execute(sql, args).fetchall()
+        except READ_ERRORS as error:
+            raise self.broken(error, *key) from error
+
+    def _refuse_ranges(self) -> None:
+        if self.health.damage:  # it could silently skip rows
+            raise self._unreadable()
 
     def get(self, key: bytes) -> Held | None:
         try:
             row = self._connection.execute("SELECT value FROM kv WHERE key=?", (key,)).fetchone()
-        except sqlite3.Error as error:
-            raise self._unreadable(key) from error
+        except READ_ERRORS as error:
+            raise self.broken(error, key) from error
+        if row is None:
+            self._confirm_absent(key)
         if row is None or key in self.hidden:
             return None
         return self.decode(key, row[0] if type(row[0]) is bytes else self._whole(row[0]))
@@ -257,22 +304,26 @@ class TableReader(Table):
     def _rows_from(
         self, after: bytes, prefix: bytes, registers: bool
     ) -> Generator[tuple[bytes, bytes]]:
+        self._refuse_ranges()
         bound = "key > ?" if after >= prefix else "key >= ?"
         args = [max(after, prefix)]
-        end = upper_bound(prefix)
-        if end is not None:
-            bound += " AND key < ?"
-            args.append(end)
         table = "registers" if registers else "kv"
         sql = f"SELECT key, value FROM {table} WHERE {bound} ORDER BY key"  # noqa: S608 -- fixed words only
         with contextlib.closing(self._connection.execute(sql, args)) as rows:
             for key, row in rows:
-                if type(key) is not bytes:
-                    raise Damaged("a key is no bytes")
+                if type(key) is not bytes or key <= after:
+                    raise Damaged("keys are out of order")
+                after = key
+                if not key.startswith(prefix):
+                    # A key that damage has made larger must not end the range.
+                    following = next(rows, (key,))[0]
+                    if key < prefix or type(following) is not bytes or following < key:
+                        raise Damaged("keys are out of order")
+                    return
                 yield key, row if type(row) is bytes else self._whole(row)
 
     def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
-        for some in _pieces(slots):
+        for some in in_chunks(slots):
             sql = f"SELECT slot, hashes FROM leaves WHERE slot IN ({','.join('?' * len(some))})"  # noqa: S608 -- only marks
             yield from self._connection.execute(sql, some).fetchall()
 
@@ -283,6 +334,7 @@ class TableReader(Table):
             self._connection.execute("BEGIN")
 
     def span_rows(self, start: int, end: int, after: bytes, keys: KeyFilter) -> Iterator[StoredRow]:
+        self._refuse_ranges()
         self._begin()  # so that pieces fit their keys
         if keys is not self._key_filter:  # a new function has each statement compiled again
             self._key_filter = keys
@@ -313,11 +365,10 @@ class TableReader(Table):
             or not self._connection.execute(ANY_ROW, (min(leaves), max(leaves))).fetchone()
         ):
             return found
-        for keys in _pieces(sorted(leaves, key=leaves.__getitem__)):
-            pairs = ",".join(["(?,?)"] * len(keys))
-            sql = f"SELECT key FROM (VALUES {pairs}) CROSS JOIN places ON leaf=column1 AND key=column2"  # noqa: S608 -- only marks
-            args = [part for key in keys for part in (leaves[key], bytearray(key))]
-            found += [key for (key,) in self._connection.execute(sql, args)]
+        for keys in in_chunks(sorted(leaves, key=leaves.__getitem__)):
+            found += [
+                key for (key,) in self._select(*_indexed(keys, map(leaves.__getitem__, keys)))
+            ]
         return found
 
     def due(
@@ -327,130 +378,98 @@ class TableReader(Table):
             page = self._connection.execute(
                 DUE, (registers, dead, *after, config.SWEEP_PAGE)
             ).fetchall()
-        except sqlite3.Error as error:
-            raise self._unreadable() from error
+        except READ_ERRORS as error:
+            raise self.broken(error) from error
         return [row for row in page if tuple(map(type, row)) == (int, bytes) and row > after]
 
     def register(self, key: bytes) -> bytes:
-        try:
-            row = self._connection.execute(
-                "SELECT value FROM registers WHERE key=?", (key,)
-            ).fetchone()
-            if row is None or key in self.hidden:
-                return b""
-            return decode_register_row(
-                key, row[0] if type(row[0]) is bytes else self._whole(row[0])
-            )
-        except (sqlite3.Error, Damaged) as error:
-            raise self._unreadable(key) from error
+        rows = self._select("SELECT value FROM registers WHERE key=?", (key,), key)
+        if not rows:
+            self._confirm_absent(key)
+        if not rows or key in self.hidden:
+            return b""
+        register = self.decode_register(key, self._whole(rows[0][0]))
+        if register is None:
+            raise Unreadable(key)
+        return register
 
     def register_keys(self) -> Iterator[bytes]:
         for (key,) in self._connection.execute("SELECT key FROM registers"):
+            if type(key) is not bytes:
+                raise Damaged("a key is no bytes")
             yield key
 
     def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
+        self._refuse_ranges()
         sql = "SELECT key FROM registers WHERE key >= ? AND key < ? ORDER BY key "
         sql += "DESC LIMIT ?" if span.reverse else "LIMIT ?"
-        try:
-            return [key for (key,) in self._connection.execute(sql, (span.low, span.high, limit))]
-        except sqlite3.Error as error:
-            raise self._unreadable() from error
-
-    def is_orphan(self, leaf: int, key: bytes) -> bool:
-        try:
-            return self._connection.execute(ORPHAN, (leaf, key)).fetchone() is not None
-        except sqlite3.Error as error:
-            raise self._unreadable(key) from error
-
-    def keys_in(self, leaf: int) -> list[bytes]:
-        try:
-            found = self._connection.execute(
-                "SELECT key FROM places WHERE leaf=?", (leaf,)
-            ).fetchall()
-        except sqlite3.Error as error:
-            raise self._unreadable() from error
-        keys = [key for (key,) in found if type(key) is bytes and leaf_of(key) == leaf]
-        self.misplaced = self.misplaced or len(keys) < len(found)
+        keys = [key for (key,) in self._select(sql, (span.low, span.high, limit))]
+        if set(map(type, keys)) - {bytes} or keys != sorted(keys, reverse=span.reverse):
+            raise self.broken(Damaged("keys are out of order"))
         return keys
 
-    def digests(self, leaves: Collection[int]) -> dict[int, list[tuple[bytes, bytes]]]:
-        found: defaultdict[int, list[tuple[bytes, bytes]]] = defaultdict(list)
-        keys: dict[bytes, int] = {}
-        for some in _pieces(sorted(leaves)):
-            for leaf, key in self._where("leaf, key FROM places WHERE leaf", some):
-                if leaf_of(key) == leaf:
-                    keys[key] = leaf
-                else:
-                    self.misplaced = True
-        for names in _pieces(sorted(keys)):
-            for key, row in self._rows_of("kv", names):
-                with contextlib.suppress(Unreadable):
-                    found[keys[key]].append((key, self.decode(key, self._whole(row)).digest))
-            for key, row in self._rows_of("registers", names):
-                register = self.decode_register(key, self._whole(row))
-                if register is not None:
-                    found[keys[key]].append((key, weigh(register).mark))
-        return found
+    def keys_in(self, leaf: int) -> list[bytes]:
+        keys = [key for (key,) in self._select("SELECT key FROM places WHERE leaf=?", (leaf,))]
+        if any(type(key) is not bytes or leaf_of(key) != leaf for key in keys):
+            raise self.broken(Damaged("the index has a key under the wrong leaf"))
+        return keys
 
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
         found: dict[bytes, Held | None] = {}
-        for some in _pieces(keys):
+        for key, row in self._rows_of("kv", keys):
             try:
-                rows = self._where("key, value FROM kv WHERE key", some)
+                found[key] = None if row is None else self.decode(key, row)
             except Unreadable:
                 continue
-            found |= dict.fromkeys(some)
-            for key, row in rows:
-                try:
-                    if key not in self.hidden:
-                        found[key] = self.decode(
-                            key, row if type(row) is bytes else self._whole(row)
-                        )
-                except Unreadable:
-                    del found[key]
         return found
 
-    def _rows_of(self, table: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
-        """The rows of these keys. One that lies on a damaged page does not cost the others."""
-        try:
-            yield from self._where(f"key, value FROM {table} WHERE key", keys)
-        except Unreadable:
-            for key in keys if len(keys) > 1 else ():
-                yield from self._rows_of(table, (key,))
+    def registers(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        found: dict[bytes, bytes] = {}
+        for key, row in self._rows_of("registers", keys):
+            register = b"" if row is None else self.decode_register(key, row)
+            if register is not None:
+                found[key] = register
+        return found
 
-    def _where(self, what: str, those: Sequence[int | bytes]) -> list[tuple[Any, bytes]]:
-        """Select what has one of these values. Raises `Unreadable`."""
-        sql = f"SELECT {what} IN ({','.join('?' * len(those))})"
-        try:
-            return self._connection.execute(sql, those).fetchall()
-        except sqlite3.Error as error:
-            raise self._unreadable() from error
+    def _rows_of(self, table: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
+        """Each key with its row, or None. Keys that are read together with damage are left out."""
+        for some in in_chunks(keys):
+            sql = f"SELECT key, value FROM {table} WHERE key IN ({','.join('?' * len(some))})"  # noqa: S608 -- only marks
+            with contextlib.suppress(Unreadable):
+                rows = dict(self._select(sql, some))
+                self._confirm_all_absent([key for key in some if key not in rows])
+                for key in some:
+                    if key not in rows or key in self.hidden:
+                        yield key, None
+                    else:
+                        row = rows[key]
+                        yield key, row if type(row) is bytes else self._whole(row)
+
+    def _confirm_all_absent(self, keys: list[bytes]) -> None:
+        if keys:
+            for (key,) in self._select(*_indexed(keys, leaves_of(keys))):
+                self._confirm_absent(key)
 
     # ---- at boot ---------------------------------------------------------------------------
 
-    def pages(self) -> Iterator[tuple[int, bytes | None]]:
-        for slot, row in self._connection.execute(
-            "SELECT slot, hashes FROM leaves WHERE slot < ?", (FILTER_SLOT,)
-        ):
-            try:
-                page = decode_page(slot, row)
-            except Damaged:
-                yield slot, None
-                continue
-            yield slot, page
-
-    def leaves(self, start: int, end: int) -> Iterator[int]:
-        sql = "SELECT DISTINCT leaf FROM places WHERE leaf >= ? AND leaf < ?"
-        for (leaf,) in self._connection.execute(sql, (start, end)):
-            yield leaf
+    def pages(self) -> Iterator[tuple[int, bytes]]:
+        for slot, row in self._connection.execute("SELECT slot, hashes FROM leaves"):
+            if slot < FILTER_SLOT:
+                yield slot, decode_page(slot, row)
+            else:
+                decode_filter(slot - FILTER_SLOT, row)  # it may be leaves under a damaged number
 
     def hints(self) -> dict[HintKey, Hint | None]:
         found: dict[HintKey, Hint | None] = {}
+        self.unreadable_hints = 0
         for owner, key, row in self._connection.execute("SELECT owner, key, value FROM hints"):
-            of = NodeId(str(owner)), key
+            if type(owner) is not str or type(key) is not bytes:
+                raise Damaged("the name of a hint is damaged")
+            of = NodeId(owner), key
             try:
                 found[of] = decode_hint(of, row)
             except Damaged:
+                self.health.report("a hint fails its checksum")  # it may be its key
                 self.unreadable_hints += 1
                 found[of] = None
         return found
@@ -472,6 +491,13 @@ class TableReader(Table):
         self._connection.close()
 
 
+def _indexed(keys: Sequence[bytes], leaves: Iterable[int]) -> tuple[str, list[object]]:
+    """The query for those of these keys that the index names."""
+    pairs = ",".join(["(?,?)"] * len(keys))
+    sql = f"SELECT column2 FROM (VALUES {pairs}) CROSS JOIN places ON leaf=column1 AND key=column2"  # noqa: S608 -- only marks
+    return sql, list(chain.from_iterable(zip(leaves, map(bytearray, keys), strict=True)))
+
+
 def whole_row(connection: sqlite3.Connection, value: object) -> bytes:
     """The row that a value stands for. What is damaged becomes one that fails its checksum."""
     if type(value) is not int:
@@ -479,11 +505,11 @@ def whole_row(connection: sqlite3.Connection, value: object) -> bytes:
     sql = "SELECT piece FROM pieces WHERE id >= ?1 AND id < ?1 + ?2"
     try:
         return b"".join(chain.from_iterable(connection.execute(sql, (value, PIECES))))
-    except (sqlite3.Error, TypeError):
+    except (*READ_ERRORS, TypeError):
         return b""
 
 
-def _pieces(those: Sequence[T]) -> Iterator[Sequence[T]]:
+def in_chunks(those: Sequence[T]) -> Iterator[Sequence[T]]:
     """All of these, in pieces that one statement can look up."""
     for at in range(0, len(those), ROWS_AT_ONCE):
         yield those[at : at + ROWS_AT_ONCE]

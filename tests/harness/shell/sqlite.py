@@ -32,7 +32,14 @@ from kvnode.core.values.store import GONE, Aside, Hint, HintKey
 from kvnode.core.values.versions import NO_ACTOR, Held
 from kvnode.protocol.ring import SLOTS
 from kvnode.protocol.types import NodeId
-from kvnode.shell.disk.format import decode_meta, decode_page, decode_register_row, decode_row
+from kvnode.shell.disk.format import (
+    decode_meta,
+    decode_page,
+    decode_register_row,
+    decode_row,
+    encode_fact,
+)
+from kvnode.shell.disk.log import LogReader
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.engines import open_engine
 from kvnode.shell.sqlite.engine import SqliteEngine
@@ -42,6 +49,12 @@ SMALL = Settings(memtable_bytes=30_000, cache_bytes=10_000, compress_min_bytes=6
 NO_FLUSH = Settings()
 SEED = int(os.environ.get("ENGINE_SEED", str(random.SystemRandom().getrandbits(32))))
 KEYS = 120
+
+
+def connect_with_old_limit(*args, connect=sqlite3.connect, **options):
+    connection = connect(*args, **options)
+    connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
+    return connection
 
 
 def opened(
@@ -246,7 +259,7 @@ def settle(engine: SqliteEngine, turn: int) -> None:
     deadline = time.monotonic() + 20
     poller = select.poll()
     poller.register(engine.fileno(), select.POLLIN)
-    while engine._layers.frozen is not EMPTY:  # one of registers alone has no records
+    while engine._layers.frozen is not EMPTY or engine._log.unsaved:
         assert time.monotonic() < deadline, "the flush does not end"
         poller.poll(5)  # spinning would keep the interpreter from the thread that flushes
         engine.durable()
@@ -267,6 +280,17 @@ def edit(file: Path, sql: str, *args: object) -> list[tuple[object, ...]]:
     """Change a file behind the engine's back."""
     with closing(sqlite3.connect(file, isolation_level=None)) as connection:
         return connection.execute(sql, args).fetchall()
+
+
+def as_older_format(path: Path, number: int) -> None:
+    """Put the facts back into the table, and take away the meta that format 5 has added."""
+    with LogReader(path / "log.db") as reader:
+        facts = reader.saved_facts().facts
+    for name, fact in facts.items():
+        edit(path / "table.db", "REPLACE INTO facts VALUES (?, ?)", name, encode_fact(name, fact))
+    for file in (path / "log.db", path / "table.db"):
+        edit(file, "DELETE FROM meta WHERE key IN ('facts', 'target', 'saved_slots', 'counted')")
+        edit(file, "UPDATE meta SET value=? WHERE key='format'", b"%d" % number)
 
 
 def meta(file: Path, name: str) -> int:

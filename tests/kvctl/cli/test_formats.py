@@ -77,6 +77,8 @@ RUNS = {
     "repair pause": "",
     "repair resume": "",
     "repair waive": "--dry-run",
+    "repair scrub": "",
+    "fault bitrot": "n1 --dry-run",
     "fault ls": "",
     "fault heal": "--all",
     "fault partition": "n1 n2 --dry-run",

@@ -32,7 +32,7 @@ def test_nodes_that_get_the_same_writes_flush_at_different_times(tmp_path: Path)
         settings = Settings(memtable_bytes=20_000)
         with closing(SqliteEngine(tmp_path / node, node, "none", settings)) as engine:
             turn = 0
-            while not engine._frozen_turn:
+            while not engine.stats().counters["flushing"]:
                 turn += 1
                 engine.submit(turn, {b"%d" % turn: held(b"v")})
             first_flush.add(turn)

@@ -103,10 +103,11 @@ def test_it_is_in_the_table_before_the_rows_of_a_flush_that_is_cut(tmp_path, mon
     """Or the replay would take these rows for new, and count them twice."""
     transact = Flusher._transact
 
-    def all_but_the_marks(flusher, steps, counts, marks=None):
-        transact(flusher, steps, counts)
-        cut.append(marks)
-        return marks is None
+    def all_but_the_marks(flusher, steps):
+        last = steps[-1].args[0] == "mark"
+        transact(flusher, steps[:-1] if last else steps)
+        cut.append(last)
+        return not last
 
     with monkeypatch.context() as patch, opening(tmp_path) as engine:
         cut = []

@@ -23,8 +23,9 @@ from kvnode.shell.sqlite.flusher import Flusher
 from kvnode.shell.sqlite.steps import Steps
 from kvnode.shell.store import StoreFailed
 from tests.harness.shell.engines import ENGINE_CASES
+from tests.harness.shell.model import until
 from tests.harness.shell.rowfiles import file_of, taken_in
-from tests.harness.shell.sqlite import edit, settle
+from tests.harness.shell.sqlite import as_older_format, edit, settle
 from tests.harness.shell.store import held, register
 
 ON_DISK = pytest.mark.parametrize("name", ENGINE_CASES[:2])
@@ -138,6 +139,7 @@ def test_a_migration_shows_its_progress_and_goes_on_where_it_was_cut(tmp_path, m
                 dict.fromkeys(KEYS[:600], expiring(5)), dict.fromkeys(KEYS[:600], register(None, 1))
             ),
         )
+    as_older_format(tmp_path, 3)
     edit(tmp_path / "table.db", "DROP TABLE due")
     edit(
         tmp_path / "table.db",
@@ -160,6 +162,7 @@ def test_a_migration_shows_its_progress_and_goes_on_where_it_was_cut(tmp_path, m
 
     with opening(tmp_path) as engine:
         assert due(engine, 2_000) == due(engine, 2_000, registers=True) == KEYS[:600]
+        until(engine, lambda: not engine.stats().counters["recounting"])
         assert engine.stats().counters["registers"] == 600
     assert [rows for _, rows in steps] == [256, 256, 88] * 2
     assert "256 of about 600 rows" in lines[0] and "1,200 of about 1,200 rows" in lines[-1]
@@ -176,7 +179,7 @@ def test_a_flush_makes_no_second_copy_of_a_memtable_of_large_rows(registers):
     steps = Steps(1, 256, lambda: None, 0).of(memtable, HashTree(), {})
 
     tracemalloc.start()
-    keys = sum(step.keys for step in steps)
+    keys = sum(len(step.args) // 2 for step in steps if "INTO places" not in step.sql)
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
 

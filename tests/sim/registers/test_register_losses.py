@@ -13,7 +13,7 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import Register, decode_register, encode_register
-from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_of
+from kvnode.core.values.hashtree import leaf_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.consensus import (
     ReapRegister,
@@ -268,8 +268,7 @@ def test_a_node_that_stands_aside_shows_registers_to_no_mode() -> None:
 
 def scrubs_now(hand: Hand, key: bytes = b"k") -> None:
     """The scrubber looks at this key at the next tick."""
-    scrubber, (slot, leaf) = hand.node._scrubber, divmod(leaf_of(key), SLOT_LEAVES)
-    scrubber._slots, scrubber._done, scrubber._next = [slot], leaf, hand.now
+    hand.local.damage.noticed.add(leaf_of(key))
 
 
 def told_to_reap(sent: Sent) -> list[Address]:

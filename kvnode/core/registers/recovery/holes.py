@@ -1,14 +1,16 @@
 """Holes: a register that this disk cannot read is learned again from the other owners.
 
 Promises: this node casts no ballot for such a key until all earlier ballots are past their
-deadlines, and a majority of the other owners has said what it accepted. If an operator gave up what
+deadlines, and a majority of the other owners has said what it accepted, or one has the version that
+the hash tree names. If an operator gave up what
 was lost, the owners that still have anything are enough. Never: guesses; keeps other keys from
 being voted on. Input: keys that cannot be read, RegisterRead, ReplicaRefused, rings, ticks.
 
     damaged ─ wait for twice the longest life of a ballot ─► ReadRegister ─► each other owner
             ─ keep the latest value accepted, and the highest promise ─► vote again
 
-This is `rejoin.py` for one key, and safe for the same reason.
+This is `rejoin.py` for one key, and safe for the same reason. docs/internals/damage.md "Repairing a row"
+has the repair with proof.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from kvnode.core.values.consensus import (
     encode_register,
     known_of,
 )
+from kvnode.core.values.marks import weigh
 from kvnode.core.values.store import Unreadable, is_hole
 from kvnode.protocol.consensus import ReadRegister, RegisterRead
 from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
@@ -83,6 +86,7 @@ class Holes:
                 f"others told theirs"
             )
             local.event("votes", text)
+        local.damage.notice(key)
         self._holes[key] = Hole(local.now + config.BALLOTS_DEAD_MS, {}, set())
         return None
 
@@ -123,6 +127,8 @@ class Holes:
         local = self._local
         partition = local.routes.partition(key)
         if partition in local.standing.lost_votes or not local.routes.holds(partition):
+            return self._end(key)
+        if self._outbox.durable_register(key) is not None or self._restore(key, hole):
             return self._end(key)
         hole.due = local.now + config.HOLE_ASK_MS
         if not hole.rid:
@@ -171,6 +177,21 @@ class Holes:
                 hole.without.clear()
 
     # ---- voting again ----------------------------------------------------------------------
+
+    def _restore(self, key: bytes, hole: Hole) -> bool:
+        """Too few owners have answered. Take the copy of one if it is provably the lost version."""
+        local = self._local
+        if not hole.told or self._outbox.changes_registers((key,)):
+            return False
+        promised = local.promises.above_all(max(local.wall, local.steady, local.cluster_wall))
+        promised = max(promised, *(reply.promised for reply in hole.told.values()))
+        for reply in hole.told.values():
+            register = encode_register(Register(promised, reply.accepted, reply.record))
+            if local.damage.proves(key, weigh(register).mark, register=True):
+                self._outbox.keep_register(key, register)
+                local.counters["registers_relearned"] += 1
+                return True
+        return False
 
     def _settle(self, key: bytes, hole: Hole) -> None:
         """Vote again, if enough owners have said what they hold."""

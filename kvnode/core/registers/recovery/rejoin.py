@@ -146,6 +146,12 @@ class Rejoin:
         self.on_ring({p for p, peers in enumerate(self._local.routes.peers) if peers}, set())
         self._give_up(given_up)
 
+    def on_rows_lost(self, partitions: set[int]) -> None:
+        """Damage has taken registers of these partitions, maybe also some that were just copied."""
+        if partitions:
+            self._begin_anew()
+            self.on_ring(partitions, set())
+
     def _begin_anew(self) -> None:
         self._told.clear()
         self._without.clear()

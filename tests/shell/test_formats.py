@@ -1,0 +1,99 @@
+"""Directories that a kill has left in the middle of a flush, and what is checked before a migration.
+
+`formats/ENGINE-FORMAT.tar.xz` was written by the code of that format. Turn 1 wrote the numbers 0 to 39, as
+records `eNN` and registers `sNN`. Turn 2 wrote 20 to 59, but dropped the multiples of 7.
+"""
+
+import sqlite3
+import tarfile
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from kvnode import config
+from kvnode.shell.disk.format import encode_meta
+from kvnode.shell.disk.space import DiskSpace
+from kvnode.shell.engines import open_engine
+from kvnode.shell.store import StoreFailed
+from tests.harness.shell import rot
+from tests.harness.shell.engines import needs_rocksdict
+from tests.harness.shell.sqlite import NO_FLUSH, as_older_format, as_stored, edit, opening
+from tests.harness.shell.store import assert_tree_is_exact, everything, held, register
+
+TURN_OF = dict.fromkeys(range(20), 1) | {number: 2 for number in range(20, 60) if number % 7}
+
+
+def unpack(name, number, path):
+    with tarfile.open(Path(__file__).with_name("formats") / f"{name}-{number}.tar.xz") as archive:
+        archive.extractall(path, filter="data")
+
+
+def assert_whole(engine):
+    records = {b"e%02d" % n: as_stored(held(b"v%d" % t, t)) for n, t in TURN_OF.items()}
+    registers = {b"s%02d" % n: register(b"v%d" % t, t) for n, t in TURN_OF.items()}
+    assert {row.key: row.held for row in everything(engine)} == records
+    assert dict(engine.registers(b"", b"", 100)) == registers
+    assert_tree_is_exact(engine, [*records, *registers], "after the replay")
+    assert engine.stats().keys == 2 * len(TURN_OF)
+    assert engine.fact("fact1") == engine.fact("fact2") == b"kept"
+
+
+@pytest.mark.parametrize("number", [4, 5])
+@pytest.mark.parametrize("name", ["sqlite", pytest.param("rocksdb", marks=needs_rocksdict)])
+def test_an_interrupted_flush_of_each_format_opens_whole(name, number, tmp_path):
+    unpack(name, number, tmp_path)
+    for _ in range(2):
+        with closing(open_engine(name, tmp_path, "n1", "fsync", NO_FLUSH)) as engine:
+            assert_whole(engine)
+            rot.flush(engine)
+            assert not engine.health.rebuilds
+
+
+@pytest.mark.parametrize("number", [4, 5])
+def test_a_rebuild_takes_an_interrupted_flush_for_no_damage(number, tmp_path):
+    unpack("sqlite", number, tmp_path)
+    (tmp_path / "table.db.new").touch()
+    with opening(tmp_path, NO_FLUSH) as engine:
+        rot.flush(engine)
+        assert engine.health.outcome == "108 rows are kept and 0 are damaged"
+        assert_whole(engine)
+
+
+def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
+    model, rng = rot.filled(tmp_path), Random(1)
+    as_older_format(tmp_path, 4)
+    wrong = encode_meta("keys", b"-1750")
+    edit(tmp_path / "table.db", "UPDATE meta SET value=? WHERE key='keys'", wrong)
+    monkeypatch.setattr(config, "RECOUNT_ROWS", 30)
+    monkeypatch.setattr(config, "DISK_LOOK_S", 0)
+    with opening(tmp_path, NO_FLUSH) as engine:
+        assert engine.stats().keys == 0
+        while engine.stats().counters["recounting"]:
+            rot.write(engine, model, rng.sample(rot.KEYS, 20), rng)
+            engine.durable()
+        rot.flush(engine)
+    with opening(tmp_path, NO_FLUSH) as engine:
+        stats = engine.stats()
+    assert (stats.keys, stats.value_bytes) == (model.live_keys, model.live_bytes)
+    assert stats.counters["registers"] == len(model.kept_registers)
+    assert not stats.counters["recounting"]
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "value", "message"),
+    [
+        (sqlite3, "sqlite_version_info", (3, 22, 0), "needs 3.24.0 or newer"),
+        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to go from format 4 to 5"),
+    ],
+)
+def test_an_old_library_or_a_full_disk_leaves_the_format_as_it_is(
+    owner, name, value, message, tmp_path, monkeypatch
+):
+    unpack("sqlite", 4, tmp_path)
+    monkeypatch.setattr(owner, name, value)
+    with pytest.raises(StoreFailed, match=message):
+        open_engine("sqlite", tmp_path, "n1", "fsync", NO_FLUSH)
+    for file in ("log.db", "table.db"):
+        assert edit(tmp_path / file, "SELECT value FROM meta WHERE key='format'") == [(b"4",)]
