@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from kvctl.facts.health import waivable
 from kvnode.config import Settings
-from kvnode.protocol.messages import ChangeKind, Committed, WaiveVotes
+from kvnode.protocol.messages import ChangeKind, Committed, Done, WaiveVotes
 from kvnode.protocol.types import ALL
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
@@ -79,6 +79,34 @@ def test_a_hint_that_waited_too_long_stays_until_most_owners_have_it() -> None:
     world.run(12_000)
     world.wipe(a)
     assert disks(world), "one disk was lost, and the write was acknowledged by two nodes"
+
+
+def test_a_damaged_copy_waits_for_a_dead_owner_until_an_operator_gives_that_up() -> None:
+    """The live owner has another version, and the dead one may know more. So the damaged copy is not
+    replaced, and the partition cannot move to the next owner.
+    """
+    world = world_of(5)
+    a, b, c = world.owners("k")
+    assert world.wait(world.put("k", "v", via=a, w=ALL)).written
+    world.settle()
+    world.crash(a, c)
+    world.run(3_000)
+    assert world.wait(world.put("k", "w", via=b)).written
+    world.disk(a).damage(b"k")
+    world.restart(a)
+    world.add("n6")
+    world.run(5_000)
+    assert isinstance(world.reshape(a, (ChangeKind.REPLACE, c, "n6")), Committed)
+    world.run(20_000)
+    assert world.ring.moves
+    told = [
+        world.ask(name, WaiveVotes(world.clients.next_number()))
+        for name in world.names
+        if name != c
+    ]
+    assert any(isinstance(done, Done) and done.count for done in told)
+    world.run_until(lambda: not world.ring.moves)
+    assert b"w" in read_all(world).values
 
 
 def test_a_damaged_copy_needs_no_dead_owner_if_a_live_one_has_the_same_version() -> None:
