@@ -8,11 +8,14 @@ from __future__ import annotations
 import ast
 import inspect
 import re
+import sqlite3
 import tomllib
 from importlib import import_module
 from importlib.metadata import version
+from queue import SimpleQueue
 
 import pytest
+from sqlitedict import SqliteDict
 
 from kvctl.cli.line.conversion import Plain
 from kvctl.cli.line.tree import tree_of
@@ -68,6 +71,26 @@ def test_the_terminal_is_read_by_our_driver_with_the_parser_of_textual() -> None
     assert hasattr(import_module("textual._xterm_parser"), "XTermParser")
     driver = inspect.getsource(import_module("textual.drivers.linux_driver"))
     assert "self.run_input_thread()" in driver
+
+
+def test_sqlitedict_has_the_internals_that_the_disk_worker_uses_and_is_pinned() -> None:
+    """`conn`, a replaceable `reqs`, its tuples, and an `exception` that the thread survives."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert f"sqlitedict=={version('sqlitedict')}" in project["dependencies"]
+    rows = SimpleQueue()
+    with SqliteDict(":memory:", outer_stack=False) as store:
+        thread = store.conn
+        original, thread.reqs = thread.reqs, SimpleQueue()
+        original.put(("SELECT 1", (), None, None))
+
+        thread.reqs.put(("SELECT * FROM missing", (), lambda: rows, None))
+        end = rows.get(timeout=30)
+        failed, thread.exception = thread.exception, None
+        assert not isinstance(end, tuple) and isinstance(failed[1], sqlite3.OperationalError)
+
+        thread.reqs.put(("SELECT ?", (7,), lambda: rows, None))
+        assert [rows.get(timeout=30), rows.get(timeout=30)] == [(7,), end]
+        assert thread.is_alive() and thread.exception is None
 
 
 def test_typer_takes_the_quick_conversion() -> None:
