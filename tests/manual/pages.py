@@ -3,6 +3,7 @@
 An example is a line of a `sh` block, a whole `python` block, or a `toml` block. The comment beside a
 command may say `exit 7` or `prints milk`, which ends at a semicolon. A block that begins with
 `# NAME.toml` or `# NAME.py` is that file. A `text` block is output or a form, and holds no command.
+In the README and the tutorial, it is the output of the command before it, and is checked.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import cache
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from kvctl.cli.line.tree import tree_of
@@ -33,6 +35,22 @@ class Example(NamedTuple):
     language: str
     text: str
     comment: str = ""
+    output: str = ""
+
+    def matches(self, printed: str) -> bool:
+        """Whether the lines of `output` were printed, in order.
+
+        `…` stands for any text. Spacing may differ, and so may numbers other than a plain 0,
+        unless the number is the whole line.
+        """
+        lines = (" ".join(line.split()) for line in printed.splitlines())
+        for shown in self.output.splitlines():
+            if shown.strip(" …"):
+                parts = re.split(r"\b(?:\d+\.\d+|[1-9]\d*)\b", " ".join(shown.split()))
+                pattern = r"[\d.]+".join(map(re.escape, parts)).replace("…", ".*")
+                if not any(re.fullmatch(pattern if any(parts) else shown, line) for line in lines):
+                    return False
+        return True
 
     @property
     def exit(self) -> int:
@@ -65,11 +83,15 @@ def user_pages() -> list[str]:
 
 def examples(page: str) -> Iterator[Example]:
     """The examples of a page, in their order."""
-    for language, block in FENCE.findall(read(page)):
+    blocks = [*FENCE.findall(read(page)), ("", "")]
+    for (language, block), (next_language, output) in pairwise(blocks):
         if language == "sh":
-            for line in filter(None, block.splitlines()):
+            has_output = next_language == "text" and page in ("README.md", TUTORIAL)
+            lines = list(filter(None, block.splitlines()))
+            for number, line in enumerate(lines, 1):
                 command, *comment = re.split(r"\s{2,}# ", line, maxsplit=1)
-                yield Example(language, command, *comment)
+                shown = output if has_output and number == len(lines) else ""
+                yield Example(language, command, "".join(comment), shown)
         elif language in ("python", "toml"):
             yield Example(language, block)
 

@@ -98,7 +98,7 @@ class Reader:
             exec(compile(text, "<example>", "exec"), self.names)
         elif example.language == "sh":
             text = PATIENT.sub("kvctl --timeout 20s ", text)
-            self._check(text, example.exit, shows or re.escape(example.prints))
+            self._check(text, example, shows or re.escape(example.prints))
 
     def close(self) -> None:
         """Close the clients that examples have left open."""
@@ -123,19 +123,22 @@ class Reader:
         text += "".join(more for command, more in SHORTER.items() if text.startswith(command))
         return text.replace("/tmp/", f"{Path.cwd()}/")
 
-    def _check(self, line: str, code: int, shows: str) -> None:
+    def _check(self, line: str, example: Example, shows: str) -> None:
         """A command that only looks may need a moment, as for a node to be called down."""
         ran = self._run(line)
         unreached = ran.code == 6 and TO_EACH_NODE.search(line)
 
         def as_told(ran: Ran) -> bool:
-            return ran.code == code and bool(re.search(shows, ran.text + ran.errors, re.MULTILINE))
+            printed = ran.text + ran.errors
+            found = re.search(shows, printed, re.MULTILINE)
+            return ran.code == example.exit and bool(found) and example.matches(printed)
 
         if not as_told(ran):
             words = shlex.split(line)
             looks = words[0] == "kvctl" and only_reads(words[1:])
             assert (looks or unreached) and eventually(lambda: as_told(self._run(line))), (
-                f"{line}: not exit {code} and {shows!r}, but exit {ran.code}\n{ran.text}{ran.errors}"
+                f"{line}: not exit {example.exit} and {shows!r}\n{example.output}"
+                f"but exit {ran.code}\n{ran.text}{ran.errors}"
             )
 
     def _run(self, line: str) -> Ran:

@@ -18,7 +18,17 @@ from kvnode.config import Settings
 from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
-from tests.manual.pages import ON_HOSTS, commands, flags_in, pages, read, user_pages
+from tests.manual.pages import (
+    ON_HOSTS,
+    TUTORIAL,
+    Example,
+    commands,
+    examples,
+    flags_in,
+    pages,
+    read,
+    user_pages,
+)
 
 DIARY = re.compile(
     r"\b20\d\d-\d\d-\d\d\b|\b[Bb]efore,|(?<!is )(?<!are )(?<!be )\bused to\b"
@@ -103,6 +113,22 @@ def test_no_page_keeps_a_diary() -> None:
         f"{page}: {told}" for page in every for told in DIARY.findall(" ".join(read(page).split()))
     ]
     assert not found, found
+
+
+def test_every_output_in_the_readme_and_the_tutorial_belongs_to_a_command() -> None:
+    """Otherwise no test would compare it with the real output."""
+    for page in ("README.md", TUTORIAL):
+        assert sum(bool(each.output) for each in examples(page)) == read(page).count("```text") > 0
+
+
+def test_output_may_differ_only_in_spacing_numbers_and_omissions() -> None:
+    """Words, node names, zeros, values and the order of lines must be as shown."""
+    example = Example("sh", "", output="n1  up  1.4 s  …\n…\n0 lost\n42\n")
+    printed = "n1 up 12 s more\nn2 down\n0 lost\n42\n"
+    assert example.matches(printed)
+    for right, wrong in (("n1", "n3"), ("up", "down"), ("0 lost", "1 lost"), ("42", "41")):
+        assert not example.matches(printed.replace(right, wrong))
+    assert not example.matches("\n".join(reversed(printed.splitlines())))
 
 
 def test_the_readme_leads_to_every_page() -> None:
