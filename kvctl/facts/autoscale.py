@@ -25,6 +25,9 @@ from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId
 
+MEASURING = "measuring"
+"""The cause of a wait for the request rate, which takes two looks at every member."""
+
 
 class Do(StrEnum):
     """What to do now."""
@@ -140,6 +143,8 @@ def _by_load(seen: Observation, limits: Limits) -> Decision:
         return Decision(Do.REST, "at-max", f"{above}, but {count} members are the most allowed")
     if above:
         return Decision(Do.GROW, "high", above + f"; rack {seen.rack} needs it" * bool(seen.rack))
+    if seen.ops_per_s is None and (limits.high_ops, limits.low_ops) != (None, None):
+        return Decision(Do.WAIT, MEASURING, "the request rate is not known yet")
     if not _below(seen, limits, count):
         return Decision(Do.REST, "between", f"{_load(seen, count)}: between the watermarks")
     if count <= max(limits.least, seen.n):
@@ -219,7 +224,7 @@ class LoadMeter:
         since_s = now_s - self._at_s
         ops = (
             sum(counts[key] - self._before[key] for key in known) / since_s
-            if known and since_s > 0
+            if known and known == counts.keys() and since_s > 0
             else None
         )
         self._before, self._at_s = counts, now_s

@@ -84,7 +84,7 @@ def autoscale(
 
     Without --apply, this prints what it would do and exits. It makes one change at a time.
     """
-    from kvctl.facts.autoscale import Limits
+    from kvctl.facts.autoscale import MEASURING, Limits
     from kvctl.operate.scaler import Scaler
 
     high = byte_count(high_bytes)
@@ -109,6 +109,9 @@ def autoscale(
     told_at = 0.0
     while True:
         turn = scaler.turn()
+        if told is None and turn.decision.cause == MEASURING and not (turn.retired or turn.problem):
+            time.sleep(pause_s)
+            turn = scaler.turn()
         again = told is None or (turn.decision.do, turn.decision.cause) != (told.do, told.cause)
         if (
             again

@@ -148,7 +148,7 @@ def test_under_a_steady_load_it_comes_to_rest(at_rest: Observation, asked: Limit
     now = at_rest
     for _ in range(30):
         decision = decide(now, asked, 0.0)
-        if decision.do == Do.REST:
+        if decision.do == Do.REST or (now.ops_per_s is None and decision.cause == "measuring"):
             return
         count = len(now.members) + (1 if decision.do == Do.GROW else -1)
         now = msgspec.structs.replace(now, members=names(count))
@@ -171,7 +171,7 @@ def test_requests_have_watermarks_of_their_own() -> None:
     asked = msgspec.structs.replace(LIMITS, high_ops=1000.0, low_ops=100.0)
     assert decide(seen(3, 0, ops_per_s=3300.0), asked, 0.0).do == Do.GROW
     assert decide(seen(4, 0, ops_per_s=1000.0), asked, 0.0).do == Do.REST
-    assert decide(seen(4, 0, ops_per_s=None), asked, 0.0).do == Do.REST
+    assert decide(seen(4, 0, ops_per_s=None), asked, 0.0).do == Do.WAIT
     assert decide(seen(4, 0, ops_per_s=20.0), asked, 0.0).do == Do.SHRINK
 
 
@@ -237,3 +237,17 @@ def test_it_waits_for_moves_for_leavers_and_for_copies_to_be_dropped() -> None:
         in LoadMeter().read(five(n1=report(NodeId("n1"), moves=moves(dropping=2))), [], 1.0).moving
     )
     assert LoadMeter().read(five(), [], 1.0).moving == ""
+
+
+def test_an_unknown_request_rate_is_not_taken_for_zero():
+    asked = msgspec.structs.replace(LIMITS, high_ops=2.0)
+    assert decide(seen(4, 0), asked, 0.0).cause == "measuring"
+    assert decide(seen(4, 0, ops_per_s=0.0), asked, 0.0).do == Do.SHRINK
+    assert decide(seen(4, 900 * MB), asked, 0.0).do == Do.GROW
+
+
+def test_the_rate_is_unknown_until_a_restarted_member_was_seen_twice():
+    meter, restarted = LoadMeter(), five(n3=report(N3, boot=2))
+    meter.read(five(), [], 10.0)
+    assert meter.read(restarted, [], 20.0).ops_per_s is None
+    assert meter.read(restarted, [], 30.0).ops_per_s == 0
