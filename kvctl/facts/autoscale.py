@@ -20,11 +20,13 @@ from msgspec import Struct
 
 from kvctl.facts.health import UP, reports_of, size, states
 from kvctl.facts.racks import busiest
-from kvctl.facts.shape import progress
+from kvctl.facts.shape import disk_room, leave_space_problems, progress
 from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId
 
+HEADROOMS = 2
+"""A member is short of disk space with less than so many times its headroom free."""
 MEASURING = "measuring"
 """The cause of a wait for the request rate, which takes two looks at every member."""
 
@@ -88,6 +90,10 @@ class Observation(Struct, frozen=True, kw_only=True):
     """The rack in which a new node is of most use; empty without racks."""
     last_is_needed: bool = False
     """Whether without the member that joined last the racks would be too few."""
+    short_of_space: tuple[NodeId, ...] = ()
+    """The members whose disks are nearly full, whatever fills them."""
+    leave_problems: tuple[str, ...] = ()
+    """Who would be short of disk space without the member that joined last, as sentences."""
 
 
 class Decision(Struct, frozen=True):
@@ -170,11 +176,16 @@ def _shrink(seen: Observation, cause: str, reason: str) -> Decision:
     if seen.last_is_needed:
         text = f"{reason}, but without {seen.members[-1]} a rack could not be lost"
         return Decision(Do.REST, "at-racks", text)
+    if seen.leave_problems:
+        text = f"{reason}, but without {seen.members[-1]}, {'; '.join(seen.leave_problems)}"
+        return Decision(Do.REST, "at-disk", text)
     return Decision(Do.SHRINK, cause, reason, seen.members[-1])
 
 
 def _above(seen: Observation, limits: Limits, members: int) -> str:
     """Which high watermark so many members would exceed, as a sentence. Empty if none."""
+    if seen.short_of_space:
+        return f"disk space is short on {', '.join(seen.short_of_space)}"
     count = seen.sharing.get(members, members)
     if seen.bytes > limits.high_bytes * count:
         return (
@@ -251,6 +262,8 @@ class LoadMeter:
             sharing={len(some): busiest(some, ring.n)[1] for some in sizes},
             rack=busiest(members, ring.n)[0] if racked else "",
             last_is_needed=racked and not racks_suffice(members[:-1], copies),
+            short_of_space=tuple(r.id for r in reports_of(cluster) if disk_room(r, HEADROOMS) == 0),
+            leave_problems=tuple(leave_space_problems(cluster, members[-1].id, HEADROOMS)),
         )
 
 

@@ -19,6 +19,7 @@ from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
 from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
 from kvctl.output import show, suggest
+from kvnode.config import ENTRY_OVERHEAD_BYTES
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -155,9 +156,70 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
         after=stays,
         quorums_before=of_cluster(cluster),
         quorums_after=quorums_if_up(after, _up_then(after, cluster)),
-        warnings=(*plan.warnings, *_warnings(plan, cluster), *_rack_warnings(plan)),
+        warnings=(
+            *plan.warnings,
+            *space_problems(plan, cluster),
+            *_warnings(plan, cluster),
+            *_rack_warnings(plan),
+        ),
         racks=tuple(rack_losses(after)),
     )
+
+
+def disk_room(report: NodeReport, headrooms: int) -> int | None:
+    """The free bytes of a node beyond so many times its headroom. None if it has no disk."""
+    if report.disk_full:
+        return 0
+    if not report.disk_bytes:
+        return None
+    return max(0, report.disk_free_bytes - headrooms * report.disk_headroom_bytes)
+
+
+def space_problems(plan: Plan, cluster: ClusterReport) -> list[str]:
+    """A sentence for each node that lacks the disk space for what a plan would send it."""
+    if plan.problem:
+        return []
+    owned = replicas(cluster.ring)
+    sizes = {
+        report.id: Work(bytes=_stored_bytes(report) / owned[report.id])
+        for report in reports_of(cluster)
+        if owned.get(report.id)
+    }
+    needed: Counter[NodeId | None] = Counter()
+    for transfer in transfers(plan.ring):
+        needed[transfer.taker] += round(_size_of(plan.ring, transfer, sizes).bytes)
+    return _lacking_space(cluster, needed, headrooms=1)
+
+
+def leave_space_problems(cluster: ClusterReport, node: NodeId, headrooms: int) -> list[str]:
+    """The same for a leave that is not planned yet, if so many headrooms are to stay free."""
+    owned = replicas(cluster.ring)
+    report = next((report for report in reports_of(cluster) if report.id == node), None)
+    if report is None or not owned.get(node) or len(owned) == 1:
+        return []
+    partition_bytes = _stored_bytes(report) / owned[node]
+    needed: Counter[NodeId | None] = Counter()
+    for taker, share in shares(msgspec.structs.replace(cluster.ring, leaving=(node,))).items():
+        needed[taker] = round((share - owned[taker]) * partition_bytes)
+    return _lacking_space(cluster, needed, headrooms)
+
+
+def _lacking_space(
+    cluster: ClusterReport, needed: Counter[NodeId | None], headrooms: int
+) -> list[str]:
+    rooms = {member.id: disk_room(report, headrooms) for member, report in known(cluster) if report}
+    return [
+        f"{node} needs about {size(needed[node])} of disk space, and has room for {size(room)}"
+        for node, room in rooms.items()
+        if room is not None and needed[node] > room
+    ]
+
+
+def _stored_bytes(report: NodeReport) -> float:
+    """About what a node's rows take on disk. Files may have free pages, and values may compress."""
+    rows = mean_partition(report, 1).rows
+    uncompressed = report.value_bytes * 5 / 4 + rows * ENTRY_OVERHEAD_BYTES
+    return min(report.disk_bytes or uncompressed, uncompressed)
 
 
 def share_text(ring: Ring, moving: Sequence[Transfer]) -> str:

@@ -15,6 +15,7 @@ from msgspec import Struct
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError, LaunchFailed
 from kvctl.facts.autoscale import Decision, Do, Limits, LoadMeter, Observation, decide
+from kvctl.facts.shape import space_problems
 from kvctl.operate.launchers import Launcher
 from kvnode.protocol.requests import ChangeKind, ClusterReport
 
@@ -115,6 +116,8 @@ class Scaler:
             plan = client.admin.plan()
             if plan.problem or [change.node for change in plan.changes] != [node]:
                 raise LaunchFailed(plan.problem or "someone else has staged a change as well")
+            if problems := space_problems(plan, client.admin.status()):
+                raise LaunchFailed("; ".join(problems))
             client.admin.commit(plan, COMMIT_S)
         except KvError:
             client.admin.clear_staged()

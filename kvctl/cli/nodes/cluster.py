@@ -15,7 +15,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate
-from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.errors import Conflict, Invalid, KvError, Refused
 from kvctl.effects import Changes, Destroys, Reads
 from kvctl.output import suggest
 
@@ -197,10 +197,13 @@ def commit(
     ] = None,
     yes: Yes = False,
     dry_run: DryRun = False,
+    ignore_space: Annotated[
+        bool, typer.Option("--ignore-space", help="Commit even if a node seems to lack disk space.")
+    ] = False,
 ) -> None:
     """Apply a plan. This returns when the members have agreed, and the transfers continue."""
     from kvctl.cli.nodes import printedplan
-    from kvctl.facts.shape import transfers
+    from kvctl.facts.shape import space_problems, transfers
     from kvctl.render.shape import change_text
 
     begun = time.monotonic()
@@ -210,7 +213,14 @@ def commit(
     moved = sum(t.taker is not None for t in transfers(found.ring))
     changes = ", ".join(map(change_text, found.changes)) or "balance"
     what = f"commit plan {found.id} ({changes}): {moved} replicas move"
-    risks = _losses(ctl.look(), found)
+    told = ctl.look()
+    risks = _losses(told, found)
+    # A forced removal restores the majority, so it must not wait for disk space.
+    if not (risks or ignore_space) and (problems := space_problems(found, told)):
+        raise Refused(
+            f"plan {found.id} could not finish: {'; '.join(problems)}",
+            "free disk space or join more nodes; if the estimate is too high, add --ignore-space",
+        )
     if not agreed(ctl, "cluster.commit", what, risks, yes=yes, dry_run=dry_run):
         return
     epoch = client.admin.commit(found, max(DECIDE_S, ctl.timeout_s))

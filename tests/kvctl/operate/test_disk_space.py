@@ -1,0 +1,53 @@
+"""Plans and the autoscaler take disk space into account."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.cli.nodes.cluster import commit
+from kvctl.client.errors import Refused
+from kvctl.facts.autoscale import Limits, LoadMeter, decide
+from kvctl.facts.shape import cost, space_problems
+from kvnode.core.placement.plan import plan_of
+from kvnode.protocol.requests import Change, ChangeKind
+from tests.harness.kvctl.reports import report
+from tests.harness.kvctl.shapes import FIVE, five
+
+MB = 10**6
+LEAVE = plan_of(FIVE, [Change(ChangeKind.LEAVE, "n5")])
+
+
+def status(free_mb, **changed):
+    """n5 holds 100 MB, of which n1 would get about a quarter. The headroom of n1 is 50 MB."""
+    return five(
+        n1=report("n1", disk_free_bytes=free_mb * MB, disk_headroom_bytes=50 * MB, **changed),
+        n5=report("n5", value_bytes=100 * MB, disk_bytes=100 * MB),
+    )
+
+
+def test_a_plan_names_the_node_that_lacks_space():
+    (problem,) = space_problems(LEAVE, status(60))
+    assert problem.startswith("n1 needs about 2") and problem.endswith("room for 10.0 MB")
+    assert problem in cost(LEAVE, status(60)).warnings
+    assert not space_problems(LEAVE, status(90))
+    assert not space_problems(LEAVE, status(0, disk_bytes=0, engine="memory"))
+
+
+def test_such_a_plan_is_committed_only_with_ignore_space(tmp_path, monkeypatch):
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    ctl = Mock(timeout_s=1, look=lambda: status(60))
+    admin = ctl.client().admin
+    admin.plan.return_value = LEAVE
+    with pytest.raises(Refused, match="n1 needs about"):
+        commit(ctl, LEAVE.id, yes=True)
+    admin.commit.assert_not_called()
+    commit(ctl, LEAVE.id, ignore_space=True)
+    admin.commit.assert_called_once()
+
+
+@pytest.mark.parametrize(("free_mb", "cause"), [(90, "high"), (110, "at-disk"), (140, "low")])
+def test_the_autoscaler_keeps_twice_the_headroom_free(free_mb, cause):
+    limits = Limits(least=3, most=9, high_bytes=1000 * MB, low_bytes=500 * MB)
+    assert decide(LoadMeter().read(status(free_mb), [], 1000.0), limits, 0.0).cause == cause
