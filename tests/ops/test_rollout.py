@@ -27,10 +27,14 @@ esac
         ("old False,old True,old True", 8, "deleted kvnode-0"),
         ("new False,old True,old True", 0, "waiting: 2 of 3 pods are ready; not kvnode-0"),
         ("new True2031-05-04,old True,old True", 0, "waiting: 2 of 3 pods are ready; not kvnode-0"),
+        ("old False running,old True,old True", 8, "deleted kvnode-0"),
+        ("old False,old False,old False", 8, "deleted kvnode-2"),
+        ("old,old False running,new False", 8, "deleted kvnode-0"),
         (
-            "old False,old False,old True",
+            "old False running,old False running,old True",
             0,
-            "waiting: 1 of 3 pods are ready; not kvnode-0 kvnode-1",
+            "waiting: 1 of 3 pods are ready; not kvnode-0 kvnode-1. "
+            "If they cannot recover: kubectl delete pod kvnode-0 kvnode-1",
         ),
         ("old True,old True", 0, "waiting: 2 of 3 pods are ready"),
         ("new True,new True,new", 0, "waiting: 2 of 3 pods are ready; not kvnode-2"),
