@@ -6,6 +6,8 @@ resources:
   - services.yaml
   - statefulset.yaml
   - disruption.yaml
+  # Label the pods of Python clients kvnode-client=true before you enable this.
+  # - networkpolicy.yaml
 
 images:
   - name: kvctl

@@ -37,6 +37,7 @@ spec:
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
+          # Use DoNotSchedule if the machines have zones. Without zones it would schedule no pod.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:

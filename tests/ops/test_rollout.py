@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 
 import pytest
@@ -67,3 +68,11 @@ def test_a_rollout_stops_no_pod_while_another_one_is_down(
 )
 def test_the_settings_that_no_test_can_run_are_there(file, line) -> None:
     assert line in map(str.strip, (ROOT / "deploy" / file).read_text().splitlines())
+
+
+def test_the_network_policy_restricts_the_native_port_and_no_other():
+    folder = ROOT / "deploy/kubernetes"
+    ports = re.findall(r"name: (\w+), containerPort", (folder / "statefulset.yaml").read_text())
+    restricted, public = (folder / "networkpolicy.yaml").read_text().split("- ports:")
+    assert re.findall(r"port: (\w+)", restricted) == ["native"]
+    assert set(re.findall(r"port: (\w+)", public)) == set(ports) - {"native"}
