@@ -1,6 +1,6 @@
 """Racks: what the loss of each one would cost, what helps, and where a new node is of use. Pure.
 
-Promises: it follows from the ring alone, so it holds for a planned ring as for the present one. Never:
+Promises: a loss follows from the ring, so it holds for a planned ring as for the present one. Never:
 looks at who is up now: `quorums.py` does.
 """
 
@@ -11,8 +11,11 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from kvctl.output import Json, show, tally
+from kvnode.protocol.requests import ClusterReport, Racks
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.shares import exact_shares, rack_limit, racks_suffice
+
+UPDATE_RACKS = "kvctl cluster plan --update-racks"
 
 
 class RackLoss(Struct, frozen=True):
@@ -68,6 +71,30 @@ def racks_text(losses: Sequence[RackLoss]) -> str:
     return "; ".join(costly) or (f"any one of the racks {names} can be lost" if losses else "")
 
 
+def changed_racks(cluster: ClusterReport) -> Racks:
+    """The members that run with another `--rack` than the ring has. One without the flag keeps its rack."""
+    return tuple(
+        (member.id, str(setting.value))
+        for member, report in zip(cluster.ring.members, cluster.reports, strict=True)
+        for setting in (report.settings if report else ())
+        if setting.name == "rack" and setting.value not in ("", member.rack)
+    )
+
+
+def changed_racks_text(cluster: ClusterReport, ring: Ring) -> str:
+    """Both racks of each such member, unless this ring, which may be a planned one, has the new rack."""
+    return "; ".join(
+        f"{node} runs in rack {show(rack)}, but the ring has {show(member.rack) or 'none'}"
+        for node, rack in changed_racks(cluster)
+        if (member := ring.member(node)) and member.rack != rack
+    )
+
+
+def actual_ring(cluster: ClusterReport) -> Ring:
+    """The ring, with each member in the rack in which it runs."""
+    return cluster.ring.with_racks(changed_racks(cluster))
+
+
 def staying(ring: Ring) -> list[Member]:
     """The members that are not leaving."""
     return [member for member in ring.members if member.id not in ring.leaving]
@@ -78,7 +105,7 @@ def racks_advice(ring: Ring) -> str:
     members = staying(ring)
     copies = min(ring.n, len(members))
     if unnamed := [show(member.id) for member in members if not member.rack]:
-        return f"replace {', '.join(unnamed)} by nodes that are started with --rack"
+        return f"restart {', '.join(unnamed)} with --rack"
     if racks_suffice(members, copies):
         return "kvctl cluster plan"
     racks = -(-copies // rack_limit(copies))

@@ -33,7 +33,13 @@ from kvctl.facts.health import (
     up_of,
 )
 from kvctl.facts.quorums import of_cluster
-from kvctl.facts.racks import rack_losses, racks_advice, racks_text
+from kvctl.facts.racks import (
+    UPDATE_RACKS,
+    changed_racks_text,
+    rack_losses,
+    racks_advice,
+    racks_text,
+)
 from kvctl.facts.shape import replicas, settled, shares
 from kvctl.facts.thresholds import (
     RAISE_LIMIT,
@@ -418,6 +424,8 @@ def _balance(cluster: ClusterReport) -> Finding:
 
 def _racks(cluster: ClusterReport) -> list[Finding]:
     """Whether each rack can be lost, once all moves are done. Nothing where no member names one."""
+    if changed := changed_racks_text(cluster, cluster.ring):
+        return [Finding("racks", WARN, changed, UPDATE_RACKS)]
     ring = settled(cluster.ring)
     losses = rack_losses(ring)
     if not losses:

@@ -17,7 +17,17 @@ from msgspec import Struct
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
-from kvctl.facts.racks import RackLoss, busiest, rack_losses, racks_advice, racks_text, staying
+from kvctl.facts.racks import (
+    UPDATE_RACKS,
+    RackLoss,
+    busiest,
+    changed_racks,
+    changed_racks_text,
+    rack_losses,
+    racks_advice,
+    racks_text,
+    staying,
+)
 from kvctl.output import show, suggest
 from kvnode.config import ENTRY_OVERHEAD_BYTES
 from kvnode.protocol.reports import NodeReport
@@ -162,7 +172,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
             *_warnings(plan, cluster),
             *_rack_warnings(plan),
         ),
-        racks=tuple(rack_losses(after)),
+        racks=tuple(rack_losses(after.with_racks(changed_racks(cluster)))),
     )
 
 
@@ -276,6 +286,10 @@ def _up_then(ring: Ring, cluster: ClusterReport) -> set[int]:
 
 def _warnings(plan: Plan, cluster: ClusterReport) -> Iterator[str]:
     """What the reports say of the nodes that a plan changes."""
+    if changed := changed_racks_text(cluster, plan.ring):
+        yield f"{changed}: {UPDATE_RACKS}"
+    elif changed := changed_racks_text(cluster, cluster.ring):
+        yield f"{changed}: this plan updates the ring"
     outside = {o.member.id: o.report for o in cluster.outside}
     goes = {c.node for c in plan.changes if c.kind != ChangeKind.JOIN}
     for change in plan.changes:

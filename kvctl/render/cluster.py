@@ -23,7 +23,7 @@ from kvctl.facts.health import (
     unsure_of,
 )
 from kvctl.facts.quorums import Quorums, of_cluster
-from kvctl.facts.racks import rack_losses, racks_json, racks_text
+from kvctl.facts.racks import actual_ring, rack_losses, racks_json, racks_text
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
 from kvctl.facts.shape import known, progress, progress_text
 from kvctl.local.faultlog import Fault
@@ -75,7 +75,7 @@ def status_view(
         "margin": round(quorums.margin, 4),
         "quorums": quorums.json(),
         "sides": quorums.sides_json(),
-        "racks": racks_json(rack_losses(ring)),
+        "racks": racks_json(rack_losses(actual_ring(cluster))),
         "moves": progress_json(way) if way.partitions else None,
         "cluster_id": f"{ring.cluster_id:016x}",
         "strangers": [
@@ -119,7 +119,7 @@ def _head(cluster: ClusterReport, quorums: Quorums, up: int, versions: set[str])
         f"Cluster {show(ring.cluster)}  {up} of {len(ring.members)} nodes up  epoch {ring.epoch} "
         f"{agreed}  n={ring.n}{version}",
         f"Quorums of {ring.q} partitions: {quorums.counts}",
-        *(f"Racks: {text}" for text in [racks_text(rack_losses(ring))] if text),
+        *(f"Racks: {text}" for text in [racks_text(rack_losses(actual_ring(cluster)))] if text),
         *(
             ["  lost: too few owners answer; the data is kept. next: kvctl check"]
             * bool(quorums.lost)

@@ -304,12 +304,17 @@ class ClearStaged(Wire, frozen=True, tag=17):
     rid: Rid
 
 
+Racks: TypeAlias = Annotated[tuple[tuple[NodeId, Text], ...], Meta(max_length=config.MEMBERS_MAX)]
+"""Members, each with the rack that a plan is to give it."""
+
+
 class AskPlan(Wire, frozen=True, tag=18):
     """Asks what a commit would do. Answered with `Planned`."""
 
     rules = Rules(Role.READ, EpochRule.NONE)
 
     rid: Rid
+    racks: Racks = ()
 
 
 class CommitPlan(Wire, frozen=True, tag=19):
@@ -322,6 +327,7 @@ class CommitPlan(Wire, frozen=True, tag=19):
     rid: Rid
     plan: Text
     timeout_ms: Count
+    racks: Racks = ()
 
 
 class CancelMoves(Wire, frozen=True, tag=30):

@@ -16,10 +16,11 @@ in which one owner is gained for one lost.
 from __future__ import annotations
 
 from binascii import crc_hqx
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, NewType
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode.protocol.types import NodeId
 
@@ -103,6 +104,12 @@ class Ring(Struct, frozen=True, array_like=True):
     def former(self) -> set[NodeId]:
         """The names of removed members that no member has taken again."""
         return {m.id for m in self.removed} - {m.id for m in self.members}
+
+    def with_racks(self, racks: Iterable[tuple[NodeId, str]]) -> Ring:
+        """This ring with other racks for some members. Owners and epoch stay."""
+        new = dict(racks)
+        members = tuple(replace(m, rack=new[m.id]) if m.id in new else m for m in self.members)
+        return self if members == self.members else replace(self, members=members)
 
     def was_removed(self, node: Member) -> bool:
         """Whether a member of this name and with this disk was removed."""

@@ -161,16 +161,29 @@ def clear(ctl: Ctl) -> None:
 
 
 @command(app, Reads())
-def plan(ctl: Ctl) -> None:
+def plan(
+    ctl: Ctl,
+    update_racks: Annotated[
+        bool,
+        typer.Option("--update-racks", help="Give each member the rack that it now runs with."),
+    ] = False,
+) -> None:
     """Show what the staged changes would move, and how long that would take."""
     from kvctl.cli.nodes import printedplan
+    from kvctl.facts.racks import changed_racks
     from kvctl.facts.shape import cost, progress
     from kvctl.render.shape import plan_view
 
-    told, found = ctl.look(), ctl.client().admin.plan()
+    told = ctl.look()
+    racks = changed_racks(told) if update_racks else ()
+    found = ctl.client().admin.plan(racks)
+    if found.ring.with_racks(racks) != found.ring:
+        raise Refused("nodes before 0.4.0 cannot change a rack", "upgrade all nodes")
     ctl.show(plan_view(found, cost(found, told), progress(told)))
     if not found.problem:
-        printedplan.remember(found.ring.cluster_id, printedplan.Printed(found.id, found.epoch))
+        printedplan.remember(
+            found.ring.cluster_id, printedplan.Printed(found.id, found.epoch, racks)
+        )
         ctl.note(suggest("next: kvctl cluster commit {}", found.id))
     elif found.changes:
         raise Conflict(f"this plan cannot be committed: {found.problem}", "kvctl cluster clear")
@@ -208,7 +221,9 @@ def commit(
 
     begun = time.monotonic()
     client = ctl.client()
-    found = client.admin.plan()
+    printed = printedplan.last(client.admin.ring().cluster_id)
+    racks = printed.racks if printed and wanted in (None, printed.plan) else ()
+    found = client.admin.plan(racks)
     check_meant(found, wanted, client.admin.ring())
     moved = sum(t.taker is not None for t in transfers(found.ring))
     changes = ", ".join(map(change_text, found.changes)) or "balance"
@@ -223,7 +238,7 @@ def commit(
         )
     if not agreed(ctl, "cluster.commit", what, risks, yes=yes, dry_run=dry_run):
         return
-    epoch = client.admin.commit(found, max(DECIDE_S, ctl.timeout_s))
+    epoch = client.admin.commit(found, max(DECIDE_S, ctl.timeout_s), racks)
     printedplan.forget(found.ring.cluster_id)
     _decided(ctl, "cluster.commit", epoch, begun, plan=found.id, replicas_moved=moved)
     ctl.note("next: kvctl wait ring-ready, or kvctl status --watch")

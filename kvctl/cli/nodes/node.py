@@ -161,13 +161,16 @@ def can_stop(ctl: Ctl, nodes: NodesOrRack = None, rack: WholeRack = None) -> Non
     Exits with 0 if they can, and with 8 if not. It does not stop them, and works for any cluster.
     """
     from kvctl.client.errors import NoSuchObject, Refused
+    from kvctl.facts.racks import changed_racks
     from kvctl.facts.shape import known
     from kvctl.facts.stopping import stop_problem
     from kvctl.output import Table, View, show
 
     targets = with_rack(nodes, None, {}) if rack is None else []  # a wrong line needs no cluster
     cluster = ctl.look()
-    targets = targets or with_rack(nodes, rack, {m.id: m.rack for m, _ in known(cluster)})
+    changed = dict(changed_racks(cluster))
+    racks = {str(m.id): changed.get(m.id, m.rack) for m, _ in known(cluster)}
+    targets = targets or with_rack(nodes, rack, racks)
     names = {member.id for member, _ in known(cluster)}
     if unknown := [node for node in targets if node not in names]:
         raise NoSuchObject(f"the cluster has no node {unknown[0]}", "kvctl node ls")

@@ -1,7 +1,7 @@
 """The plan log: which plan was printed last, for each cluster.
 
 Promises: `cluster commit` without a name commits the plan that this user has seen. Never: keeps the
-plan itself, only its name.
+plan itself, only its name and the racks that it changes.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from kvctl.client.endpoints import home
 from kvctl.local.faultlog import write_whole
+from kvnode.protocol.requests import Racks
 
 
 class Printed(Struct, frozen=True):
@@ -20,6 +21,7 @@ class Printed(Struct, frozen=True):
 
     plan: str
     epoch: int
+    racks: Racks = ()
 
 
 def _path(cluster_id: int) -> Path:

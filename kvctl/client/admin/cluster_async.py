@@ -116,25 +116,26 @@ class AsyncAdmin:
         """Drop every staged change."""
         return await self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))
 
-    async def plan(self) -> m.Plan:
-        """Ask what a commit of the staged changes would do."""
-        planned = await self.ask(m.Planned, lambda rid, _: m.AskPlan(rid))
+    async def plan(self, racks: m.Racks = ()) -> m.Plan:
+        """Ask what a commit of the staged changes would do, with new `racks` for some members."""
+        planned = await self.ask(m.Planned, lambda rid, _: m.AskPlan(rid, racks))
         return planned.plan
 
-    async def commit(self, plan: m.Plan, timeout: float) -> int:
+    async def commit(self, plan: m.Plan, timeout: float, racks: m.Racks = ()) -> int:
         """Have the members choose a plan, and return the epoch that begins with it.
 
-        Raises `Conflict` if the cluster has changed since the plan was made.
+        Raises `Conflict` if the cluster has changed since the plan was made, or if it was made with
+        other `racks`.
         """
         try:
             committed = await self.ask(
-                m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms), timeout
+                m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms, racks), timeout
             )
         except Conflict:
             # The answer to a first attempt may have been lost, and the second one found its work
             # done.
             told = await self.status()
-            if not requests.in_force(plan, told.ring):
+            if told.ring.with_racks(racks) != told.ring or not requests.in_force(plan, told.ring):
                 raise
             return told.ring.epoch
         return committed.epoch

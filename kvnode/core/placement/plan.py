@@ -23,7 +23,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.placement.reassignment import reassign
 from kvnode.protocol.limits import newcomer_problem
-from kvnode.protocol.requests import Change, ChangeKind, Plan
+from kvnode.protocol.requests import Change, ChangeKind, Plan, Racks
 from kvnode.protocol.ring import Member, Move, Ring
 from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
@@ -31,8 +31,9 @@ from kvnode.protocol.types import NodeId
 ID_BYTES = 6
 
 
-def plan_of(ring: Ring, changes: Iterable[Change]) -> Plan:
-    """What a commit of these changes would do to this ring."""
+def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
+    """What a commit of these changes, and of new racks for some members, would do to this ring."""
+    members_before, ring = ring.members, ring.with_racks(racks)
     staged = tuple(sorted(changes, key=lambda change: (change.node, change.kind)))
     name = plan_id(ring, staged)
     problem = problem_of(ring, staged)
@@ -52,7 +53,11 @@ def plan_of(ring: Ring, changes: Iterable[Change]) -> Plan:
     if base is not ring or uneven:
         # The id covers the planned ring, so that a release which plans differently cannot commit it.
         name = plan_id(after, staged)
-    if not staged and (after.owners, after.moves) == (base.owners, ()):
+    if (
+        not staged
+        and ring.members == members_before
+        and (after.owners, after.moves) == (base.owners, ())
+    ):
         problem = "nothing is staged, and every partition is where it belongs"
     warnings = tuple(_warnings(ring, base, stays, staged))
     return Plan(

@@ -40,6 +40,7 @@ from kvnode.protocol.messages import (
     StageChange,
     StagedNow,
 )
+from kvnode.protocol.requests import Racks
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -134,22 +135,24 @@ class Steward:
     def _tell_staged(self, client: Address, rid: int) -> None:
         self._outbox.ack(client, StagedNow(rid, self._local.routes.epoch, self._staging.changes()))
 
-    def _plan(self) -> Plan:
+    def _plan(self, racks: Racks) -> Plan:
         """The plan for the present ring and staged changes. It is kept, because planning takes a
         second in a cluster of a thousand members.
         """
         ring, changes = self._local.routes.ring, self._staging.changes()
+        if racks:
+            return plan_of(ring, changes, racks)
         if self._planned is None or self._planned[0] is not ring or self._planned[1] != changes:
             self._planned = ring, changes, plan_of(ring, changes)
         return self._planned[2]
 
     def on_ask_plan(self, client: Address, ask: AskPlan) -> None:
         """An operator asks what a commit would do."""
-        self._outbox.send(client, Planned(ask.rid, self._plan()))
+        self._outbox.send(client, Planned(ask.rid, self._plan(ask.racks)))
 
     def on_commit(self, client: Address, ask: CommitPlan) -> None:
         """An operator commits a plan: propose it, unless it is no longer the present plan."""
-        plan = self._plan()
+        plan = self._plan(ask.racks)
         ring = self._local.routes.ring
         if ring.branch and ring.branch == branch_of(ask.plan):
             # The same commit came to another node before, and began this branch.

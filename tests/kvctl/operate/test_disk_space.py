@@ -40,6 +40,7 @@ def test_such_a_plan_is_committed_only_with_ignore_space(tmp_path, monkeypatch):
     ctl = Mock(timeout_s=1, look=lambda: status(60))
     admin = ctl.client().admin
     admin.plan.return_value = LEAVE
+    admin.ring.return_value = FIVE
     with pytest.raises(Refused, match="n1 needs about"):
         commit(ctl, LEAVE.id, yes=True)
     admin.commit.assert_not_called()

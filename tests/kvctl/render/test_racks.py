@@ -11,6 +11,7 @@ from kvctl.facts.shape import cost, settled
 from kvctl.render.cluster import status_view
 from kvnode.core.placement.assignment import assign
 from kvnode.core.placement.plan import plan_id, plan_of
+from kvnode.protocol.reports import Setting
 from kvnode.protocol.requests import Change, ChangeKind, ClusterReport
 from kvnode.protocol.ring import Ring
 from tests.harness.core.members import node
@@ -55,7 +56,7 @@ def test_a_cluster_that_was_placed_by_balance_is_told_and_mended_by_a_plan_of_no
 
 def test_check_says_what_is_missing_where_no_plan_helps() -> None:
     assert rule(ring_in("aabb")).next == "join nodes of other racks: 3 copies need 3 racks"
-    assert rule(ring_in("--bc")).next == "replace n1, n2 by nodes that are started with --rack"
+    assert rule(ring_in("--bc")).next == "restart n1, n2 with --rack"
     assert rule(ring_in("aaa")).state == "OK" and rule(ring_in("---")) is None
 
 
@@ -70,3 +71,24 @@ def test_the_autoscaler_goes_by_the_busiest_rack_and_keeps_the_last_member_of_on
     assert grow.do == Do.GROW and "1.2 KB a member" in grow.reason and "rack b needs" in grow.reason
     assert decision("----", 900).do == decision("abcabc", 900).do == Do.REST
     assert decision("abca", 10).do == Do.SHRINK and decision("aabc", 10).cause == "at-racks"
+
+
+def test_a_member_that_runs_in_another_rack_is_reported_with_both():
+    ring = ring_in("abc")
+    reports = tuple(
+        report(member.id, settings=(Setting("rack", rack, "flag"),))
+        for member, rack in zip(ring.members, ("a", "", "a"), strict=True)
+    )
+    moved = replace(status(ring), reports=reports)
+    text, advice = "n3 runs in rack a, but the ring has c", "kvctl cluster plan --update-racks"
+    assert Finding("racks", "WARN", text, advice) in findings(moved)
+    assert "Racks: losing rack a costs" in "\n".join(status_view(moved, {}).table.above)
+    assert f"{text}: {advice}" in cost(plan_of(ring, []), moved).warnings
+
+
+def test_a_new_rack_can_be_committed_even_if_nothing_moves():
+    ring = ring_in("abc")
+    plan = plan_of(ring, [], (("n3", "d"),))
+    assert not plan.problem and not plan.ring.moves and plan.ring.member("n3").rack == "d"
+    assert plan.id != plan_of(ring, []).id
+    assert plan_of(ring, [], (("n3", "c"), ("n9", "d"))) == plan_of(ring, [])
