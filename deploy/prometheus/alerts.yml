@@ -187,7 +187,10 @@ groups:
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodeloginsrefused"
 
       - alert: KvnodeCertificateEnding
-        expr: kvnode_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+        expr: >-
+          kvnode_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+          unless kvnode_certificate_expiry_timestamp_seconds - time()
+          > (kvnode_certificate_expiry_timestamp_seconds - kvnode_certificate_start_timestamp_seconds) / 4
         for: 5m
         labels:
           severity: warning
@@ -196,7 +199,10 @@ groups:
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecertificateending"
 
       - alert: KvnodeCertificateEnded
-        expr: kvnode_certificate_expiry_timestamp_seconds{of="doors"} - time() < 86400
+        expr: >-
+          kvnode_certificate_expiry_timestamp_seconds{of="doors"} - time() < 86400
+          unless kvnode_certificate_expiry_timestamp_seconds - time()
+          > (kvnode_certificate_expiry_timestamp_seconds - kvnode_certificate_start_timestamp_seconds) / 10
         labels:
           severity: critical
         annotations:

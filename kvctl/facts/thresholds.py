@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from kvctl.output import show, tally
-from kvnode.config import CERTIFICATE_WARN_DAYS, Settings, keystate
+from kvnode.config import Settings, keystate
 from kvnode.protocol.reports import NodeReport
 
 CLOCK_WARN_MS = 2_000
@@ -29,7 +29,6 @@ REPAIR_FAIL_MS = Settings().grace_ms
 """A partition that was not compared for longer is a failure: its tombstones cannot be reaped, and a
 copy that missed a delete cannot be trusted."""
 
-DAY_S = 86_400
 PREFIXES_NAMED = 3
 RAISE_LIMIT = "raise max_pair_bytes on all nodes, as by kvctl up --max-pair 1MB"
 
@@ -72,17 +71,18 @@ def key_problems(report: NodeReport) -> Iterator[tuple[bool, str]]:
     """
     state = {setting.name: setting.value for setting in report.settings}
     now = report.wall_ms // 1000
+    client = state.get(keystate.CLIENT_CERT)
     certificates = {
-        keystate.CERT_ENDS: "the certificate of the doors",
-        keystate.CLIENT_CERT_ENDS: f"the certificate of {state.get(keystate.CLIENT_CERT)}",
+        (keystate.CERT_BEGINS, keystate.CERT_ENDS): "the certificate of the doors",
+        (keystate.CLIENT_CERT_BEGINS, keystate.CLIENT_CERT_ENDS): f"the certificate of {client}",
     }
-    for name, which in certificates.items():
+    for (start, name), which in certificates.items():
         ends = state.get(name)
         if not isinstance(ends, int):
             continue
         if now > ends:
             yield name == keystate.CERT_ENDS, f"{which} expired on {_date(ends)}"
-        elif ends - now < CERTIFICATE_WARN_DAYS * DAY_S:
+        elif keystate.expires_soon(int(state.get(start, 0)), ends, now):
             yield False, f"{which} expires on {_date(ends)}"
     begins = state.get(keystate.CERT_BEGINS)
     if isinstance(begins, int) and now < begins:

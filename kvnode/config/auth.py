@@ -35,3 +35,7 @@ HANDSHAKES_MS = 3.0
 
 CERTIFICATE_WARN_DAYS = 21
 """`kvctl check` and the log warn of a certificate that ends within this time."""
+CERTIFICATE_WARN_SHARE = 0.25
+"""They do not warn while more than this share of its lifetime is left. Issuers often renew at a third."""
+CERTIFICATE_POLL_MS = 5_000
+"""How often a node looks whether its TLS certificate or key file has changed."""

@@ -35,6 +35,7 @@ from kvnode.protocol.types import Millis
 from kvnode.shell.doors import Doors
 
 LOG = logging.getLogger("kvnode")
+TLS_FILES = "set of TLS certificates"
 
 
 class KeyFiles(NamedTuple):
@@ -44,6 +45,14 @@ class KeyFiles(NamedTuple):
     identities: Path | None
     tls_cert: Path | None = None
     tls_key: Path | None = None
+
+    def tls_version(self) -> list[tuple[int, int, int]]:
+        """A value that changes when a TLS file is written or replaced, also behind a link."""
+        try:
+            stats = [path.stat() for path in (self.tls_cert, self.tls_key) if path is not None]
+        except OSError:
+            return []
+        return [(stat.st_ino, stat.st_size, stat.st_ctime_ns) for stat in stats]
 
     def usage_problem(self) -> str:
         """Why these flags do not go together; empty if they do."""
@@ -94,6 +103,9 @@ class Security:
         """That of the doors' certificate."""
         self._first_client: Validity | None = None
         """That of the listed client certificate which ends first."""
+        self._tls_read = self._tls_seen = files.tls_version()
+        """The version of the TLS files at the last reload, and at the last poll."""
+        self._poll_at: Millis = 0.0
         # At the start there is no old certificate to keep, and members and kvctl need none.
         self._load_tls(valid_at=None)
         self._budget = HandshakeBudget()
@@ -145,7 +157,7 @@ class Security:
             return
         if problem := validity.problem(now):
             LOG.error("%s", f"{problem}: clients will refuse it", extra={"kind": "keys"})
-        elif validity.ends - now < config.CERTIFICATE_WARN_DAYS * 86_400:
+        elif keystate.expires_soon(validity.begins, validity.ends, now):
             text = f"{validity.origin} expires on {utc_text(validity.ends)}"
             LOG.warning("%s", text, extra={"kind": "keys"})
 
@@ -163,6 +175,7 @@ class Security:
             values[keystate.CERT_ENDS] = self._validity.ends
         if self._first_client is not None:
             values[keystate.CLIENT_CERT] = self._first_client.origin
+            values[keystate.CLIENT_CERT_BEGINS] = self._first_client.begins
             values[keystate.CLIENT_CERT_ENDS] = self._first_client.ends
         if self._problems:
             values[keystate.RELOAD_PROBLEM] = "; ".join(self._problems)[: config.TEXT_CHARS_MAX]
@@ -197,6 +210,9 @@ class Security:
         if self._reload_due:
             self._reload_due = False
             self.reload(doors)
+        if now >= self._poll_at:
+            self._poll_at = now + config.CERTIFICATE_POLL_MS
+            self._poll_tls()
         while doors is not None and self._arrivals and self._arrivals[0][0] <= now:
             _, number, login = self._arrivals.popleft()
             if not login.ever:
@@ -240,10 +256,22 @@ class Security:
             speaker = guest.desk.connection
             if doors is not None and isinstance(speaker, Guarded) and speaker.login.review():
                 doors.dismiss(speaker.number)
+        self._reload_tls()
+
+    def _poll_tls(self) -> None:
+        """Reload changed TLS files once two polls agree: certificate and key are written one by one."""
+        before, self._tls_seen = self._tls_seen, self._files.tls_version()
+        if before == self._tls_seen and before != self._tls_read:
+            LOG.info("the TLS files have changed, and are read again", extra={"kind": "keys"})
+            self._problems = [text for text in self._problems if TLS_FILES not in text]
+            self._reload_tls()
+
+    def _reload_tls(self) -> None:
+        self._tls_read = self._files.tls_version()
         try:
             self._load_tls(valid_at=time.time())
         except AuthProblem as problem:
-            self._keep("set of TLS certificates", problem)
+            self._keep(TLS_FILES, problem)
         self.tell_of_certificate()
 
     def _next_key(self) -> CurveKey:

@@ -111,15 +111,38 @@ def test_an_expired_link_of_a_chain_counts_too(keys, tmp_path):
 
 
 def test_certificates_of_doors_and_clients_are_warned_of_three_weeks_ahead(keys, tmp_path):
-    assert not problems(node_of(keys, dated(tmp_path, "doors", -1, 22)))
-    keys.add("cache", Role.READ, cert=Path(dated(tmp_path, "cache", -1, 5).cert))
-    found = problems(node_of(keys, dated(tmp_path, "doors", -1, 20)))
+    assert not problems(node_of(keys, dated(tmp_path, "doors", -300, 22)))
+    keys.add("cache", Role.READ, cert=Path(dated(tmp_path, "cache", -300, 5).cert))
+    found = problems(node_of(keys, dated(tmp_path, "doors", -300, 20)))
     assert [(locks_out, text.partition(" on ")[0]) for locks_out, text in found] == [
         (False, "the certificate of the doors expires"),
         (False, "the certificate of cache expires"),
     ]
     with pytest.raises(Invalid, match="expired on"):
         keys.add("late", Role.READ, cert=Path(dated(tmp_path, "late", -9, -1).cert))
+
+
+def test_a_short_lived_certificate_is_warned_of_in_its_last_quarter(keys, tmp_path):
+    keys.add("cache", Role.READ, cert=Path(dated(tmp_path, "cache", -1, 6).cert))
+    assert not problems(node_of(keys, dated(tmp_path, "doors", -5, 2)))
+    assert "doors expires" in problems(node_of(keys, dated(tmp_path, "doors", -6, 1)))[0][1]
+
+
+def test_changed_tls_files_are_read_without_a_signal_and_other_files_are_not(keys, tmp_path):
+    node = node_of(keys, dated(tmp_path, "doors", -6, 1))
+    keys.remove("shop")
+
+    def problems_at(poll):
+        node.on_turn(poll * config.CERTIFICATE_POLL_MS, None, print)
+        return problems(node)
+
+    dated(tmp_path, "doors", -9, -1)
+    assert len(problems_at(1)) == 1
+    assert "the last reload failed" in problems_at(2)[1][1]
+    assert problems_at(3) and node.guard.counters["key_reloads_failed"] == 1
+    dated(tmp_path, "doors", -1, 6)
+    assert problems_at(4) and not problems_at(5)
+    assert "shop" in node.guard.identities.by_name
 
 
 def test_the_old_password_counts_until_it_is_dropped_also_on_open_connections(keys):

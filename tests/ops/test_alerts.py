@@ -103,6 +103,11 @@ def test_each_alert_fires_on_its_samples_and_on_no_others(tmp_path: Path) -> Non
         inputs += samples(f"kvnode-{number}", HEALTHY | {series: values})
         inputs += samples(f"kvnode-{number}", {"up": "1", "kvnode_ready": "1"}, "kv2")
         firing += [(alert, f"kvnode-{number}") for alert in alerts.split()]
+    for hours, alerts in ((9, ()), (5, ("Ending",)), (1, ("Ending", "Ended"))):
+        ends = MINUTES * 60 + hours * 3600  # of a certificate that is valid for one day
+        dates = {EXPIRY: f"{ends}+0", EXPIRY.replace("expiry", "start"): f"{ends - DAY}+0"}
+        inputs += samples(f"kvnode-tls-{hours}", HEALTHY | dates)
+        firing += [(f"KvnodeCertificate{alert}", f"kvnode-tls-{hours}") for alert in alerts]
     for number, (alerts, series) in enumerate(OUTAGES):
         inputs += samples(f"kvnode-out-{number}", series)
         firing += [(alert, f"kvnode-out-{number}") for alert in alerts.split()]

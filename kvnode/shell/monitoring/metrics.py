@@ -103,8 +103,8 @@ def _connections(sample: Figures) -> Value:
     return {(protocol,): count for protocol, count in counts.items()}
 
 
-def _certificate_ends(sample: Figures) -> Value:
-    uses = {keystate.CERT_ENDS: "doors", keystate.CLIENT_CERT_ENDS: "clients"}
+def _certificate_dates(sample: Figures, doors: str, clients: str) -> Value:
+    uses = {doors: "doors", clients: "clients"}
     return {(uses[s.name],): int(s.value) for s in sample.report.settings if s.name in uses}
 
 
@@ -185,7 +185,9 @@ METRICS = (
     Declared("refused_logins_total", "Connections and commands refused for lack of a right.",
              _counters("denied_", LOGIN_CAUSES), ("cause",)),
     Declared("certificate_expiry_timestamp_seconds", "When the first certificate in force ends.",
-             _certificate_ends, ("of",)),
+             lambda s: _certificate_dates(s, keystate.CERT_ENDS, keystate.CLIENT_CERT_ENDS), ("of",)),
+    Declared("certificate_start_timestamp_seconds", "When that certificate became valid.",
+             lambda s: _certificate_dates(s, keystate.CERT_BEGINS, keystate.CLIENT_CERT_BEGINS), ("of",)),
     Declared("key_reload_failed", "1 while the last reload has left a file untaken.", _reload_failed),
     Declared("key_reload_failures_total", "Files that a reload could not take.",
              _counter("key_reloads_failed")),
