@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from itertools import chain
 from operator import attrgetter
@@ -115,6 +115,17 @@ def open_chain(path: str) -> Iterator[BackupChain]:
                 raise Invalid(f"{files[-1].name} ends a chain of more than {len(files)} files")
             files.insert(0, _open_base(files[0], base, stack))
         yield BackupChain(files)
+
+
+def dependents(path: Path) -> list[str]:
+    """The names of the incremental backups in the folder of a file that have it as their base."""
+    names = []
+    with suppress(KvError, OSError), open_backup(str(path)) as base:
+        for other in sorted(path.resolve().parent.iterdir()):
+            with suppress(KvError, OSError), open_backup(str(other)) as reader:
+                if reader.manifest.base and reader.manifest.base.identity == base.identity:
+                    names.append(other.name)
+    return names
 
 
 def _open_base(file: BackupReader, base: BackupBase, stack: ExitStack) -> BackupReader:

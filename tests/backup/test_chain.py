@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.backup.chain import BackupChain, open_chain
+from kvctl.backup.chain import BackupChain, dependents, open_chain
 from kvctl.backup.create import ClusterSnapshot
 from kvctl.client.errors import Invalid, Refused
 from kvctl.scenarios.tools import extended
@@ -173,3 +173,9 @@ def test_it_refuses_where_the_changes_cannot_be_known(monkeypatch) -> None:
         monkeypatch.setattr(config, "BACKUP_CHAIN_MAX", 2)
         with pytest.raises(Refused, match="a chain of 2 files"):
             chain.hashes()
+
+
+def test_the_backups_that_depend_on_a_file_are_found_beside_it():
+    assert dependents(HERE / "format-2.kvbackup") == ["format-2-since.kvbackup"]
+    for name in ("format-2-since.kvbackup", "format-1.kvbackup", "test_chain.py", "missing"):
+        assert dependents(HERE / name) == []

@@ -66,7 +66,7 @@ def create(
     Exits with 6 and writes no file if some keys have no quorum. With --since, exits with 8 if the
     changes since that backup cannot be determined.
     """
-    from kvctl.backup.chain import open_chain
+    from kvctl.backup.chain import dependents, open_chain
     from kvctl.backup.create import HiddenDamage
     from kvctl.backup.members import reasons
 
@@ -76,6 +76,8 @@ def create(
     client = ctl.client()
     what = f"back up cluster {show(client.admin.ring().cluster)} to {show(path)}"
     risks = ["that file is replaced, once the new one is whole"] if target.exists() else []
+    if orphans := ", ".join(map(show, dependents(target))):
+        risks.append(f"{orphans} cannot be restored without the replaced file")
     with ExitStack() as stack:
         chain = None if since is None else stack.enter_context(open_chain(since))
         base, hashes = (_base_of(chain, target), chain.hashes()) if chain else (None, None)
@@ -86,6 +88,8 @@ def create(
         except HiddenDamage:
             ctl.note("a node's table is damaged: the backup begins again while it is rebuilt")
             snapshot, manifest = _take(client, target, bytes_per_s, chain, base, hashes)
+    if orphans:
+        ctl.note(risks[-1])
     if snapshot.absent:
         ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
     brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
