@@ -4,6 +4,8 @@ ACTIVITY_WINDOW_S = 5
 """Rates are the mean over about this time."""
 ACTIVITY_SAMPLES_PER_S = 100
 """About so many requests a second are sampled. With fewer, all are."""
+ACTIVITY_SAMPLES_BURST = 32
+"""The samples of a second may be so many ahead of that rate."""
 ACTIVITY_SAMPLES_MAX = 2_048
 """Keys that are sampled in one second. Further ones are not counted."""
 BATCH_STRIDE_MAX = 32

@@ -80,7 +80,7 @@ class Activity:
         self._skip = 0
         """How many single requests pass before the next one is sampled."""
         self._stride, self._budget = 1, 0
-        """When a second has more samples than the budget, the stride doubles."""
+        """When a second has more samples than the budget, the stride is checked."""
         self._logged = self._logged_before = 0
         """Slow requests since the boot, and up to this second."""
         self._slowest = 0.0
@@ -155,15 +155,19 @@ class Activity:
                 self._thin_out(self._stride)
 
     def _thin_out(self, stride: int) -> None:
+        """Double the stride if the samples of this second come faster than they may."""
         del self._samples[config.ACTIVITY_SAMPLES_MAX :]
-        self._stride = 2 * stride
-        self._budget = len(self._samples) + config.ACTIVITY_SAMPLES_PER_S // 2
+        elapsed_s = min(1.0, (self._node.now - self._seconds[-1][0]) / 1_000)
+        allowed = config.ACTIVITY_SAMPLES_BURST + int(config.ACTIVITY_SAMPLES_PER_S * elapsed_s)
+        if len(self._samples) > allowed:
+            self._stride = 2 * stride
+        self._budget = len(self._samples) + config.ACTIVITY_SAMPLES_BURST // 2
 
     def _begin_second(self, now: Millis) -> None:
         began, samples = self._seconds[-1]
         per_s = sum([sample[4] for sample in samples]) * 1_000 / max(now - began, 1_000)
         self._stride = 1 + int(per_s / config.ACTIVITY_SAMPLES_PER_S)
-        self._budget = config.ACTIVITY_SAMPLES_PER_S * 3 // 2
+        self._budget = config.ACTIVITY_SAMPLES_BURST
         self._skip = min(self._skip, self._stride - 1)
         self._samples = []
         self._seconds.append((now, self._samples))
