@@ -94,7 +94,7 @@ bench-peers: setup  ## measure beside Redis, etcd and memcached
 	$(BIN)/python -m bench.peers
 
 # The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
-bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines bench-starts: bench-%: setup
+bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines bench-starts bench-joins: bench-%: setup
 	$(BIN)/python -m bench.$* $(FOR)
 
 # Locks and rate limiters beside Redis with WAIT: two minutes (or FOR="SECONDS ROUNDS").

@@ -12,6 +12,7 @@
                  `series.py` counts the hops and syncs that a request waits for
     rates.py     `make bench-rates`: the Redis doors beside those of another version, in pairs
     steady.py    `make bench-steady`: latency, memory and disk over ten minutes
+    joins.py     `make bench-joins`: a join without clients and beside one
     starts.py    `make bench-starts`: the start after a kill in a burst of writes
     expiry.py    `make bench-expiry`: rows, disk and memory under new keys that expire
     engines.py   `make bench-engines`: the engines sqlite and rocksdb side by side

@@ -1,4 +1,4 @@
-"""`make bench-large`: how fast much data is restored, refilled and moved, and what clients feel of it.
+"""`make bench-large`: how fast much data is restored, refilled and moved.
 
 Promises: the commands are the real ones with default settings, and each rate is set against the floor
 of the same run. Never: counts a key that the node does not hold in the end.
@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
-import sys
 import time
 from pathlib import Path
 from statistics import median
@@ -20,13 +19,10 @@ from bench.backup import SHAPES, change, key_of, write_backup
 from bench.large import floor
 from bench.large.site import Site
 from bench.page import publish, table
-from kvctl.operate.bench import WARM_UP_S, Bench, Plan
+from kvctl.operate.bench import Bench, Plan
 from kvnode import config
 
 LOAD = Plan(op="mixed", rate=500, keys=2_000, duration_s=12)
-RUNS = 5
-"""Runs of that load without a join, and beside one. A disk may stall for a minute after the cluster
-has been copied, which would flatter the join: so the best run without one counts."""
 
 
 class Run:
@@ -37,7 +33,7 @@ class Run:
         self._tenth = Site(home / "tenth")
         self._keys, self._value_bytes = keys, value_bytes
         self.steps = (
-            *(self.prepare, self.floor, self.restore, self.beside, self.backup),
+            *(self.prepare, self.floor, self.restore, self.backup),
             *(self.refill, self.start, self.join, self.small),
         )
 
@@ -92,47 +88,6 @@ class Run:
         finally:
             self._tenth.down()
 
-    def beside(self) -> list[float]:
-        """The figures of `_beside_join`, from a cluster that is put back afterwards."""
-        cluster, kept = self.site.home / "cluster", self.site.home / "kept"
-        if kept.exists():
-            self.site.down(wipe=True)
-        else:
-            self.site.down()
-            cluster.rename(kept)
-        shutil.copytree(kept, cluster)
-        os.sync()
-        figures = self._beside_join()
-        self.site.down(wipe=True)
-        kept.rename(cluster)
-        return figures
-
-    def _beside_join(self) -> list[float]:
-        """p99 without a join, while one that is a sixth done slows down for the clients, and from then on.
-        Then the failed requests, and the join's keys a second.
-        """
-        bench = Bench(self.site.up(), LOAD)
-        bench.load()
-        alone = [bench.run() for _ in range(RUNS)]
-        _commit(self.site, "join", "n4")
-        met = self.site.until("n4", lambda report: report.keys > self._keys // 8).keys
-        slowing = [bench.run()]
-        while (before := self.site.until("n4", bool).keys) <= met + LOAD.keys:
-            slowing.append(bench.run())
-        beside = [bench.run() for _ in range(RUNS)]
-        after = self.site.until("n4", bool)
-        assert after.moves and after.moves.partitions_left, (
-            "the join has ended first: use more keys"
-        )
-        first, between, last = (
-            [one.latency.percentiles_ms((99,))[0] or 0.0 for one in results]
-            for results in (alone, slowing, beside)
-        )
-        print(f"p99 alone {first}, slowing {between}, beside {last}", file=sys.stderr)
-        failed = sum(one.errors.total() for one in (*alone, *slowing, *beside))
-        rate = (after.keys - before) / (RUNS * (WARM_UP_S + LOAD.duration_s))
-        return [min(first), max(between), median(last), failed, rate]
-
     def backup(self) -> list[float]:
         """Seconds and bytes of a whole backup, and of one with `--since` after 1 % of the keys changed."""
         client, whole, later = self.site.up(), self.site.home / "whole", self.site.home / "later"
@@ -148,10 +103,7 @@ class Run:
     def column(self) -> dict[str, str]:
         """The figures, by the names of their rows."""
         figures = self.site.figures
-        (join_s, planned_s, keys), (alone, slowing, beside, failed, rate) = (
-            figures["join"],
-            figures["beside"],
-        )
+        join_s, planned_s, keys = figures["join"]
         start_s, tenth_s = figures["start"]
         whole_s, whole_bytes, later_s, later_bytes = figures["backup"]
 
@@ -171,10 +123,6 @@ class Run:
                 *figures["small"]
             ),
             "a start after SIGKILL, seconds (to a tenth of the data)": f"{start_s:.2f} ({start_s / tenth_s:.2f})",
-            "p99 beside a join, ms (to that without)": f"{beside:.1f} ({beside / alone:.1f})",
-            "the same while that join slows down": f"{slowing:.1f} ({slowing / alone:.1f})",
-            "requests that failed": str(failed),
-            "that join meanwhile, keys a second": f"{rate:,.0f}",
             "a whole backup": f"{whole_s:.0f} s, {whole_bytes / 1e6:,.0f} MB",
             "`--since` after 1 % of the keys changed (to that)": (
                 f"{later_s:.1f} s ({later_s / whole_s:.2f}), "
@@ -231,11 +179,7 @@ def main() -> None:
         "Three nodes with SQLite, random values, half of the keys strong; one run. The floor is SQLite "
         "alone, which copies as many rows by way of files and checks nothing. A join lasts until "
         "`wait ring-ready`, a refill until the node has converged and votes; it copies during its fixed "
-        "wait, too. The plan of the join knows no earlier move. "
-        f"Clients send {LOAD.rate:.0f} gets and puts a second in runs of {LOAD.duration_s:.0f} s. "
-        "They meet a join at full speed, which has slowed down once its last large transaction has ended; "
-        f"the worst run until then is shown, and the median of the {RUNS} after it. "
-        f"Both are set against the best of {RUNS} runs without a join.",
+        "wait, too. The plan of the join knows no earlier move.",
         table(("", *columns), rows),
     )
     for home in homes:

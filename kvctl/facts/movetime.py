@@ -1,8 +1,7 @@
 """How long a node takes to receive partitions. Pure.
 
 Promises: the estimate follows the moves that the members have made since they started, the running
-one included; before the first it follows the speed of their processors. Never: less than the throttle allows,
-or the pace beside clients.
+one included; before the first it follows the speed of their processors. Never: less than the throttle allows.
 
     time = (partitions x PARTITION_S + rows x ROW_S + bytes x BYTE_S) x measured / expected, so far
 """
@@ -19,8 +18,8 @@ from kvnode.protocol.reports import NodeReport
 PARTITION_S, ROW_S, BYTE_S = 0.007, 6e-5, 4.5e-8
 """What a receiver needs for each partition, row and byte on the machine of docs/performance.md. They
 weigh the three against each other, and stand in until a move has been measured."""
-GENTLE_PARTITION_S, GENTLE_ROW_S = 0.010, 0.0008
-"""The same beside clients, where the receiver's ticks set the pace. A row counts for each `PACED_BYTES`."""
+GENTLE_TIMES = 2.5
+"""How many times as long the same takes beside clients that leave most of the time."""
 LEAVING_TIMES = 4
 """How many times as long a member takes to compare the same with its new owners, and to drop it. Only
 one that leaves is waited for."""
@@ -48,12 +47,6 @@ class Work(NamedTuple):
         """How long it takes on the reference machine."""
         return self.partitions * PARTITION_S + self.rows * ROW_S + self.bytes * BYTE_S
 
-    @property
-    def gentle_s(self) -> float:
-        """The same beside clients."""
-        rows = max(self.rows, self.bytes / config.PACED_BYTES)
-        return self.partitions * GENTLE_PARTITION_S + rows * GENTLE_ROW_S
-
 
 class Speed(NamedTuple):
     """How fast a cluster would move partitions now."""
@@ -66,8 +59,7 @@ class Speed(NamedTuple):
     def receiving_s(self, work: Work, throttle_bytes_per_s: int) -> float:
         """How long a receiver with this throttle takes; 0 is no throttle."""
         throttled_s = work.bytes / throttle_bytes_per_s if throttle_bytes_per_s else 0.0
-        paced_s = work.gentle_s * max(1, self.slowness) if self.serving else 0.0
-        return max(self._idle_s(work), paced_s, throttled_s)
+        return max(self._idle_s(work) * (GENTLE_TIMES if self.serving else 1), throttled_s)
 
     def dropping_s(self, work: Work) -> float:
         """How long a member that leaves takes to drop what it has given away."""
@@ -102,7 +94,6 @@ def speed_of(reports: Iterable[NodeReport]) -> Speed:
         names = ("ms", "gentle_ms", *Work._fields)
         ms, gentle_ms, *amounts = (each.get(f"moved_{name}", 0) for name in names)
         work = Work(*amounts)
-        idle_share = work.expected_s / work.gentle_s if any(work) else ROW_S / GENTLE_ROW_S
-        measured_s += (ms + gentle_ms * idle_share) / 1000
+        measured_s += (ms + gentle_ms / GENTLE_TIMES) / 1000
         expected_s += work.expected_s
     return Speed(measured_s / expected_s, any(each.get("serving_clients") for each in counters))

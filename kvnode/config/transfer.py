@@ -7,7 +7,10 @@ to a limit: what was refused or did not come is asked for again.
 from __future__ import annotations
 
 FILE_BYTES_MIN, FILE_BYTES_MAX = 64 * 1024, 1024 * 1024
-"""Bytes of one row file. The first holds beside clients, and after a file that came late."""
+"""Bytes of one row file. The first holds after a file that came late."""
+
+FILE_GENTLE_BYTES = 512 * 1024
+"""The most beside clients."""
 
 FILE_ROW_BYTES = 16
 """What a row counts toward that beside its own bytes."""
@@ -31,13 +34,20 @@ the processor's makes each read slower."""
 BULK_ROWS = 32
 """Rows after which a thread looks whether it should rest; and rows that a turn merges beside clients."""
 
-BULK_BURST_S, BULK_REST_FACTOR = 0.001, 4
-"""Beside clients a thread rests after it has worked for this long, so many times as long."""
+BULK_SHARE_OF_IDLE, BULK_SHARE_MIN = 2 / 3, 0.2
+"""Beside clients a thread takes this part of the time that the node's other threads leave; and at least
+this part of all time, so that an overloaded cluster can grow."""
+
+BULK_LOAD_WINDOW_S = 0.01
+"""The load of the other threads is averaged over about so much time at rest."""
+
+BULK_BURST_S = 0.001
+"""Beside clients a thread rests after it has worked for this long."""
 
 BULK_REST_S_MAX = 0.5
 """The longest such rest."""
 
-INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 128 * 1024
+INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 4 * 1024 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
 
@@ -50,10 +60,6 @@ than to grow it."""
 
 INTAKE_MERGE_ROWS, INTAKE_MERGE_BYTES = 512, 4_096
 """Rows of known keys that one turn merges. A row counts once more for each so many bytes."""
-
-PACED_BYTES = 512
-"""Beside clients a transfer merges `BULK_ROWS` at each slow tick. A row then counts once more for each
-so many bytes, which bounds the flushes that follow."""
 
 CLIENTS_REQUESTS, CLIENTS_WINDOW_MS = 10, 1_000
 """A node serves clients if it has coordinated so many requests within this time."""

@@ -164,18 +164,12 @@ def test_a_move_loses_nothing_whichever_step_is_the_last_of_a_process(nodes, eng
 
 @pytest.mark.slow
 def test_nor_does_a_move_beside_clients(nodes):
-    """Its rows go through log and memtable."""
     story = Story(nodes)
     with closing(story.operator):
         nodes.join("n4")
         story.replace("n3", "n4")
         nodes.kill("n4")
-        for step in [
-            "core.transfer.receiver:Receiver._merge",
-            "core.state.intake:FileIntake._on_merged",
-            "core.transfer.receiver:Receiver._on_stored",
-            "shell.sqlite.flusher:Flusher._transact",
-        ]:
+        for step in receiver_steps("sqlite"):
             story.dies("n4", step, serving=True)
         nodes.start("n4")
         story.operator.wait_settled({"n1", "n2", "n4"}, 300)

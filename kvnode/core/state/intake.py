@@ -40,9 +40,6 @@ class Delivery(Struct, frozen=True, kw_only=True, eq=False):
     """Asked before each step. Rows that the engine has been given are added all the same."""
     then: Callable[[bool], object]
     """Told whether the file is stored."""
-    paced: bool = False
-    """Whether its keys lie all over the table, and no client waits for it. Beside clients its rows then
-    go through log and memtable, a few at each tick: a transaction would write a page for each."""
 
 
 class FileIntake:
@@ -108,7 +105,6 @@ class FileIntake:
         files, size = [], 0
         while self._queued and size < self._bytes_max:
             delivery = self._queued.popleft()
-            direct = direct and not self._paces(delivery)
             size += len(delivery.data)
             self._given.append(delivery)
             files.append(
@@ -123,9 +119,6 @@ class FileIntake:
             self._outbox.any_registers = True
             self._job = self._store.take_in(files, direct=direct, gentle=self._gentle)
 
-    def _paces(self, delivery: Delivery) -> bool:
-        return self._gentle and delivery.paced
-
     def _merge_some(self) -> None:
         """Merge as many rows as one turn may."""
         outbox, room = self._outbox, config.BULK_ROWS if self._gentle else config.INTAKE_MERGE_ROWS
@@ -133,8 +126,7 @@ class FileIntake:
             delivery, rows = self._merging[0]
             sound = rows is not None and delivery.wanted()
             if sound and rows is not None and (rows.records or rows.registers):
-                unit = config.PACED_BYTES if self._paces(delivery) else config.INTAKE_MERGE_BYTES
-                some, room = _first_rows(rows, room, unit)
+                some, room = _first_rows(rows, room)
                 if self._store.fullness < OVERFULL and delivery.merge(some):
                     continue
                 sound = False
@@ -147,15 +139,12 @@ class FileIntake:
             outbox.when_durable(self._on_merged, None)
 
     def _on_merged(self, _: None) -> None:
-        """Go on at once, or at the next tick."""
-        self._merges = False
-        if not self._paces(self._merging[0][0]):
-            self._merge_some()
+        self._merge_some()
 
 
-def _first_rows(rows: CheckedRows, room: int, unit: int) -> tuple[FileRows, int]:
+def _first_rows(rows: CheckedRows, room: int) -> tuple[FileRows, int]:
     """Remove both rows of some keys. Returns them, and the room that is left. A key takes one of
-    it, and one more for each `unit` bytes.
+    it, and one more for each `INTAKE_MERGE_BYTES`.
     """
     some = FileRows({}, {})
     for key in list(islice(rows.records or rows.registers, room)):
@@ -164,7 +153,7 @@ def _first_rows(rows: CheckedRows, room: int, unit: int) -> tuple[FileRows, int]
             some.records[key] = held.blob
         if register:
             some.registers[key] = register
-        room -= 1 + (len(register) + len(some.records.get(key, b""))) // unit
+        room -= 1 + (len(register) + len(some.records.get(key, b""))) // config.INTAKE_MERGE_BYTES
         if room <= 0:
             break
     return some, room

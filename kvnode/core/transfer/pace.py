@@ -51,7 +51,9 @@ class Pace:
 
     def reserve(self, *, small: bool = False) -> int:
         """The size of the next file. It counts against the limit until `settle`."""
-        size = config.FILE_BYTES_MIN if small or self.gentle else self._file_bytes
+        size = config.FILE_BYTES_MIN if small else self._file_bytes
+        if self.gentle:
+            size = min(size, config.FILE_GENTLE_BYTES)
         if self.limit:
             size = min(size, 1 + int(self.limit * config.TRANSFER_BURST_S))
             self._allowance -= size

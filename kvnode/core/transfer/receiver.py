@@ -226,7 +226,6 @@ class Receiver:
             merge=self._merge,
             wanted=lambda: not stream.void,
             then=partial(self._on_stored, stream, request, file),
-            paced=True,
         )
         local.intake.add(delivery)
         if file.leaf == start + size:

@@ -25,8 +25,7 @@ from kvctl.facts.guards import (
     removal_risk,
 )
 from kvctl.facts.movetime import (
-    GENTLE_PARTITION_S,
-    GENTLE_ROW_S,
+    GENTLE_TIMES,
     LEAVING_TIMES,
     PARTITION_S,
     PROBE_US,
@@ -133,10 +132,8 @@ def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
 
 @pytest.mark.parametrize(("slowness", "times"), [(0.1, 1), (1, 1), (3, 3)])
 def test_a_faster_machine_shortens_no_timer(slowness, times) -> None:
-    empty, small_rows = Work(100), Work(0, 1_000, 150_000)
+    empty = Work(100)
     assert Speed(slowness, False).receiving_s(empty, 0) == pytest.approx(100 * PARTITION_S * times)
-    paced_s = Speed(slowness, True).receiving_s(small_rows, 0)
-    assert paced_s == pytest.approx(1_000 * GENTLE_ROW_S * times)
 
 
 def test_a_first_move_follows_the_speed_of_the_processors() -> None:
@@ -151,7 +148,7 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
     plan, busy = plan_of(FIVE, [JOIN]), report(N1, counters={"serving_clients": 1})
     idle = cost(plan, five(n6=free, n1=report(N1))).time_s
     beside = cost(plan, five(n6=free, n1=busy))
-    expected = len(beside.transfers) * GENTLE_PARTITION_S + beside.bytes / 512 * GENTLE_ROW_S
+    expected = idle * GENTLE_TIMES
     assert idle < beside.time_s == pytest.approx(expected, 0.001)
 
     plan = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
@@ -162,7 +159,9 @@ def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> Non
 @pytest.mark.parametrize("work", [Work(2_000), Work(2_000, 1_000_000, 500 * MB)])
 def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work: Work) -> None:
     counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
-    moved = report(N1, counters=counters | {"moved_gentle_ms": round(work.gentle_s * 1000)})
+    moved = report(
+        N1, counters=counters | {"moved_gentle_ms": round(work.expected_s * GENTLE_TIMES * 1000)}
+    )
     assert speed_of([moved]).slowness == pytest.approx(1)
 
 

@@ -252,18 +252,31 @@ def test_the_core_tells_a_running_intake_that_clients_have_come():
         assert job.gentle == gentle
 
 
+@pytest.mark.parametrize(("load", "share"), [(0, 2 / 3), (0.4, 0.4), (1, 0.2), (2, 0.2)])
+def test_bulk_work_takes_a_share_of_the_time_that_clients_leave(load, share, monkeypatch):
+    clock = SimpleNamespace(wall=0.0, others=0.0)
+
+    def wait(seconds):
+        clock.wall += seconds
+        clock.others += load * seconds
+
+    times = SimpleNamespace(
+        monotonic=lambda: clock.wall, process_time=lambda: clock.others, thread_time=float
+    )
+    monkeypatch.setattr("kvnode.shell.bulk.resting.time", times)
+    rest = Resting(SimpleNamespace(wait=wait), lambda: True)
+    for _ in range(1_000):
+        clock.wall += 0.002
+        clock.others += 0.002  # SQLite's thread, which works for this job
+        rest()
+    assert 2 / clock.wall == pytest.approx(share, 0.01)
+
+
 @pytest.mark.parametrize(
-    ("clients", "paced", "value_bytes", "direct", "by_tick"),
-    [
-        (False, True, 10, True, [100]),
-        (True, False, 10, True, [100]),
-        (True, True, 10, False, [32, 64, 96, 100]),
-        (True, True, 5_000, False, list(range(4, 101, 4))),
-    ],
+    ("clients", "value_bytes", "by_commit"),
+    [(False, 10, [100]), (True, 10, [32, 32, 32, 4]), (True, 5_000, [16] * 6 + [4])],
 )
-def test_beside_clients_a_transfer_merges_few_rows_at_each_tick(
-    clients, paced, value_bytes, direct, by_tick
-):
+def test_beside_clients_few_rows_are_merged_for_each_commit(clients, value_bytes, by_commit):
     """The engine hands back all rows here, as it does with those of known keys."""
     records = {b"%d" % number: held(bytes(value_bytes)) for number in range(100)}
     store = Mock(fullness=0, **{"take_in.return_value": EngineJob([CheckedRows(records, {})])})
@@ -273,18 +286,14 @@ def test_beside_clients_a_transfer_merges_few_rows_at_each_tick(
         Delivery(
             data=b"rows",
             slots=(),
-            merge=lambda rows: merged.extend(rows.records) or True,
+            merge=lambda rows: merged.append(len(rows.records)) or True,
             wanted=lambda: True,
             then=told.append,
-            paced=paced,
         )
     )
-    for count in by_tick:
-        assert not told
-        intake.on_tick(0, gentle=clients, snapshot_open=False)
-        intake.check_invariants()
-        assert len(merged) == count
     intake.on_tick(0, gentle=clients, snapshot_open=False)
+    intake.check_invariants()
 
+    assert merged == by_commit
     assert told == [True] and not intake.active
-    assert store.take_in.call_args.kwargs["direct"] == direct
+    assert store.take_in.call_args.kwargs["direct"]
