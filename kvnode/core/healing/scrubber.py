@@ -177,7 +177,8 @@ class Scrubber:
                 self._on_register(key, register)
             elif held_here:
                 damaged.add(key)
-                local.outbox.on_hole(key)
+                if not local.outbox.changes_registers((key,)):  # else its repair is on the way
+                    local.outbox.on_hole(key)
         local.counters["scrubbed_keys"] += len(rows.records) + len(rows.registers)
         if damaged or leaf in self._damaged:
             self._track(leaf, frozenset(damaged))
