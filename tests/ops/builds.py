@@ -17,6 +17,7 @@ from typing import NamedTuple
 from kvnode import __version__
 from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.shell.disk.format import FORMAT
+from tests.harness.archives import extract_all
 from tests.harness.source import ROOT
 
 ENVELOPE = """
@@ -88,7 +89,7 @@ def last_release(directory: Path) -> Build | None:
     if packed is None or packed.returncode:
         return None
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
-        archive.extractall(directory, filter="data")
+        extract_all(archive, directory)
     return Build("0.3.0", directory)
 
 

@@ -32,6 +32,7 @@ from kvnode.protocol.types import decode_record
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import Engine
 from tests.conftest import Kvctl
+from tests.harness.archives import extract_all
 from tests.harness.shell.store import wait
 from tests.releases.layouts import RELEASES
 from tools.live.procs import Cluster, free_ports
@@ -101,7 +102,7 @@ def test_the_cluster_of_a_release_starts_with_all_its_data(archive: Path, kvctl:
     told, folder = written(archive.parent, name), kvctl.home / "clusters" / "local"
     keys = told["keys"]
     with tarfile.open(archive) as packed:
-        packed.extractall(kvctl.home, filter="data")
+        extract_all(packed, kvctl.home)
     ports = free_ports(len(NODES), in_a_row=True, beside=DOOR_PORTS)
     addresses = {
         old.encode(): b"127.0.0.1:%d" % port

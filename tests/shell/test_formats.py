@@ -17,6 +17,7 @@ from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.engines import open_engine
 from kvnode.shell.store import StoreFailed
+from tests.harness.archives import extract_all
 from tests.harness.shell import rot
 from tests.harness.shell.engines import needs_rocksdict
 from tests.harness.shell.sqlite import NO_FLUSH, as_older_format, as_stored, edit, opening
@@ -27,7 +28,7 @@ TURN_OF = dict.fromkeys(range(20), 1) | {number: 2 for number in range(20, 60) i
 
 def unpack(name, number, path):
     with tarfile.open(Path(__file__).with_name("formats") / f"{name}-{number}.tar.xz") as archive:
-        archive.extractall(path, filter="data")
+        extract_all(archive, path)
 
 
 def assert_whole(engine):
