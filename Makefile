@@ -21,11 +21,18 @@ PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist loadfile --no-loadscope-
 # One more than two cores, because tests of real nodes mostly wait.
 WORKERS ?= 3
 
-# Folders of long runs, which have the next two targets.
-SIMULATED := $(addprefix tests/sim/,seeds healing registers topology)
-LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py
+# Long runs, which are left to test-sim and test-live.
+SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests/test_riak.py)
+LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py \
+	tests/console/test_data.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py
 
-test: setup  ## run the tests: about six minutes
+QUICK := $(addprefix tests/,core protocol fronts tables backup kvctl/render test_layers.py \
+	shell/test_engine_model.py console/test_snapshots.py)
+
+test-quick: setup  ## run the quickest tests of the main parts: about 90 s
+	$(PYTEST) -n 2 $(QUICK)
+
+test: setup  ## run the tests: about five minutes
 	$(PYTEST) -n $(WORKERS) $(addprefix --ignore=,$(SIMULATED) $(LIVE))
 
 test-sim: setup  ## run the long stories and seeds of the simulator
