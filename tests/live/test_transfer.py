@@ -24,7 +24,7 @@ from tools.live.operators import Operator, processes
 
 pytestmark = pytest.mark.timeout(600)
 SOURCE = [
-    "core.transfer.source:Source.export",
+    "shell.bulk.export:Exporter.make_file",
     "shell.bulk.export:Exporter._read",
     "core.transfer.source:Source._answer",
 ]

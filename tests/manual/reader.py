@@ -81,6 +81,7 @@ class Reader:
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
         kvctl.env["AWS_EC2_METADATA_DISABLED"] = "true"
+        kvctl.env.pop("COLUMNS", None)  # readline sets it for pytest's workers
         path = f"{Path(sys.executable).parent}:{kvctl.env['PATH']}"
         kvctl.env |= {"KVCTL_OUTPUT": "table", "PATH": path, LIMITS: json.dumps(SOONER)}
         typed = [each.text for each in self.examples if each.language != "toml"]
