@@ -27,7 +27,9 @@ CHOSEN_BY_ARGUMENT = ("kvctl demo", "kvctl wait")
 """Commands whose argument says what is run, so that it is part of their name."""
 RUN_BY_OTHER_TESTS = {
     "kvctl demo backup": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
-    "kvctl demo bitrot": "tests/manual/test_demos.py::test_a_story_keeps_its_claims",
+    "kvctl demo bitrot": (
+        "tests/live/test_bitrot.py::test_the_demo_damages_three_nodes_and_reads_every_key_back"
+    ),
     "kvnode mark-restored": (
         "tests/live/test_restored.py"
         "::test_a_marked_directory_does_not_vote_while_its_only_witness_is_down"
