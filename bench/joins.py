@@ -38,11 +38,11 @@ def p99_ms(connect: str, stop: Event) -> float:
     """Read and write until `stop`. A latency counts from when its request was due."""
     latencies: list[float] = []
     with Client(connect, 10) as client:
-        client.get("client:0")
+        client.put("client:0", b"", mode="strong")
         due = time.monotonic()
         while not stop.wait(due - time.monotonic()):
-            key = f"client:{len(latencies) % 999}"
-            if len(latencies) % 2:
+            key = f"client:{len(latencies) // 2 % 1_000}"
+            if len(latencies) % 2 == 0:
                 client.put(key, bytes(100), mode="strong")
             else:
                 client.get(key, mode="strong")
