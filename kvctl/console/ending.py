@@ -44,8 +44,11 @@ def run_console(app: Console) -> int:
 @contextlib.contextmanager
 def _threads_watched(app: Console) -> Iterator[None]:
     """Close the console if one of its threads crashes. It would go on showing old data."""
+    had_terminal = os.isatty(0)
 
     def crashed(failure: threading.ExceptHookArgs) -> None:
+        if had_terminal and not os.isatty(0):
+            return  # the terminal is gone, so Textual's writer fails; that counts as SIGHUP
         if isinstance(failure.exc_value, Exception) and app.is_running:
             app.crash = app.crash or failure.exc_value
             app.end_soon(1)

@@ -60,6 +60,19 @@ except Exception as error:
     print("REPORTED", repr(error), "END")
 """
 """A console in which one exception leads to another."""
+KEEPS_WRITING = """
+import os, runpy, sys, threading
+from kvctl.console.app import Console
+
+def write():
+    while True:
+        os.write(2, b"WRITES")
+
+Console.on_ready = lambda self: threading.Thread(target=write, daemon=True).start()
+sys.argv[1:1] = "dashboard", "--replay"
+runpy.run_module("kvctl", run_name="__main__")
+"""
+"""A console with a thread that always writes to the terminal, as Textual's does while it draws."""
 SWITCHED = {
     "the other screen": (b"\x1b[?1049h", b"\x1b[?1049l"),
     "reports of the mouse": (b"\x1b[?1000h", b"\x1b[?1000l"),
@@ -158,6 +171,14 @@ def test_the_console_ends_when_its_terminal_is_gone(shells: list[Shell]) -> None
     """It is not the controlling terminal here, so the kernel sends no SIGHUP."""
     shells.append(shell := Shell(REPLAY))
     shell.read_until(b"overview", START_S)
+    with open(os.devnull) as nothing:
+        os.dup2(nothing.fileno(), shell.master)
+    assert shell.process.wait(END_S) == 128 + signal.SIGHUP
+
+
+def test_a_write_to_a_terminal_that_is_gone_is_no_crash(shells: list[Shell]) -> None:
+    shells.append(shell := Shell([sys.executable, "-c", KEEPS_WRITING, str(STORY)]))
+    shell.read_until(b"WRITES", START_S)
     with open(os.devnull) as nothing:
         os.dup2(nothing.fileno(), shell.master)
     assert shell.process.wait(END_S) == 128 + signal.SIGHUP
