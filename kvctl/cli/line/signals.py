@@ -44,8 +44,13 @@ class Ending:
             if signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, self._on_signal)
         signal.signal(signal.SIGALRM, self._end_now)
-        # Python drops its handlers while it ends. The timer would then change the exit code.
-        atexit.register(signal.setitimer, signal.ITIMER_REAL, 0)
+        atexit.register(self._keep_exit_code)
+
+    def _keep_exit_code(self) -> None:
+        """Python drops its handlers while it ends. The timer or a second Ctrl-C would then kill it."""
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        if self.exit:
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
 
     def begin(self) -> None:
         """Forget the last signal: another command begins."""
