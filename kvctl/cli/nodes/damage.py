@@ -135,6 +135,8 @@ def _wait(
         if not late:
             return [reports[node] for node in nodes]
         if time.monotonic() > deadline:
-            text = f"{', '.join(late)} did not finish within {patience_s:g} s; the work goes on"
+            silent = [node for node in late if node not in reports]
+            state = f"no answer from {', '.join(silent)}" if silent else "the work goes on"
+            text = f"{', '.join(late)} did not finish within {patience_s:g} s; {state}"
             raise Indeterminate(text, "kvctl check")
         time.sleep(POLL_S)

@@ -1,0 +1,17 @@
+"""What `repair scrub` says when its time is over."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from kvctl.cli.nodes.damage import _wait
+from kvctl.client.errors import Indeterminate
+
+
+@pytest.mark.parametrize(("node", "text"), [("n1", "work goes on"), ("n2", "no answer from n2")])
+def test_a_timeout_tells_a_silent_node_from_a_busy_one(node, text):
+    client = Mock()
+    client.admin.status.return_value.reports = [SimpleNamespace(id="n1"), None]
+    with pytest.raises(Indeterminate, match=text):
+        _wait(client, [node], lambda _: False, 0)
