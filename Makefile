@@ -93,92 +93,43 @@ test-docs: setup  ## run the manual's examples on real nodes
 demo: setup  ## show a cluster that is broken and heals
 	$(BIN)/kvctl demo tour
 
+# `python -m bench --list` describes the benchmarks. FOR holds the arguments of one.
+BENCH := $(BIN)/python -m bench
+
 bench: setup  ## measure gets and puts of the Python client
-	$(BIN)/python -m bench.client
+	$(BENCH) client $(FOR)
 
-# Beside Redis, etcd and memcached, where they are installed. Takes twenty minutes.
-bench-peers: setup  ## measure beside Redis, etcd and memcached
-	$(BIN)/python -m bench.peers
+bench-default: setup  ## run the default benchmarks and update the manual: 20 minutes
+	$(BENCH)
 
-# The other sections of docs/performance.md: three minutes, two, fourteen (or FOR=SECONDS), and a few.
-bench-doors bench-costs bench-counts bench-rates bench-steady bench-pipelines bench-starts bench-joins: bench-%: setup
-	$(BIN)/python -m bench.$* $(FOR)
+bench-peers bench-nodes bench-commands bench-release bench-pipelines bench-steady bench-overhead bench-costs bench-counts: bench-%: setup
+	$(BENCH) $* $(FOR)
 
-# Locks and rate limiters beside Redis with WAIT: two minutes (or FOR="SECONDS ROUNDS").
-bench-apps: setup
-	$(BIN)/python -m bench.apps $(FOR)
+bench-joins bench-starts bench-backup bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
+	$(BENCH) $* $(FOR)
 
-# The DynamoDB door beside the Redis door, moto and dynalite, and in a table of a million items (or FOR=ITEMS). Needs npm.
-bench-dynamodb: setup .venv/emulators/done
-	$(BIN)/python -m bench.dynamodb .venv/emulators $(FOR)
+bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
+	$(BENCH) $* $(FOR)
 
-# The start of `kvctl.testing` and a small test, beside moto: under a minute.
-.PHONY: bench-fixture
-bench-fixture: setup .venv/emulators/done
-	$(BIN)/python -m bench.fixture .venv/emulators
+# These compare with moto and dynalite, and need npm.
+bench-dynamodb bench-fixture: bench-%: setup .venv/emulators/done
+	$(BENCH) $* $(FOR)
+
+bench-expiry: .venv/plots.done
+	$(BENCH) expiry $(FOR)
+
+# Here FOR names several benchmarks.
+bench-scale: .venv/plots.done
+	for name in $(subst background,joins,$(or $(FOR),nodes cores simulated keys repair joins)); do $(BENCH) $$name || exit; done
+
+.venv/plots.done: .venv/.done
+	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
+	@touch $@
 
 .venv/emulators/done:
 	$(BIN)/pip install -q --disable-pip-version-check --no-compile --target $(@D)/python 'moto[dynamodb]==5.2.7' flask flask-cors
 	npm install --prefix $(@D) --loglevel error --no-audit --no-fund --ignore-scripts dynalite@4.0.0
 	@touch $@
-
-# A cluster with keys beside one without: five minutes (or FOR=ROUNDS, of 7).
-bench-keys: setup
-	$(BIN)/python -m bench.keys $(FOR)
-
-# Nodes that are scraped beside nodes without --metrics: three minutes (or FOR=ROUNDS, of 7).
-bench-metrics: setup
-	$(BIN)/python -m bench.metrics $(FOR)
-
-# Whole and incremental backups of two million keys and of 2.5 GB, and clients beside them: eight minutes (or FOR=KEYS).
-bench-backup: setup
-	$(BIN)/python -m bench.backup $(FOR)
-
-# Restore, backup, refill, join and start with much data: half an hour, and 24 GB in build/. A cut run goes on.
-.PHONY: bench-large bench-beyond-memory
-bench-large: setup
-	$(BIN)/python -m bench.large.moves $(FOR)
-
-# The times that plans expect, beside those of their moves: ten minutes.
-bench-estimates: setup
-	$(BIN)/python -m bench.large.estimates
-
-# 5 GB on each of three nodes with a tenth of that in memory: an hour, and 35 GB. A cut run goes on.
-bench-beyond-memory: setup
-	$(BIN)/python -m bench.large.longrun $(FOR)
-
-# Twenty minutes of new keys that expire (or FOR="SECONDS RATE ENGINE"): do rows, disk and memory level off?
-bench-expiry: setup
-	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
-	$(BIN)/python -m bench.expiry $(FOR)
-
-# The engines sqlite and rocksdb side by side: under three minutes (or FOR=KEYS).
-bench-engines: setup
-	$(BIN)/python -m bench.engines $(FOR)
-
-# The cost of a new key in each engine, by the size of the table: ten minutes.
-bench-growth: setup
-	$(BIN)/python -m bench.growth
-
-# Twenty minutes, or some parts: FOR="nodes cores simulated keys repair background".
-bench-scale: setup
-	$(BIN)/pip install -q --disable-pip-version-check -e '.[plots]'
-	$(BIN)/python -m bench.scale $(FOR)
-
-bench-failures: setup
-	$(BIN)/python -m bench.failures gossip kill drain repair
-
-bench-plans: setup
-	$(BIN)/python -m bench.plans
-
-bench-reshape: setup
-	$(BIN)/python -m bench.reshaping
-
-bench-overload: setup
-	$(BIN)/python -m bench.overload
-
-bench-console: setup
-	$(BIN)/python -m tools.console_numbers
 
 pictures: setup  ## take the manual's pictures of the console
 	$(BIN)/python -m tools.console_pictures docs
@@ -216,9 +167,6 @@ test-mixed: setup
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup
 	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)
-
-bench-healing: setup
-	$(BIN)/python -m bench.healing
 
 mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants
@@ -287,6 +235,9 @@ help:
 	@echo 'The Makefile has more: test-*, bench-*, and the suites of other projects (*-suite).'
 
 # Other names of some targets.
+bench-apps bench-doors: bench-commands
+bench-keys bench-metrics: bench-overhead
+bench-rates: bench-release
 numbers: bench-failures
 shape: bench-plans
 reshape: bench-reshape

@@ -133,8 +133,7 @@ def main() -> None:
     shapes = [(round(keys * share), size) for keys, size in SHAPES]
     columns = [measure(*shape) for shape in shapes]
     publish(
-        "Backup and restore",
-        "bench-backup" + "".join(f" FOR={word}" for word in sys.argv[1:]),
+        "backup",
         "Three nodes, random values, half of the keys strong; one run, with `--rate none`. "
         f"Clients get and put {LOAD.rate:.0f} times a second for {LOAD.duration_s:.0f} s, "
         "beside a backup at the default rate.",

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import psutil
 
+from bench.generator import built, by_generator
 from bench.page import publish, table
-from bench.peers import built, by_generator
-from bench.systems import SYSTEMS, Running, kvnode
+from bench.systems import STRONG, Running, kvnode
 from kvctl import Client
 from kvctl.operate.bench import Bench, Plan
 
@@ -106,9 +106,8 @@ def by_python(client: Client, op: str, mode: str) -> Load:
 
 def by_redis(running: Running, op: str, program: Path) -> Load:
     """Load through the front doors of all nodes."""
-    (system,) = (each for each in SYSTEMS if each.name == "kvnode, strong")
-    by_generator(program, system, running, "put", IN_FLIGHT, 0)
-    return lambda: by_generator(program, system, running, op, IN_FLIGHT, SECONDS)["cpu_s"]
+    by_generator(program, STRONG, running, "put", IN_FLIGHT, 0)
+    return lambda: by_generator(program, STRONG, running, op, IN_FLIGHT, SECONDS)["cpu_s"]
 
 
 def main() -> None:
@@ -127,8 +126,7 @@ def main() -> None:
     rows = [[part, *(f"{each[part]:.1f}" for each in found.values())] for part in parts]
     rows.append(["**all**", *(f"**{sum(each.values()):.0f}**" for each in found.values())])
     publish(
-        "Where the time goes",
-        "bench-costs",
+        "costs",
         f"Microseconds of CPU time for one request, of three nodes together, with {IN_FLIGHT} in flight.\n"
         "The first four columns are of the Python client, the others of the load generator.\n"
         "A column in whose three seconds a memtable was flushed has all of that flush.",

@@ -166,7 +166,7 @@ def main() -> None:
     if options.small or options.rows or options.source != HERE.parent:
         print(*tables, sep="\n\n")
     else:
-        publish("Instructions", "bench-counts", METHOD.format(interpreter()), *tables)
+        publish("counts", METHOD.format(interpreter()), *tables)
     if options.record:
         text = json.dumps(book, indent=1)
         text = re.sub(r"\[[^]]*\]", lambda row: json.dumps(json.loads(row[0])), text)

@@ -22,9 +22,9 @@ from statistics import median
 from typing import Any
 
 from bench.backup import start
+from bench.generator import KEYS, built, by_generator, cpu_s
 from bench.page import publish, table
-from bench.peers import KEYS, built, by_generator, cpu_s
-from bench.systems import SYSTEMS, VALUE_BYTES, Asked, Running, awaited, kvnode, process
+from bench.systems import STRONG, VALUE_BYTES, Asked, Running, awaited, kvnode, process
 from kvctl.backup.file import BackupSource, new_backup
 from kvctl.local.spec import DYNAMODB_PORTS, REDIS_PORTS, door_address
 from kvnode.protocol.backup.restores import BackupEntry, BackupValue
@@ -50,7 +50,6 @@ CALLS: dict[str, tuple[str, dict[str, Any]]] = {
     "GetItem, consistent": ("GetItem", {"Key": KEY, "ConsistentRead": True}),
     "GetItem": ("GetItem", {"Key": KEY}),
 }
-REDIS = next(system for system in SYSTEMS if system.name == "kvnode, strong")
 
 
 def headers_of(operation: str, invocation: str) -> dict[str, str]:
@@ -146,13 +145,13 @@ def emulator(home: Path, stack: ExitStack, *command: str) -> Running:
 
 def cost_us(load: Path, running: Running, label: str, seconds: float = SECONDS) -> float:
     """CPU of all members for one request of `CALLS`, or for a SET or GET. No seconds: each key once."""
-    system, before = REDIS, cpu_s(running.pids)
+    system, before = STRONG, cpu_s(running.pids)
     if label in CALLS:
         operation, parameters = CALLS[label]
         body = json.dumps({"TableName": "items", **parameters})
         headers = headers_of(operation, "#" * 12) | {"Content-Length": str(len(body))}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        system = REDIS._replace(
+        system = STRONG._replace(
             protocol="http", hello="", put=Asked(f"POST / HTTP/1.1\r\n{head}\r\n{body}")
         )
     told = by_generator(
@@ -265,8 +264,7 @@ def main(emulators: Path, items: int) -> None:
             cost_us(load, running, label, 0)
         spent, peak = costs(load, small, dynalite, moto), peak_mb(door)
     publish(
-        "The DynamoDB door",
-        "bench-dynamodb",
+        "dynamodb",
         f"{CONNECTIONS} connections use {KEYS:,} items of {VALUE_BYTES} bytes at three nodes, "
         "whose CPU is added up. "
         f"Each figure is the median of {ROUNDS} rounds.\ndynalite and moto are one process each, with one "

@@ -188,8 +188,7 @@ def main() -> None:
     }
     rows = [(what, *(each[what] for each in found.values())) for what in found["sqlite, JSON"]]
     publish(
-        "The engines",
-        f"bench-engines FOR={keys}",
+        "engines",
         f"One engine writes {keys:,} keys in no order, with values of 190 bytes, then writes them\n"
         "again, starts anew with nothing to replay, and reads. Times are CPU time, with the time on\n"
         f"the clock in brackets. The load of the machine was {os.getloadavg()[0]:.1f}.",

@@ -144,9 +144,7 @@ def main() -> int:
             f"`EX {TTL_S}`. Nobody reads them.\nThe grace is 10 s. A point has the highest figures of "
             "any node since the last one. Rows include tombstones."
         )
-        publish(
-            "Keys that expire", "bench-expiry", method, plotted("expiry", "second", curve), verdict
-        )
+        publish("expiry", method, plotted("expiry", "second", curve), verdict)
     else:
         print(verdict)
     return int(max(growth.values()) > GROWTH_MAX or load.written < 0.95 * rate * seconds)

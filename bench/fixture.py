@@ -18,12 +18,12 @@ from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from importlib import import_module
 from pathlib import Path
-from statistics import median
 from typing import Any
 from unittest.mock import patch
 
 from bench.dynamodb import create, emulator
 from bench.page import publish, table
+from bench.results import in_turn, spread
 from bench.systems import Running
 from kvctl.testing import cluster
 from tools.live.aws import client_environment
@@ -121,18 +121,20 @@ def main(emulators: Path) -> None:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     measure_moto(defaultdict(list), emulators)  # which compiles its modules
     columns: list[Times] = [defaultdict(list) for _ in range(3)]
-    for _ in range(ROUNDS):
-        measure_nodes(columns[0], 1)
-        measure_nodes(columns[1], 3)
-        measure_moto(columns[2], emulators)
+    systems: tuple[Callable[[], None], ...] = (
+        lambda: measure_nodes(columns[0], 1),
+        lambda: measure_nodes(columns[1], 3),
+        lambda: measure_moto(columns[2], emulators),
+    )
+    for measure in in_turn(systems, ROUNDS):
+        measure()
 
     def cell(ms: list[float]) -> str:
-        return f"{median(ms):,.0f} ({min(ms):,.0f}–{max(ms):,.0f})" if ms else ""
+        return spread(ms) if ms else ""
 
     rows = [[row, *(cell(times[row]) for times in columns)] for row in columns[0]]
     publish(
-        "As a test fixture",
-        "bench-fixture",
+        "fixture",
         METHOD,
         table(("ms", "1 node", "3 nodes", "moto"), rows),
     )

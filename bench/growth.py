@@ -64,8 +64,7 @@ def main() -> None:
             rows.append((f"{keys:,} values of {value_bytes:,} B", *times, *written))
     head = [f"{name}, {unit}" for unit in ("us", "KB written") for name in ENGINES]
     publish(
-        "The engines by size",
-        "bench-growth",
+        "growth",
         "One engine takes new keys in no order, with random values; one run. A row has the cost of each key "
         "since the row above: CPU time with the time on the clock in brackets, and what went to the disk.",
         table(("up to", *head), rows),

@@ -117,8 +117,7 @@ def main(pairs: str = "3", *shapes: str) -> None:
     rows = [measure(keys, value_bytes, int(pairs)) for keys, value_bytes in sizes]
     head = "values", "keys/s, idle", "keys/s with the client", "p99 ms, no join", "p99 ms, join"
     publish(
-        "A join beside a client",
-        "bench-joins",
+        "joins",
         f"A fourth node joins three SQLite nodes. The client sends {RATE} `strong` reads and writes per second, "
         "one at a time, and a latency counts from when its request was due. A failed request ends the benchmark. "
         f"Figures are medians, with ratios in brackets. Pairs of runs: {pairs}.",

@@ -1,22 +1,26 @@
-"""The page docs/performance.md: each make target writes one section of it.
+"""Generates the figures of docs/performance.md and README.md from the saved results.
 
-Promises: a section says by which command and with which version it was made, and on what machine if
-that is not the one at the top of the page.
-Never: touches another section.
+Only the text between `<!-- generated: NAME -->` and `<!-- end -->` is replaced.
 """
 
 from __future__ import annotations
 
 import os
-import platform
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from statistics import median
 
+from bench import headline, results
+from bench.entries import ENTRIES, command
+from bench.results import ROOT, Result, Samples
 from kvnode import __version__
 
-FOLDER = Path(__file__).parent
-PAGE = FOLDER.parent / "docs/performance.md"
+PAGES = ("docs/performance.md", "README.md")
+PLOT = "bench/results.svg"
+BLOCK = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
+NO_SAVE = "BENCH_NO_SAVE"
+"""The environment variable by which the runner passes on `--no-save`."""
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -25,13 +29,82 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join(f"| {' | '.join(cells)} |" for cells in (head, rule, *rows))
 
 
-def publish(title: str, target: str, *paragraphs: str) -> None:
-    """Put this section in place of the one with its title, or at the end, and print it."""
-    machine = f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}"
-    head, *parts = re.split(r"(?m)^(?=## )", PAGE.read_text())
-    other = f", on {machine}" * (machine not in head)
-    made = f"Made by `make {target}` with version {__version__}{other}."
-    sections = {part.partition("\n")[0]: part.strip() for part in parts}
-    text = sections[f"## {title}"] = "\n\n".join((f"## {title}", made, *paragraphs))
-    PAGE.write_text("\n\n".join((head.strip(), *sections.values())) + "\n")
-    print(text)
+def publish(name: str, method: str, *paragraphs: str, samples: Samples | None = None) -> None:
+    """Print the result of a benchmark, save it, and regenerate the pages."""
+    report = "\n\n".join(paragraphs).splitlines()
+    origin = __version__, results.commit(ROOT), results.machine()
+    result = Result(*origin, method, report, samples or {})
+    print(section(name, result))
+    if not os.environ.get(NO_SAVE):
+        results.save(ROOT, name, result)
+        write(ROOT)
+
+
+def provenance(name: str, result: Result) -> str:
+    """The sentence that says where figures come from."""
+    age = "" if result.version == __version__ else "the older "
+    return (
+        f"Measured by `{command(name)}` on {age}version {result.version} "
+        f"(commit {result.commit}; {result.machine})."
+    )
+
+
+def section(name: str, result: Result | None) -> str:
+    """One benchmark under its own heading."""
+    heading = f"### {ENTRIES[name].title}"
+    if result is None:
+        return f"{heading}\n\nRun `{command(name)}`."
+    return "\n\n".join((heading, result.method, "\n".join(result.report), provenance(name, result)))
+
+
+def topic(wanted: str, saved: Mapping[str, Result]) -> str:
+    """The results of a topic, then the commands of its other benchmarks."""
+    sections, rows = [], []
+    for name, entry in ENTRIES.items():
+        if entry.topic != wanted:
+            continue
+        if name in saved or entry.default:
+            sections.append(section(name, saved.get(name)))
+        else:
+            rows.append(f"| {entry.title} | `{command(name)}` |")
+    if rows:
+        sections.append("\n".join(("| to measure | run |", "|---|---|", *rows)))
+    return "\n\n".join(sections)
+
+
+def summaries(peers: Result | None) -> dict[str, str]:
+    """The top of the performance page, and its shorter form for the README."""
+    if peers is None:
+        text = f"`{command('peers')}` measures throughput and latency against Redis and etcd."
+        return {"summary": text, "headline": text}
+    rows = [
+        [label, *(f"{median(each[quantity]):,.{digits}f}" for each in peers.samples.values())]
+        for label, (quantity, digits) in headline.ROWS.items()
+    ]
+    figures = table(("", *peers.samples), rows)
+    plot = f"![Requests per second of each system, with their ranges](../{PLOT})"
+    return {
+        "summary": "\n\n".join(filter(None, (figures, plot, headline.losses(peers.samples)))),
+        "headline": f"{figures}\n\n{provenance('peers', peers)}",
+    }
+
+
+def generate(root: Path) -> dict[str, str]:
+    """Path -> the content that follows from the results."""
+    saved = results.load(root)
+    blocks = {entry.topic: topic(entry.topic, saved) for entry in ENTRIES.values()}
+    blocks |= summaries(saved.get("peers"))
+
+    def fill(block: re.Match[str]) -> str:
+        return f"{block[1]}\n{blocks[block[2]]}\n\n{block[3]}"
+
+    files = {page: BLOCK.sub(fill, (root / page).read_text()) for page in PAGES}
+    if "peers" in saved:
+        files[PLOT] = headline.plot(saved["peers"].samples)
+    return files
+
+
+def write(root: Path) -> None:
+    """Bring the generated files up to date."""
+    for path, content in generate(root).items():
+        (root / path).write_text(content)

@@ -104,8 +104,7 @@ def main() -> None:
         print(table(("commands", *clients), rows), counter, sep="\n\n")
         return
     publish(
-        "Pipelines and a hot key",
-        "bench-pipelines",
+        "pipelines",
         f"Milliseconds for {COMMANDS:,} pipelined commands of one redis-py connection to one of three\n"
         f"nodes. Each figure is the median of {ROUNDS} rounds.",
         table(("commands", *clients), rows),

@@ -6,13 +6,15 @@ each axis of a figure begins at zero. Never: fits or smooths a curve.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 
 from matplotlib import rc_context
 from matplotlib.figure import Figure
 
-from bench.page import FOLDER
-from bench.report import COLOURS
+from bench.headline import BLUE
+from bench.page import NO_SAVE
+from bench.results import ROOT
 
 Series = Mapping[int, Mapping[str, float]]
 """Value of the quantity -> name of a figure -> what was measured."""
@@ -31,13 +33,14 @@ def plotted(name: str, quantity: str, series: Series) -> str:
     """Write bench/plots/NAME.svg. Returns the picture in Markdown."""
     figures = list(next(iter(series.values())))
     lines = -(-len(figures) // PLOTS_ABREAST)
-    (FOLDER / "plots").mkdir(exist_ok=True)
+    folder = "build/plots" if os.environ.get(NO_SAVE) else "bench/plots"
+    (ROOT / folder).mkdir(parents=True, exist_ok=True)
     with rc_context(STYLE):
         picture = Figure((3.3 * PLOTS_ABREAST, 2.3 * lines), layout="constrained")
         for place, figure in enumerate(figures, 1):
             plot = picture.add_subplot(lines, PLOTS_ABREAST, place, title=figure, xlabel=quantity)
             values = [row[figure] for row in series.values()]
-            plot.plot(list(series), values, "o-", color=COLOURS["kvnode"])
+            plot.plot(list(series), values, "o-", color=BLUE)
             points = list(zip(series, values, strict=True))
             few = len(points) <= LABELS_MAX
             for point in points if few else (points[0], points[-1]):
@@ -51,8 +54,8 @@ def plotted(name: str, quantity: str, series: Series) -> str:
             plot.margins(x=0.12)
             plot.set_ylim(0, 1.2 * max(values) or 1)
             plot.spines[["top", "right"]].set_visible(False)
-        picture.savefig(FOLDER / f"plots/{name}.svg", metadata={"Date": None})
-    return f"![By {quantity}: {'; '.join(figures)}](../bench/plots/{name}.svg)"
+        picture.savefig(ROOT / folder / f"{name}.svg", metadata={"Date": None})
+    return f"![By {quantity}: {'; '.join(figures)}](../{folder}/{name}.svg)"
 
 
 def _short(count: int) -> str:

@@ -1,9 +1,7 @@
-"""`make bench-rates FOR=CHECKOUT`: requests a second, beside another version.
+"""The rates of many kinds of request, compared with Redis or with another checkout of this project.
 
-Promises: the two versions take turns on one machine, and a ratio is the median of such pairs. A refused
-request is counted and shown. Never: compares with a figure of another run.
-
-    python -m bench.rates CHECKOUT [PAIRS] [--only ROW]...
+python -m bench commands [SECONDS] [ROUNDS] [--only ROW]...
+python -m bench release CHECKOUT [ROUNDS] [--only ROW]...
 """
 
 from __future__ import annotations
@@ -12,6 +10,8 @@ import argparse
 import hashlib
 import json
 import re
+import resource
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -23,19 +23,24 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from bench.apps import COUNT, RELEASE
-from bench.page import FOLDER, publish, table
-from bench.peers import WARM_MS, built, by_client
-from bench.systems import GET, KEY, SET, VALUE, Running, kvnode, resp
+from bench.generator import WARM_MS, built, by_client, wait_until_idle
+from bench.page import publish, table
+from bench.results import ROOT, in_turn, ratios, spread
+from bench.systems import GET, KEY, REDIS, SET, VALUE, WAIT, Running, kvnode, resp
 from kvctl import Client
 from kvctl.operate.bench import Bench, Plan
 
 KEYS, IN_FLIGHT = 100_000, 256
-METHOD = """\
-Requests a second at the `strong` doors of three nodes with {keys:,} keys of 100 bytes, beside version {other}.
-Two real clusters take turns. A ratio is the median of {pairs} such pairs of runs, with their range. Without
-another number a row has {in_flight} connections. The `MULTI` adds to one hot key and to one of many.
-"put" and "get" are those of this version's Python client."""
+RELEASE = (
+    "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])"
+)
+COUNT = (
+    "local n = redis.call('incr', KEYS[1]) "
+    "if n == 1 then redis.call('expire', KEYS[1], ARGV[1]) end return n"
+)
+METHOD = f"""\
+Unless a row says otherwise, {IN_FLIGHT} connections use {KEYS:,} `strong` keys of 100 bytes on three nodes.
+A lock is `SET NX PX`; its release and a limiter call are Lua scripts. `MULTI` increments a hot key and another."""
 
 
 class Workload(NamedTuple):
@@ -48,6 +53,8 @@ class Workload(NamedTuple):
     connections: int = IN_FLIGHT
     pipeline: int = 1
     nodes: int = 3
+    idle: int = 0
+    """Connections that stay open without sending."""
 
 
 def _call(script: str, key: str, argument: str) -> str:
@@ -63,11 +70,13 @@ WRITE_S = 10
 WORKLOADS: dict[str, Workload | Plan] = {
     "GET": Workload((GET.text,)),
     "GET, pipelines of 16": Workload((GET.text,), pipeline=16),
+    "GET, 5,000 more idle connections": Workload((GET.text,), idle=5_000),
     "SET": Workload((SET.text,), seconds=WRITE_S),
     "GET, 1 connection": Workload((GET.text,), seconds=1, connections=1),
     "SET, 1 connection": Workload((SET.text,), seconds=1, connections=1),
     "SET EX": Workload((resp("SET", KEY, VALUE, "EX", "3600"),), seconds=WRITE_S),
     "lock and release": Workload(LOCK, seconds=WRITE_S, script=RELEASE),
+    "lock and release, 1 connection": Workload(LOCK, script=RELEASE, connections=1),
     "limiter call": Workload(LIMIT, seconds=WRITE_S),
     "limiter call, one key, 50 connections": Workload(LIMIT, keys=1, connections=50),
     "`MULTI`, 1 connection": Workload(MULTI, seconds=1, connections=1),
@@ -90,18 +99,27 @@ def run(load: Path, cluster: Running, work: Workload, *, fill: bool = False) -> 
     return told
 
 
-def at_doors(
-    load: Path, clusters: list[Running], work: Workload, pairs: int
-) -> list[list[dict[str, Any]]]:
-    """Pairs of runs of the load generator."""
-    for cluster in clusters:
+def with_waits(work: Workload) -> Workload:
+    """The workload for Redis, which must be told to wait for a replica after each write."""
+    if work.commands == (GET.text,):
+        return work
+    if work.commands == MULTI:
+        return work._replace(commands=(*MULTI, WAIT))
+    return work._replace(commands=tuple(each for write in work.commands for each in (write, WAIT)))
+
+
+def turn(load: Path, cluster: Running, work: Workload) -> dict[str, Any]:
+    """Open the idle connections, warm up, and measure one run."""
+    if not cluster.connect:
+        work = with_waits(work)
+    host, _, port = cluster.addresses[0].rpartition(":")
+    with ExitStack() as stack:
+        for _ in range(work.idle):
+            connection = stack.enter_context(socket.create_connection((host, int(port))))
+            connection.sendall(b"PING\r\n")
+            assert connection.recv(16) == b"+PONG\r\n"
         run(load, cluster, work._replace(seconds=0.1))  # starts the Lua processes
-    return [[run(load, cluster, work) for cluster in clusters] for _ in range(pairs)]
-
-
-def by_clients(benches: list[Bench], plan: Plan, pairs: int) -> list[list[dict[str, Any]]]:
-    """Pairs of runs of the Python client. A refused request ends the benchmark."""
-    return [[by_client(bench, plan) | {"errors": 0} for bench in benches] for _ in range(pairs)]
+        return run(load, cluster, work)
 
 
 def data_of(name: str) -> tuple[int, str]:
@@ -110,15 +128,20 @@ def data_of(name: str) -> tuple[int, str]:
     return (3, work.mode) if isinstance(work, Plan) else (work.nodes, "")
 
 
-def measure(names: list[str], checkout: Path, pairs: int) -> Iterator[list[str]]:
-    """Rows that need the same data, on two new clusters."""
+def measure(
+    names: list[str], checkout: Path | None, rounds: int, seconds: float | None
+) -> Iterator[list[str]]:
+    """Rows that need the same data, on two new clusters. Without a checkout, the second is Redis."""
     nodes, mode = data_of(names[0])
     with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
         load, benches = built(Path(home)), []
-        clusters = [
-            kvnode(Path(home, str(number)), stack, source=source.resolve(), count=nodes)
-            for number, source in enumerate((FOLDER.parent, checkout))
-        ]
+        clusters = [kvnode(Path(home, "ours"), stack, source=ROOT, count=nodes)]
+        if checkout:
+            clusters.append(
+                kvnode(Path(home, "other"), stack, source=checkout.resolve(), count=nodes)
+            )
+        else:
+            clusters.append(stack.enter_context(REDIS.running(Path(home, "other"))))
         for cluster in clusters:
             if mode:
                 client = stack.enter_context(Client(cluster.connect))
@@ -127,46 +150,78 @@ def measure(names: list[str], checkout: Path, pairs: int) -> Iterator[list[str]]
             else:
                 run(load, cluster, Workload((SET.text,), seconds=0), fill=True)
         for name in names:
-            if isinstance(work := WORKLOADS[name], Plan):
-                yield [name, *row(by_clients(benches, work, pairs))]
-            else:
-                yield [name, *row(at_doors(load, clusters, work, pairs))]
+            work = WORKLOADS[name]
+            runs: list[list[dict[str, Any]]] = [[], []]
+            for side in in_turn((0, 1), rounds):
+                wait_until_idle(clusters)
+                if isinstance(work, Plan):
+                    runs[side].append(by_client(benches[side], work) | {"errors": 0})
+                else:
+                    timed = work._replace(seconds=seconds or work.seconds)
+                    runs[side].append(turn(load, clusters[side], timed))
+            yield [name, *row(runs)]
 
 
 def row(runs: list[list[dict[str, Any]]]) -> list[str]:
-    """The rate of each cluster, their ratio, and the refusals of each."""
-    rates = [[told["ops"] / told["seconds"] for told in pair] for pair in runs]
-    ratios = [ours / max(theirs, 1) for ours, theirs in rates]
+    """The rate of each cluster, their ratio, and the errors of each."""
+    ours, theirs = ([each["ops"] / each["seconds"] for each in side] for side in runs)
     return [
-        *(f"{median(each):,.0f}" for each in zip(*rates, strict=True)),
-        f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
-        ", ".join(str(sum(told["errors"] for told in each)) for each in zip(*runs, strict=True)),
+        f"{median(ours):,.0f}",
+        f"{median(theirs):,.0f}",
+        spread(ratios(ours, theirs), 2) if all(theirs) else "-",
+        " / ".join(str(sum(each["errors"] for each in side)) for side in runs),
     ]
 
 
-def main() -> None:
-    """Run all rows, and write the section."""
+def arguments() -> argparse.Namespace:
+    """The parsed command line."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("checkout", type=Path)
-    parser.add_argument("pairs", type=int, nargs="?", default=5)
-    parser.add_argument("--only", action="append", choices=WORKLOADS, metavar="ROW")
-    options = parser.parse_args()
-    named = options.checkout / "kvnode" / "__init__.py"
-    if not named.is_file() or not (version := re.search('__version__ = "(.*)"', named.read_text())):
-        parser.error(f"{options.checkout} is no checkout of this project")
+    parser.set_defaults(checkout=None, seconds=None)
+    others = parser.add_subparsers(required=True)
+    redis, release = others.add_parser("redis"), others.add_parser("release")
+    redis.add_argument("seconds", type=float, nargs="?")
+    release.add_argument("checkout", type=Path)
+    for_redis = [name for name in WORKLOADS if data_of(name) == (3, "")]
+    for other, rounds, rows in ((redis, 3, for_redis), (release, 5, list(WORKLOADS))):
+        other.add_argument("rounds", type=int, nargs="?", default=rounds)
+        other.add_argument("--only", action="append", choices=rows, metavar="ROW")
+        other.set_defaults(rows=rows)
+    return parser.parse_args()
+
+
+def version_of(checkout: Path) -> str:
+    """The version of another checkout."""
+    file = checkout / "kvnode" / "__init__.py"
+    if not file.is_file() or not (version := re.search('__version__ = "(.*)"', file.read_text())):
+        raise SystemExit(f"{checkout} is not a checkout of this project")
+    return version[1]
+
+
+def main() -> None:
+    """Measure, and publish the result if it has all rows."""
+    options = arguments()
+    if options.checkout:
+        entry, other = "release", version_of(options.checkout)
+        note = 'The rows "put" and "get" use the Python client of this version.'
+    elif REDIS.missing:
+        raise SystemExit("Redis is needed: apt-get install redis-server")
+    else:
+        entry, other = "commands", REDIS.name
+        note = f"Redis {REDIS.promise}"
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     rows = []
-    for _, names in groupby(options.only or WORKLOADS, data_of):
-        for cells in measure(list(names), options.checkout, options.pairs):
+    for _, names in groupby(options.only or options.rows, data_of):
+        for cells in measure(list(names), options.checkout, options.rounds, options.seconds):
             rows.append(cells)
             print(*cells, sep="  ", flush=True)
-    if options.only:
-        return
-    publish(
-        "Beside the last release",
-        "bench-rates FOR=CHECKOUT",
-        METHOD.format(keys=KEYS, other=version[1], pairs=options.pairs, in_flight=IN_FLIGHT),
-        table(("request", "a second", f"in {version[1]}", "ratio", "refused in each"), rows),
-    )
+    if not options.only:
+        length = f"{options.seconds:g}" if options.seconds else f"1 to {WRITE_S}"
+        publish(
+            entry,
+            f"{METHOD}\n{note}\nThe two take turns for {options.rounds} rounds of {length} s.",
+            table(("requests/s", "kvnode", other, "ratio", "errors of each"), rows),
+        )
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 Promises: each part writes its own section, and ends with an error if a request fails.
 Never: shows a figure of the simulator as a time: it counts frames and bytes there.
 
-    python -m bench.scale [nodes] [cores] [simulated] [keys] [repair] [background]
+    python -m bench.scale [cores] [simulated] [keys] [repair]
 """
 
 from __future__ import annotations
@@ -17,21 +17,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-from bench import failures, reshaping
-from bench.page import publish, table
-from bench.peers import cpu_s
-from bench.plotting import plotted, shown
+from bench import failures
+from bench.page import publish
+from bench.plotting import plotted
+from bench.results import in_turn
 from bench.systems import VALUE
 from kvctl import Client
 from kvctl.operate.bench import Bench, Plan
-from kvctl.render.cluster import turns_json
-from kvnode.protocol.messages import ChangeKind
 from kvnode.sim.world.world import World
 from tools.live.procs import Cluster
 from tools.live.watching import reports, until, whole
 
 ROUNDS, SECONDS, IN_FLIGHT = 3, 2.0, 256
-REAL_NODES = (3, 4, 6, 9)
 NODES_ON_CORES = (3, 6)
 """One node for each copy of a key, and two."""
 SIMULATED_NODES = (10, 30, 100, 300, 1_000)
@@ -68,25 +65,13 @@ def grow(client: Client, start: int, end: int) -> None:
 # ---- by nodes ----------------------------------------------------------------------------------
 
 
-def cost(cluster: Cluster, client: Client, op: str) -> Figures:
-    """Requests a second, and the CPU time of one: on all nodes, and on the busiest."""
-    looks: list[tuple[int, list[float]]] = []
-
-    def look(share: float, ops: int) -> None:
-        if share:
-            looks.append((ops, [cpu_s([node.pid]) for node in cluster.processes.values()]))
-
+def throughput(client: Client, op: str) -> float:
+    """Requests per second."""
     bench = Bench(client, Plan(op=op, in_flight=IN_FLIGHT, duration_s=SECONDS))
     bench.load()
-    result = bench.run(look)
+    result = bench.run()
     assert not result.errors, result.errors
-    (first, before), *_, (last, after) = looks
-    each = [(b - a) * 1e6 / (last - first) for a, b in zip(before, after, strict=True)]
-    return {
-        f"{op}s a second": result.ops_per_s,
-        f"µs a {op}, all nodes": sum(each),
-        f"µs a {op}, busiest node": max(each),
-    }
+    return result.ops_per_s
 
 
 def medians(rounds: dict[int, list[Figures]]) -> dict[int, Figures]:
@@ -97,41 +82,24 @@ def medians(rounds: dict[int, list[Figures]]) -> dict[int, Figures]:
     }
 
 
-def nodes() -> None:
-    """Three to nine processes."""
-    rounds: dict[int, list[Figures]] = {count: [] for count in REAL_NODES}
-    for count in ROUNDS * REAL_NODES:
-        with fresh(count) as (cluster, client):
-            rounds[count].append(cost(cluster, client, "put") | cost(cluster, client, "get"))
-    publish(
-        "More nodes",
-        "bench-scale FOR=nodes",
-        f"One client has {IN_FLIGHT} requests in flight, and each key has three copies.\n"
-        f"Each figure is the median of {ROUNDS} rounds.\n"
-        "All nodes share the same cores here. With a core for each, the busiest node would be the limit.",
-        plotted("nodes", "nodes", medians(rounds)),
-    )
-
-
 def cores() -> None:
     """Nodes and their client on one core, on two, four, and so on."""
     every = sorted(os.sched_getaffinity(0))
     counts = [1 << power for power in range(len(every).bit_length())]
     rounds: dict[int, list[Figures]] = {count: [] for count in counts}
-    for count in ROUNDS * counts:
+    for count in in_turn(counts, ROUNDS):
         os.sched_setaffinity(0, every[:count])  # new threads and processes inherit it
         figures: Figures = {}
         for size in NODES_ON_CORES:
-            with fresh(size) as (cluster, client):
+            with fresh(size) as (_, client):
                 for op in ("put", "get"):
-                    per_s = cost(cluster, client, op)[f"{op}s a second"]
-                    figures[f"{op}s a second, {size} nodes"] = per_s
+                    figures[f"{op}s/s, {size} nodes"] = throughput(client, op)
         rounds[count].append(figures)
     os.sched_setaffinity(0, every)
     publish(
-        "More cores",
-        "bench-scale FOR=cores",
-        f"The same load, with nodes and client held to some of the cores. Medians of {ROUNDS} rounds.",
+        "cores",
+        f"The Python client has {IN_FLIGHT} requests in flight. It and the nodes are pinned to some cores. "
+        f"Medians of {ROUNDS} rounds.",
         plotted("cores", "cores", medians(rounds)),
     )
 
@@ -152,8 +120,7 @@ def simulated() -> None:
             "their bytes": sum(sizes) / SIMULATED_REQUESTS,
         }
     publish(
-        "Many nodes, simulated",
-        "bench-scale FOR=simulated",
+        "simulated",
         "The ring has 1,024 partitions. Idle nodes send heartbeats, gossip, and the roots of their trees.",
         plotted("simulated", "nodes", series),
     )
@@ -185,8 +152,7 @@ def keys() -> None:
                 "disk a key, bytes": report.disk_bytes / count,
             }
     publish(
-        "More keys",
-        "bench-scale FOR=keys",
+        "keys",
         "One node, pairs of 114 bytes, one run. A start replays the log, however full that happens to be.",
         plotted("keys", "keys", series),
     )
@@ -210,8 +176,7 @@ def repair() -> None:
             by_keys[count] = repaired(cluster, client, DIFFERING[0])
         by_difference = {count: repaired(cluster, client, count) for count in DIFFERING}
     publish(
-        "Repair",
-        "bench-scale FOR=repair",
+        "repair",
         f"One of three nodes has missed {DIFFERING[0]} writes, and their hints were dropped. One run each.",
         plotted("repair-keys", "keys", by_keys),
         f"Among {REPAIR_KEYS[-1]:,} keys, it has missed more:",
@@ -219,44 +184,7 @@ def repair() -> None:
     )
 
 
-# ---- beside other work -------------------------------------------------------------------------
-
-
-def scan(client: Client) -> float:
-    """Read all keys. How many seconds that took."""
-    begun = time.monotonic()
-    assert sum(1 for _ in client.scan()) >= reshaping.JOIN_KEYS
-    return time.monotonic() - begun
-
-
-def join(client: Client) -> float:
-    """Let the sixth node in. How many seconds that took."""
-    return float(reshaping.step(client, ChangeKind.JOIN, "n6"))
-
-
-def background() -> None:
-    """What requests feel of a join, and of a scan right after it."""
-    rows = []
-    with reshaping.fresh(5) as cluster:
-        reshaping.filled(cluster, reshaping.JOIN_KEYS)
-        cluster.join("n6")
-        for what, work in (("nothing", None), ("a join", join), ("a scan", scan)):
-            result = reshaping.under_load(cluster, what, work)
-            assert not result.errors, result.errors
-            took = result.latency.percentiles_ms((50, 99, 99.9))
-            rows.append([what, shown(result.took_s), *(f"{ms:.1f}" for ms in took)])
-        with Client(reshaping.endpoints(cluster)) as client:
-            turns = turns_json(reports(client)["n6"])
-    publish(
-        "Beside a join and a scan",
-        "bench-scale FOR=background",
-        f"Five nodes hold {reshaping.JOIN_KEYS:,} keys and serve {reshaping.RATE:.0f} requests a second. One run.",
-        table(("beside", "seconds", "p50 ms", "p99 ms", "p99.9 ms"), rows),
-        f"Turns of the new node: {', '.join(f'{n} `{ms}`' for ms, n in turns.items())}.",
-    )
-
-
-PARTS = {part.__name__: part for part in (nodes, cores, simulated, keys, repair, background)}
+PARTS = {part.__name__: part for part in (cores, simulated, keys, repair)}
 
 if __name__ == "__main__":
     if unknown := set(sys.argv[1:]) - PARTS.keys():

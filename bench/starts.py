@@ -52,8 +52,7 @@ def main(*sizes: str) -> None:
         seconds = [f"{each:.1f} s" for each in (min(times), median, worst)]
         rows.append((f"{keys:,}", str(sum(flushing)), *seconds, f"{worst / median:.1f}"))
     publish(
-        "Start after a kill",
-        "bench-starts",
+        "starts",
         "One SQLite node holds values of 100 B, half of them `strong`. Ten times, it is killed right after "
         "30,000 to 100,000 writes. The time is that of the whole restart command.",
         table(("keys", "kills in a flush", "best", "median", "worst", "worst / median"), rows),

@@ -131,8 +131,7 @@ def main() -> None:
     most, each, speed = peak()
     runs = [steady(part * seconds, share * most, speed) for share, part in RUNS.items()]
     publish(
-        "Under a steady load",
-        f"bench-steady FOR={seconds:.0f}",
+        "steady",
         f"Three nodes serve gets and puts of {KEYS:,} keys. Their peak over {PEAK_S} s was {most:,.0f} "
         f"requests a second:\n{min(each):,.0f} in the slowest second, {max(each):,.0f} in the fastest. "
         "The time of a request counts from when it was due,\nso requests queue up in each second in "

@@ -64,8 +64,6 @@ class System(NamedTuple):
     get: Asked
     hello: str = ""
     """Sent once on each connection."""
-    python: str = ""
-    """The mode in which our Python client asks; empty if the load generator does."""
 
     @property
     def missing(self) -> list[str]:
@@ -144,9 +142,20 @@ def redis_servers(home: Path, stack: ExitStack) -> Running:
     for i, port in enumerate(ports):
         data = home / str(i)
         data.mkdir()
-        safe = ("--appendonly", "yes", "--appendfsync", "always", "--save", "")
+        safe = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
+        safe += ("--repl-diskless-sync-delay", "0")
         follows = ("--replicaof", f"127.0.0.1 {ports[0]}") if i else ()
-        words = ("redis-server", "--port", str(port), "--dir", str(data), *safe, *follows)
+        words = (
+            "redis-server",
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            str(port),
+            "--dir",
+            str(data),
+            *safe,
+            *follows,
+        )
         pids.append(process(stack, home, *words))
     first = stack.enter_context(redis.Redis(port=ports[0]))
     awaited("redis-server", lambda: first.info("replication")["connected_slaves"] == 2)
@@ -205,42 +214,49 @@ def resp(*words: str) -> str:
 
 
 SET, GET = Asked(resp("SET", KEY, VALUE)), Asked(resp("GET", KEY))
-LINEARIZABLE = "on disk at 2 of 3 nodes; linearizable"
+WAIT = resp("WAIT", "1", "1000")
 ENCODED = base64.b64encode(VALUE.encode()).decode()
-ON_TWO = "on disk at 2 of 3 nodes; reads ask 2; always writable"
 
-SYSTEMS = (
-    System("kvnode, eventual", ON_TWO, (), kvnode, "resp", SET, GET, "KV.MODE eventual"),
-    System("kvnode, strong", LINEARIZABLE, (), kvnode, "resp", SET, GET),
-    System("kvnode, eventual, Python client", ON_TWO, (), kvnode, "", SET, GET, python="eventual"),
-    System(
-        "kvnode, strong, Python client", LINEARIZABLE, (), kvnode, "", SET, GET, python="strong"
-    ),
-    System(
-        "Redis, 2 replicas",
-        "on disk at the primary and 1 replica (WAIT 1); lost if the wrong one takes over",
-        ("redis-server",),
-        redis_servers,
-        "resp",
-        Asked(SET.text + resp("WAIT", "1", "1000"), 2),
-        GET,
-    ),
-    System(
-        "etcd, 3 members",
-        "on disk at 2 of 3 members; linearizable",
-        ("etcd",),
-        etcd_servers,
-        "http",
-        over_http("put", key=KEY, value=ENCODED),
-        over_http("range", key=KEY),
-    ),
-    System(
-        "memcached",
-        "in the memory of one process",
-        ("memcached",),
-        memcached,
-        "memcached",
-        Asked(f"set {KEY} 0 0 {VALUE_BYTES}\r\n{VALUE}\r\n"),
-        Asked(f"get {KEY}\r\n"),
-    ),
+STRONG = System(
+    "kvnode strong",
+    "syncs a write on two of three nodes, and is linearizable.",
+    (),
+    kvnode,
+    "resp",
+    SET,
+    GET,
+)
+EVENTUAL = STRONG._replace(
+    name="kvnode eventual",
+    promise="syncs a write on two nodes, reads from two, and stays writable in a network partition.",
+    hello="KV.MODE eventual",
+)
+REDIS = System(
+    "Redis",
+    "has two replicas, `appendfsync always`, and `WAIT 1` after each write. "
+    "The primary alone answers reads. A failover can lose acknowledged writes.",
+    ("redis-server",),
+    redis_servers,
+    "resp",
+    Asked(SET.text + WAIT, 2),
+    GET,
+)
+ETCD = System(
+    "etcd",
+    "syncs a write on two of three members, and is linearizable. "
+    "Requests go through its JSON gateway, an overhead that gRPC clients do not have.",
+    ("etcd",),
+    etcd_servers,
+    "http",
+    over_http("put", key=KEY, value=ENCODED),
+    over_http("range", key=KEY),
+)
+MEMCACHED = System(
+    "memcached",
+    "is a single process, and keeps its data only in memory.",
+    ("memcached",),
+    memcached,
+    "memcached",
+    Asked(f"set {KEY} 0 0 {VALUE_BYTES}\r\n{VALUE}\r\n"),
+    Asked(f"get {KEY}\r\n"),
 )

@@ -49,8 +49,7 @@ def main() -> None:
         rows.append((f"{keys:,} of {value_bytes:,} B", str(rate), *cells))
         print(rows[-1], file=sys.stderr)
     publish(
-        "Estimates of moves",
-        "bench-estimates",
+        "estimates",
         "A fourth node joins a new cluster of three, and leaves again. Each cell has the seconds from "
         "the commit until `wait ring-ready`, those of the plan, and their ratio. One run.",
         table(("pairs", "requests a second", "join", "leave"), rows),

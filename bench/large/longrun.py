@@ -237,8 +237,7 @@ def main() -> None:
     over.set()
     if done:
         publish(
-            "Beyond memory",
-            "bench-beyond-memory",
+            "beyond-memory",
             f"Three nodes with engine {options.engine} and default settings, "
             f"each with {options.keys:,} random values of "
             f"{VALUE_BYTES:,} bytes, half of them strong. "

@@ -174,8 +174,7 @@ def main() -> None:
         homes.append(run.site.home)
     rows = [(name, *(column[name] for column in columns.values())) for name in run.column()]
     publish(
-        "Large data",
-        "bench-large",
+        "large",
         "Three nodes with SQLite, random values, half of the keys strong; one run. The floor is SQLite "
         "alone, which copies as many rows by way of files and checks nothing. A join lasts until "
         "`wait ring-ready`, a refill until the node has converged and votes; it copies during its fixed "

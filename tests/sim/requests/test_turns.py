@@ -1,7 +1,7 @@
 """Turns stay short, whatever the background does: all requests at a node wait for its turn.
 
 A clock would make these tests depend on the machine. They count the calls of functions in a turn
-instead. What a real engine and its threads add is measured by `make bench-scale FOR=background`.
+instead. What a real engine and its threads add is measured by `make bench-joins`.
 """
 
 from __future__ import annotations

@@ -1,0 +1,72 @@
+"""The table of benchmarks. The runner and docs/performance.md follow from it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+EMULATORS = ".venv/emulators"
+
+
+class Entry(NamedTuple):
+    """One benchmark."""
+
+    program: str
+    """The module to run, and its first arguments. It saves its result with `page.publish`."""
+    topic: str
+    """The generated block of docs/performance.md that shows it. Empty if it only prints."""
+    title: str
+    default: bool = False
+    """Whether `python -m bench` runs it."""
+    make: str = ""
+    """The arguments of `make` that run it, if it needs an installation step or an argument."""
+
+
+# fmt: off
+ENTRIES = {
+    "peers": Entry("bench.peers", "requests", "Compared with Redis and etcd", default=True),
+    "commands": Entry("bench.rates redis", "requests", "Pipelines, locks, rate limiters and transactions"),
+    "pipelines": Entry("bench.pipelines", "requests", "Command order in a pipeline, and a hot counter"),
+    "dynamodb": Entry(f"bench.dynamodb {EMULATORS}", "requests", "The DynamoDB API", make="bench-dynamodb"),
+    "steady": Entry("bench.steady", "requests", "Latency under a steady load"),
+    "overhead": Entry("bench.overhead", "requests", "Cost of encryption and metrics"),
+
+    "nodes": Entry("bench.nodes", "nodes", "Cost by number of nodes", default=True),
+    "cores": Entry("bench.scale cores", "nodes", "Throughput by number of cores", make="bench-scale FOR=cores"),
+    "simulated": Entry("bench.scale simulated", "nodes", "Traffic of up to 1,000 simulated nodes",
+                       make="bench-scale FOR=simulated"),
+
+    "joins": Entry("bench.joins", "operations", "A join beside a client", default=True),
+    "starts": Entry("bench.starts", "operations", "Start after a kill"),
+    "backup": Entry("bench.backup", "operations", "Backups and their effect on clients"),
+    "large": Entry("bench.large.moves", "operations", "Restore, refill and join with 2.5 GB per node"),
+    "estimates": Entry("bench.large.estimates", "operations", "Estimated and measured duration of moves"),
+    "repair": Entry("bench.scale repair", "operations", "Cost of a repair", make="bench-scale FOR=repair"),
+
+    "beyond-memory": Entry("bench.large.longrun", "storage", "Beyond memory"),
+    "keys": Entry("bench.scale keys", "storage", "Memory and disk per key", make="bench-scale FOR=keys"),
+    "expiry": Entry("bench.expiry", "storage", "Memory and disk with expiring keys", make="bench-expiry"),
+    "engines": Entry("bench.engines", "storage", "SQLite compared with RocksDB"),
+    "growth": Entry("bench.growth", "storage", "Write cost by table size"),
+
+    "fixture": Entry(f"bench.fixture {EMULATORS}", "tests", "As a test fixture", make="bench-fixture"),
+
+    "counts": Entry("bench.counts", "cpu", "Instructions"),
+    "costs": Entry("bench.costs", "cpu", "CPU time by component"),
+    "release": Entry("bench.rates release", "cpu", "Compared with another version",
+                     make="bench-rates FOR=CHECKOUT"),
+
+    "client": Entry("bench.client", "", "Gets and puts of the Python client"),
+    "console": Entry("tools.console_numbers", "", "CPU use and input latency of the console"),
+    "failures": Entry("bench.failures gossip kill drain repair", "", "Cost of gossip and of a failed node"),
+    "healing": Entry("bench.healing", "", "Time until replicas converge after faults"),
+    "overload": Entry("bench.overload", "", "More requests than the nodes can answer"),
+    "plans": Entry("bench.plans", "", "Share of the data that a membership change moves"),
+    "reshape": Entry("bench.reshaping", "", "Membership changes under load"),
+}
+# fmt: on
+
+
+def command(name: str) -> str:
+    """The shell command that runs a benchmark."""
+    make = ENTRIES[name].make
+    return f"make {make}" if make else f"python -m bench {name}"

@@ -1,0 +1,58 @@
+"""The CPU time of a request in clusters of three, five and nine nodes."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from collections import defaultdict
+from contextlib import ExitStack
+from pathlib import Path
+
+from bench.generator import KEYS, built, by_generator, figures
+from bench.headline import OPERATIONS
+from bench.page import publish, table
+from bench.results import Samples, in_turn, spread
+from bench.systems import STRONG, kvnode
+
+SIZES, CONNECTIONS = (3, 5, 9), 256
+UNITS = ("requests/s", "CPU µs, all nodes", "CPU µs, busiest node")
+
+
+def measure(nodes: int, seconds: float, samples: dict[str, list[float]]) -> None:
+    """Add one round on a new cluster to its samples."""
+    print(f"measuring {nodes} nodes", file=sys.stderr)
+    with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
+        load, running = built(Path(home)), kvnode(Path(home), stack, count=nodes)
+        by_generator(load, STRONG, running, "put", CONNECTIONS, 0)
+        for op, name in OPERATIONS.items():
+            run = figures(load, STRONG, running, op, CONNECTIONS, seconds, KEYS)
+            for unit in UNITS:
+                samples[f"{name}: {unit}"].append(run[unit])
+
+
+def main() -> None:
+    """Measure, and publish the result."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seconds", type=float, nargs="?", default=1.5)
+    parser.add_argument("rounds", type=int, nargs="?", default=3)
+    options = parser.parse_args()
+    if min(options.seconds, options.rounds) <= 0:
+        parser.error("seconds and rounds must be positive")
+    samples: Samples = {f"{nodes} nodes": defaultdict(list) for nodes in SIZES}
+    for nodes in in_turn(SIZES, options.rounds):
+        measure(nodes, options.seconds, samples[f"{nodes} nodes"])
+    columns = list(samples.values())
+    rows = [[name, *(spread(column[name]) for column in columns)] for name in columns[0]]
+    publish(
+        "nodes",
+        f"{CONNECTIONS} Redis connections, spread over all nodes, use {KEYS:,} `strong` keys. "
+        f"CPU time is per request.\nThe cluster sizes take turns for {options.rounds} rounds of "
+        f"{options.seconds:g} s, so these are bursts rather than sustained rates.",
+        table(("", *samples), rows),
+        samples=samples,
+    )
+
+
+if __name__ == "__main__":
+    main()

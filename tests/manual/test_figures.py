@@ -1,0 +1,103 @@
+"""The benchmark runner, and the figures that it generates for the manual."""
+
+import re
+import shutil
+import subprocess
+from importlib.util import find_spec
+from itertools import product
+from xml.etree import ElementTree
+
+import pytest
+
+from bench import __main__ as runner
+from bench import headline, page, results
+from bench.entries import ENTRIES, Entry
+from bench.results import ROOT
+
+
+@pytest.fixture
+def checkout(tmp_path, monkeypatch):
+    """A copy of the pages, with no results."""
+    for folder in ("docs", "bench"):
+        (tmp_path / folder).mkdir()
+    for path in page.PAGES:
+        shutil.copy(ROOT / path, tmp_path / path)
+    (tmp_path / results.FILE).write_text("{}")
+    monkeypatch.setattr(page, "ROOT", tmp_path)
+    monkeypatch.setattr(runner, "ROOT", tmp_path)
+    return tmp_path
+
+
+def constant(values):
+    runs = product(headline.OPERATIONS, headline.CONNECTIONS, ("requests/s", "p50 ms"))
+    return {headline.quantity(*run): values for run in runs}
+
+
+def test_the_pages_match_the_results():
+    for path, content in page.generate(ROOT).items():
+        assert (ROOT / path).read_text() == content, "run: python -m bench --render"
+
+
+def test_every_entry_has_a_program_and_a_place_on_the_page():
+    blocks = {found[2] for found in page.BLOCK.finditer((ROOT / page.PAGES[0]).read_text())}
+    for name, entry in ENTRIES.items():
+        assert find_spec(entry.program.split()[0]), name
+        assert not entry.topic or entry.topic in blocks, name
+    assert results.load(ROOT).keys() <= ENTRIES.keys()
+
+
+def test_every_benchmark_target_runs_an_entry():
+    rules = " ".join(re.findall(r"(?m)^(bench[a-z -]*):", (ROOT / "Makefile").read_text()))
+    recipes = subprocess.check_output(["make", "-n", *rules.split(), "FOR="], cwd=ROOT, text=True)
+    names = set(re.findall(r"-m bench ([a-z-]+)", recipes))
+    assert "peers" in names
+    assert names <= ENTRIES.keys()
+
+
+def test_an_entry_without_a_result_shows_only_its_command(checkout):
+    files = page.generate(checkout)
+    assert page.PLOT not in files
+    assert "`python -m bench engines`" in files[page.PAGES[0]]
+    for text in files.values():
+        assert "`python -m bench peers`" in text
+        assert "Measured by" not in text
+
+
+def test_a_result_reaches_both_pages_and_names_where_we_lose(checkout):
+    etcd = constant([500, 500, 500]) | {headline.quantity("put", 1): [3000, 6000, 9000]}
+    samples = {headline.OURS: constant([1000, 2000, 9000]), "etcd": etcd}
+    page.publish("peers", "The method.", "The table.", samples=samples)
+    page.publish("engines", "Another method.", r"C:\1")
+    performance, readme = ((checkout / path).read_text() for path in page.PAGES)
+    for text in (performance, readme):
+        assert "| writes/s, 256 connections | 2,000 | 500 |" in text
+    assert "faster** than mode `strong` at writes with 1 connection (3.0×).\n" in performance
+    assert "Another method.\n\nC:\\1\n\nMeasured by" in performance
+    assert "6,000" in ElementTree.parse(checkout / page.PLOT).getroot().itertext()
+    assert results.load(checkout)["peers"].samples == samples
+
+
+def test_no_save_only_prints(checkout, monkeypatch, capsys):
+    monkeypatch.setenv(page.NO_SAVE, "1")
+    page.publish("engines", "The method.", "The table.")
+    assert "The table." in capsys.readouterr().out
+    assert results.load(checkout) == {}
+
+
+def test_an_older_result_says_so():
+    result = results.Result("0.3.0", "abc", "a machine", "", [])
+    assert "the older version 0.3.0 (commit abc" in page.provenance("engines", result)
+
+
+def test_a_failed_benchmark_does_not_stop_the_default_set(checkout, monkeypatch, capfd):
+    (checkout / "probe.py").write_text("import sys; print(*sys.argv[1:]); exit(int(sys.argv[1]))")
+    entries = {code: Entry(f"probe {code}", "", "", default=code != "4") for code in "304"}
+    monkeypatch.setattr(runner, "ENTRIES", entries)
+    assert runner.main([]) == 3
+    assert runner.main(["4", "--small"]) == 4
+    assert capfd.readouterr().out == "3\n0\n4 --small\n"
+
+
+def test_systems_take_turns_in_changing_order():
+    assert "".join(results.in_turn("abc", 3)) == "abcbcacab"
+    assert results.spread([1200, 9, 30]) == "30 (9–1,200)"
