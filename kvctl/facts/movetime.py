@@ -54,7 +54,7 @@ class Speed(NamedTuple):
     slowness: float
     """How many times as long as the reference machine it takes."""
     serving: bool
-    """Whether it has clients."""
+    """Whether it has clients, and they have priority."""
 
     def receiving_s(self, work: Work, throttle_bytes_per_s: int) -> float:
         """How long a receiver with this throttle takes; 0 is no throttle."""
@@ -96,4 +96,5 @@ def speed_of(reports: Iterable[NodeReport]) -> Speed:
         work = Work(*amounts)
         measured_s += (ms + gentle_ms / GENTLE_TIMES) / 1000
         expected_s += work.expected_s
-    return Speed(measured_s / expected_s, any(each.get("serving_clients") for each in counters))
+    limited = (each for each in counters if each.get("background_percent") != 100)
+    return Speed(measured_s / expected_s, any(each.get("serving_clients") for each in limited))

@@ -14,6 +14,7 @@ socket.
     liveness.py     heartbeats, suspicion, and disks that others remember
     topology.py     how the next ring is chosen, and partitions move to their new owners
     transfer.py     row files, their intake, and the pace of both
+    budget.py       the share of the time that background work gets
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
@@ -33,6 +34,7 @@ a simulated run may take is no limit of a node: that stays in `kvnode.sim`.
 from kvnode.config.activity import *
 from kvnode.config.auth import *
 from kvnode.config.backups import *
+from kvnode.config.budget import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *

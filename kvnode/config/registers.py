@@ -133,9 +133,8 @@ a write under way looks like a difference. A repair that was outbid waits as lon
 REGISTER_STEP_MS = 500
 """A repair goes on without an owner that has not answered for so long."""
 
-REGISTER_REPAIRS_MAX, REGISTERS_PER_S = 64, 500
-"""Repairs of registers that a node begins in one tick, and in a second: clients' rounds
-come between."""
+REGISTER_REPAIRS_MAX = 64
+"""Repairs of registers that a node has under way at once: clients' rounds come between."""
 
 REGISTERS_WAITING_MAX = 8_192
 """Registers that wait for repair. Further ones are left to the next exchange."""

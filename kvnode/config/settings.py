@@ -59,6 +59,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     transfer_bytes_per_s: int = 32 * 1024 * 1024
     """How much a node that takes partitions over receives a second; 0 for no bound."""
 
+    background_percent: int = 20
+    """The least share of its time that a busy node gives to moves, refills, hints, repair, scrubbing
+    and cleanup."""
+
     scrub_interval_ms: int = 24 * 3_600_000
     """Each record is read and checked about this often."""
 
@@ -115,6 +119,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             )
         if not 1 <= self.hints_per_s <= HINTS_PER_S_CEILING:
             found.append(f"hints_per_s must be 1..{HINTS_PER_S_CEILING}, not {self.hints_per_s}")
+        if not 1 <= self.background_percent <= 100:
+            found.append(f"background_percent must be 1..100, not {self.background_percent}")
         if self.redis_mode not in ("strong", "quorum", "eventual"):
             found.append(
                 f"redis_mode must be strong, quorum or eventual, not {self.redis_mode[:40]!r}"

@@ -113,13 +113,6 @@ LEFTOVER_QUICK_MS, LEFTOVER_SLOW_MS = 15, 40
 """If a drop was durable within the first time, the next is twice as large. If it took the second,
 the next is half as large."""
 
-LEFTOVER_REST = 2.0
-"""How long a node rests after each drop, as a multiple of the time that the drop took. It does
-not rest without clients."""
-
-LEFTOVER_MOVE_REST = 32.0
-"""The same during a move, with clients or without, on a member that stays and has room."""
-
 LEFTOVER_RETRY_MS = 1_000
 """An exchange of a left-over partition that was given up is begun again after this time."""
 

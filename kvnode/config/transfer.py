@@ -34,19 +34,6 @@ the processor's makes each read slower."""
 BULK_ROWS = 32
 """Rows after which a thread looks whether it should rest; and rows that a turn merges beside clients."""
 
-BULK_SHARE_OF_IDLE, BULK_SHARE_MIN = 2 / 3, 0.2
-"""Beside clients a thread takes this part of the time that the node's other threads leave; and at least
-this part of all time, so that an overloaded cluster can grow."""
-
-BULK_LOAD_WINDOW_S = 0.01
-"""The load of the other threads is averaged over about so much time at rest."""
-
-BULK_BURST_S = 0.001
-"""Beside clients a thread rests after it has worked for this long."""
-
-BULK_REST_S_MAX = 0.5
-"""The longest such rest."""
-
 INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 4 * 1024 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
@@ -60,9 +47,6 @@ than to grow it."""
 
 INTAKE_MERGE_ROWS, INTAKE_MERGE_BYTES = 512, 4_096
 """Rows of known keys that one turn merges. A row counts once more for each so many bytes."""
-
-CLIENTS_REQUESTS, CLIENTS_WINDOW_MS = 10, 1_000
-"""A node serves clients if it has coordinated so many requests within this time."""
 
 TRANSFERS_ACTIVE_MAX = 64
 """Partitions that a node copies at once. One that itself waits for something does not count."""
@@ -81,6 +65,9 @@ TRANSFER_STEP_MS = 3_000
 
 TRANSFER_REFUSED_MS = 1_000
 """A file that its source could not give is asked for again after this time."""
+
+TRANSFER_NO_ROOM_MS = 10_000
+"""A move that does not fit asks this often whether its partitions have become smaller."""
 
 TRANSFER_RETRY_MS = 250
 """Everything else that a move waits for is looked for again after this time, and so is an exchange

@@ -486,6 +486,7 @@ class Node:
             mechanism.on_tick(now)
         if now >= self._next_slow:
             self._next_slow = now + config.SLOW_TICK_MS
+            self._local.budget.on_tick(now, self._local.latency.total)
             for slow in self._at_slow_tick:
                 slow.on_tick(now)
             for service in self.services:

@@ -117,7 +117,6 @@ class Shaping:
             local,
             down=self._down,
             exchange=self._exchange,
-            serving=lambda: transfers.pace.serving,
             sending=transfers.source.is_sending,
         )
 
@@ -172,6 +171,7 @@ class Shaping:
             from_client(m.CommitPlan, self.steward.on_commit),
             from_client(m.CancelMoves, self.steward.on_cancel),
             from_client(m.ThrottleMoves, self._on_throttle),
+            from_client(m.SetBudget, self._on_set_budget),
         )
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
@@ -201,6 +201,10 @@ class Shaping:
     def _on_throttle(self, client: Address, ask: m.ThrottleMoves) -> None:
         self._transfers.pace.set_limit(ask.bytes_per_s)
         self._local.outbox.send(client, m.Done(ask.rid, ask.bytes_per_s))
+
+    def _on_set_budget(self, client: Address, order: m.SetBudget) -> None:
+        self._local.budget.set_minimum(order.percent)
+        self._local.outbox.send(client, m.Done(order.rid, order.percent))
 
     # ---- another ring ----------------------------------------------------------------------
 

@@ -352,6 +352,17 @@ class ThrottleMoves(Wire, frozen=True, tag=31):
     bytes_per_s: Count
 
 
+class SetBudget(Wire, frozen=True, tag=210):
+    """Sets the least share of its time that this node gives to background work, until it restarts.
+    Answered with `Done`.
+    """
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
+    rid: Rid
+    percent: Annotated[int, Meta(ge=1, le=100)]
+
+
 # ---- node -> client ------------------------------------------------------------------------
 
 
@@ -640,6 +651,7 @@ ClientRequest: TypeAlias = (
     | CommitPlan
     | CancelMoves
     | ThrottleMoves
+    | SetBudget
     | SnapshotRequest
     | RestoreRequest
 )

@@ -157,7 +157,9 @@ class Loop:
             self._engine.gather(False)
         if self._node.scripts.due:
             self._run_scripts(readable=False)
-        self._local.turns.record(int(time.monotonic_ns() / 1e3 - now * 1e3))
+        took_us = int(time.monotonic_ns() / 1e3 - now * 1e3)
+        self._local.turns.record(took_us)
+        self._local.budget.busy_us += took_us
         if not listen:
             self._local.waiting_since = 0
         if self._local.events.number != self._told:

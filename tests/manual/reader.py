@@ -43,7 +43,7 @@ PATIENT = re.compile(
 )
 """Commands that get 20 s for a request, because the machine may stall for longer than their 2 s."""
 TO_EACH_NODE = re.compile(
-    r" (hints (throttle|deliver|drop)|repair (pause|resume|waive)|cluster throttle|node config"
+    r" (hints (throttle|deliver|drop)|repair (pause|resume|waive)|cluster (throttle|budget)|node config"
     r"|fault (drop|duplicate|reorder|corrupt|skew|full-disk|fail-fsync))\b"
 )
 """Commands that exit with 6 if a stall delays their connection to a node, and are then given again."""

@@ -180,6 +180,10 @@ EXAMPLES = {
         kvctl cluster cancel
         kvctl cluster cancel -o json
     """,
+    "cluster budget": """
+        kvctl cluster budget 100
+        kvctl cluster budget 20
+    """,
     "cluster throttle": """
         kvctl cluster throttle 10MB/s
         kvctl cluster throttle none

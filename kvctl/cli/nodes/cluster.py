@@ -331,3 +331,33 @@ def throttle(
     )
     ctl.show(obeyed_view("cluster.throttle", result, "bytes_per_s", bytes_per_s=per_s))
     _raise(result.problem("the throttle", "kvctl status"))
+
+
+@command(app, Changes(result="background work gets at least {0} % of the time"))
+def budget(
+    ctl: Ctl,
+    percent: Annotated[
+        int,
+        typer.Argument(
+            metavar="PERCENT",
+            min=1,
+            max=100,
+            show_default=False,
+            help="The minimum share of each node's time. With 100, clients have no priority.",
+        ),
+    ],
+) -> None:
+    """Give moves and repairs more time while clients are served.
+
+    The share lasts until a node restarts. Its default is the setting background_percent.
+    """
+    from kvctl.operate.orders import obeyed, obeyed_view
+    from kvnode.protocol.requests import SetBudget
+
+    outside = [node.member for node in ctl.look().outside]
+    admin = ctl.client().admin
+    result = obeyed(
+        admin.ask_each(lambda rid, _: SetBudget(rid, percent), None, ctl.timeout_s, outside)
+    )
+    ctl.show(obeyed_view("cluster.budget", result, "percent", percent=percent))
+    _raise(result.problem("the change", "kvctl status; a budget needs version 0.4.0 on the node"))

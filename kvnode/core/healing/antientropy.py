@@ -43,6 +43,7 @@ from kvnode.core.healing.agreement import Agreement
 from kvnode.core.healing.exchange import PREFIX_BYTES, Exchange, Pair, Totals
 from kvnode.core.healing.leaflist import leaf_list
 from kvnode.core.healing.throttle import Throttle
+from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
@@ -202,13 +203,25 @@ class AntiEntropy:
         return self._go_on(exchange)
 
     def _go_on(self, exchange: Exchange) -> None:
-        """Take the next step, as soon as the limit on bytes a second allows it."""
+        """Take the next step, as soon as the throttle and the budget allow it."""
         self._throttle.spend(exchange.bytes_sent - exchange.charged)
         exchange.charged = exchange.bytes_sent
-        if self._throttle.allows(self._local.now):
+        if self._may_step(exchange):
             return self._step(exchange)
         exchange.parked = True
         return self._wait(exchange)
+
+    def _may_step(self, exchange: Exchange) -> bool:
+        local = self._local
+        if not self._throttle.allows(local.now):
+            return False
+        if not (exchange.spans or exchange.leaves or exchange.again or exchange.until):
+            return True  # only its end is left
+        if exchange.partition in local.standing.recovering:
+            return local.budget.admits(Background.REFILL)
+        if local.routes.peers[exchange.partition] is None:
+            return local.budget.admits(Background.MOVE)
+        return local.budget.admits(Background.REPAIR)
 
     def _step(self, exchange: Exchange) -> None:
         """Choose the next step: keys of leaves first, so that little has to be remembered; then
@@ -524,7 +537,7 @@ class AntiEntropy:
     def on_tick(self, now: Millis) -> None:
         """Give up what is overdue, go on with what the throttle held back."""
         for exchange in [e for e in self._active.values() if e.parked]:
-            if self._throttle.allows(now):
+            if self._may_step(exchange):
                 exchange.parked = False
                 self._go_on(exchange)
         for exchange in [e for e in self._active.values() if e.due <= now and not e.parked]:

@@ -24,6 +24,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.healing.hintqueue import HintQueue, Sent
 from kvnode.core.healing.hintstore import HintStore
+from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
@@ -336,7 +337,8 @@ class Hints:
                 kept.allowance = min(
                     kept.allowance + self._per_s * passed / 1_000, 1 + self._per_s / 10
                 )
-                self._deliver(owner, kept, now)
+                if kept.allowance >= 1 and self._local.budget.admits(Background.HINTS):
+                    self._deliver(owner, kept, now)
 
     def _deliver(self, owner: NodeId, kept: HintQueue, now: Millis) -> None:
         local = self._local

@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.damage import DAMAGED_LEAVES, decode_leaves, encode_leaves
@@ -129,7 +130,7 @@ class Scrubber:
         store, start = self._local.store, self._pass.leaf
         leaf_ms = self._local.settings.scrub_interval_ms / LEAVES
         due = LEAVES if self._pass.ordered else int((now - self._reached) / leaf_ms)
-        if due < SLOT_LEAVES:
+        if due < SLOT_LEAVES or not self._local.budget.admits(Background.SCRUB):
             return
         end = min(LEAVES, start + due)
         used = merge(store.tree.held_from(start, end), store.register_leaves(start, end))

@@ -1,7 +1,7 @@
 """Register repair: brings owners that accepted different values of a register to one value.
 
 Promises: if an exchange found a register different on two owners, and it still is a moment later,
-all owners in reach accept the latest value under one new ballot. Bounded, and limited in rate.
+all owners in reach accept the latest value under one new ballot. Bounded, and within the budget.
 Never: merges two values, or outbids a proposer without need. Input: keys that differ, ticks.
 
     a difference ─ wait: it may just be a write under way ─► a read of all owners
@@ -20,6 +20,7 @@ from collections.abc import Callable
 
 from kvnode import config
 from kvnode.core.registers.round import Round, own_read
+from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import pack_ballot
@@ -32,15 +33,16 @@ class RegisterRepair:
     busy = False
     """Nothing here keeps a client waiting."""
 
-    def __init__(self, local: Local, begin: Callable[[Round], None]) -> None:
+    def __init__(
+        self, local: Local, begin: Callable[[Round], None], rounds: Callable[[], list[Round]]
+    ) -> None:
+        """`rounds`: all that the proposer has under way."""
+        self._rounds = rounds
         self._local = local
         self._begin = begin
         self._waiting: dict[bytes, tuple[Millis, Ballot]] = {}
         """Key -> when it is looked at, and a ballot that the repair must be above, because an owner
         is known to have promised it. A read would not show it if it is a floor."""
-        self._second: Millis = 0.0
-        self._begun = 0
-        """How many repairs began in that second."""
 
     def want(self, key: bytes, above: Ballot = NO_BALLOT) -> None:
         """An exchange found that this register is another one elsewhere."""
@@ -56,7 +58,8 @@ class RegisterRepair:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        assert self._begun <= config.REGISTERS_PER_S, f"{self._begun} repairs began in a second"
+        waiting = len(self._waiting)
+        assert waiting <= config.REGISTERS_WAITING_MAX, f"{waiting} repairs wait"
 
     @property
     def wake_at(self) -> Millis:
@@ -64,16 +67,18 @@ class RegisterRepair:
         return AT_ONCE if self._waiting else NO_TIMER
 
     def on_tick(self, now: Millis) -> None:
-        """Begin the repairs that are due, within the rate."""
+        """Begin the repairs that are due, as earlier ones end."""
+        if not self._waiting:
+            return
         local, routes = self._local, self._local.routes
-        if now - self._second >= 1_000:
-            self._second, self._begun = now, 0
-        room = min(config.REGISTER_REPAIRS_MAX, config.REGISTERS_PER_S - self._begun)
-        for key in [key for key, (due, _) in self._waiting.items() if due <= now][:room]:
+        keys = [key for key, (due, _) in self._waiting.items() if due <= now]
+        if not keys or not local.budget.admits(Background.REPAIR):
+            return
+        under_way = sum(operation.thorough for operation in self._rounds())
+        for key in keys[: max(0, config.REGISTER_REPAIRS_MAX - under_way)]:
             one = own_read(local, key, min(4 * config.REGISTER_STEP_MS, config.BALLOT_LIFE_MS))
             one.thorough, one.highest = True, pack_ballot(self._waiting.pop(key)[1])
             # One that moves is brought to one by its rounds, or once it is there.
             settled = routes.peers[one.partition] and one.partition not in routes.pending
             if settled and local.standing.votes(one.partition) and not local.standing.refusal:
-                self._begun += 1
                 self._begin(one)

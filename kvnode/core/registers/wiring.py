@@ -71,7 +71,7 @@ class Registering:
             left_over=left_over,
             expire=self.proposer.expire,
         )
-        self.repair: RegisterRepair = RegisterRepair(local, proposer.begin)
+        self.repair: RegisterRepair = RegisterRepair(local, proposer.begin, lambda: proposer.rounds)
 
     def rows(self) -> tuple[Handled, ...]:
         """Which mechanism acts on which message about registers."""

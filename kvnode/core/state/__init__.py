@@ -13,6 +13,7 @@ modes.py       whether a key has mode `strong` or `eventual`, by what is held of
 room.py        which copies a node with a full disk still takes
 damage.py      the damaged rows that were met, and the proof of which version one was
 floors.py      below which ballot a partition takes nothing for a register that is not there
+budget.py      shares the time that clients leave among the background tasks
 intake.py      stores row files, for transfers and restores
 sweep.py       finds the rows that are due to expire or to be reaped
 duesoon.py     the registers that are due within a minute, by key

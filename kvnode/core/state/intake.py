@@ -18,6 +18,7 @@ from itertools import islice
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.budget import Background, Budget
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
 from kvnode.core.values.rowfile import NO_ROWS, FileRows
@@ -40,12 +41,14 @@ class Delivery(Struct, frozen=True, kw_only=True, eq=False):
     """Asked before each step. Rows that the engine has been given are added all the same."""
     then: Callable[[bool], object]
     """Told whether the file is stored."""
+    task: Background = Background.REFILL
 
 
 class FileIntake:
     """The files that one node is storing."""
 
-    def __init__(self, store: Store, outbox: Outbox) -> None:
+    def __init__(self, store: Store, outbox: Outbox, budget: Budget) -> None:
+        self._budget = budget
         self._store = store
         self._outbox = outbox
         self._queued: deque[Delivery] = deque()
@@ -55,7 +58,7 @@ class FileIntake:
         self._merging: deque[tuple[Delivery, CheckedRows | None]] = deque()
         self._merges = False
         """Whether more rows are to be merged, and the last ones wait for their commit."""
-        self._gentle = self._had_registers = False
+        self._had_registers = False
         self.finished = 0
         """How many jobs the engine has done. Their rows were in no turn, so the sweep looks here."""
 
@@ -66,7 +69,7 @@ class FileIntake:
 
     @property
     def _bytes_max(self) -> int:
-        return config.INTAKE_GENTLE_BYTES if self._gentle else config.INTAKE_BYTES
+        return config.INTAKE_GENTLE_BYTES if self._budget.limited else config.INTAKE_BYTES
 
     @property
     def full(self) -> bool:
@@ -78,11 +81,13 @@ class FileIntake:
         """Whether any file is being stored."""
         return bool(self._queued or self._given or self._merging)
 
-    def on_tick(self, latest: Time, *, gentle: bool, snapshot_open: bool) -> None:
-        """Go on with the files. `latest` bounds ballots; `gentle`: clients are being served."""
-        self._gentle = gentle
+    def _share(self) -> float:
+        return self._budget.share(max(delivery.task for delivery in self._given))
+
+    def on_tick(self, latest: Time, *, snapshot_open: bool) -> None:
+        """Go on with the files. `latest` bounds ballots."""
         if self._job is not None:
-            self._job.gentle = gentle
+            self._job.share = self._share()
         if self._queued and self._job is None and not self._merging:
             self._begin(latest, direct=not snapshot_open)
         if self._job is not None and self._job.result is not None:
@@ -117,15 +122,19 @@ class FileIntake:
         else:
             # The rows show between two turns, and so before the tick that hears of them.
             self._outbox.any_registers = True
-            self._job = self._store.take_in(files, direct=direct, gentle=self._gentle)
+            self._job = self._store.take_in(files, direct=direct, share=self._share())
 
     def _merge_some(self) -> None:
         """Merge as many rows as one turn may."""
-        outbox, room = self._outbox, config.BULK_ROWS if self._gentle else config.INTAKE_MERGE_ROWS
+        outbox = self._outbox
+        room = config.BULK_ROWS if self._budget.limited else config.INTAKE_MERGE_ROWS
         while self._merging and room > 0:
             delivery, rows = self._merging[0]
             sound = rows is not None and delivery.wanted()
             if sound and rows is not None and (rows.records or rows.registers):
+                if not self._budget.admits(delivery.task):
+                    self._merges = False
+                    return
                 some, room = _first_rows(rows, room)
                 if self._store.fullness < OVERFULL and delivery.merge(some):
                     continue

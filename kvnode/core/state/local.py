@@ -20,6 +20,7 @@ from random import Random
 from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
 from kvnode.core.state.activity import Activity
+from kvnode.core.state.budget import Budget
 from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
@@ -52,6 +53,7 @@ class Local:
         "activity",
         "ahead",
         "boot",
+        "budget",
         "clock",
         "clocks_apart",
         "counters",
@@ -115,7 +117,8 @@ class Local:
         self.rng = rng
         self.settings = settings
         self.outbox = Outbox(store, me)
-        self.intake = FileIntake(store, self.outbox)
+        self.budget = Budget(settings.background_percent)
+        self.intake = FileIntake(store, self.outbox, self.budget)
         self.damage = DamagedRows(store)
         self.routes = Routes(ring, me)
         self.promises = Promises(self.outbox, self.routes)
@@ -136,8 +139,7 @@ class Local:
         self._steady_ahead = 0.0
         """The steady clock less turn time. It never changes."""
         self._wall_ahead = 0.0
-        """The wall clock less turn time, as of the last turn. It changes when someone sets the
-        clock."""
+        """The wall clock less turn time, as of the last turn. Setting the clock changes it."""
         self.ahead: dict[NodeId, int] = {}
         """Peer -> how far its steady clock is ahead of ours, in ms, as it said last."""
         self.clocks_apart = 0
@@ -217,6 +219,7 @@ class Local:
     def check_invariants(self) -> None:
         """What must hold between turns, of everything shared. Raises AssertionError."""
         self.outbox.check_invariants()
+        self.budget.check_invariants()
         self.peers.check_invariants()
         self.promises.check_invariants()
         self.standing.check_invariants()

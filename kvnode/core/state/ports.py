@@ -141,11 +141,6 @@ class Fetcher(Protocol):
         """Whether the operator's limit holds files back."""
         ...
 
-    @property
-    def gentle(self) -> bool:
-        """Whether files come slowly, to leave time to clients."""
-        ...
-
     def start(self, fetch: Fetch) -> None:
         """Go on with a fetch at its cursor."""
         ...

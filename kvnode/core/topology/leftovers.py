@@ -17,7 +17,7 @@ from itertools import islice
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.state.deadlines import NO_TIMER
+from kvnode.core.state.budget import Background
 from kvnode.core.state.local import Local
 from kvnode.core.values.hashtree import span_of
 from kvnode.core.values.store import Unreadable
@@ -47,12 +47,11 @@ class Leftovers:
         *,
         down: Callable[[NodeId], bool],
         exchange: Callable[[Partition, NodeId], bool],
-        serving: Callable[[], bool],
         sending: Callable[[], bool],
     ) -> None:
         """`down`: whether a member is down, by more than one opinion. `exchange` begins an exchange
         of a partition with a member, and returns False where one of that partition is under way.
-        `serving`: whether this node has clients. `sending`: whether it is the source of a transfer.
+        `sending`: whether this node is the source of a transfer.
         """
         self._local = local
         self._outbox = local.outbox
@@ -61,10 +60,12 @@ class Leftovers:
         self._down = down
         self._exchange = exchange
         self._leaves = config.LEFTOVER_LEAVES_MIN
-        self._serving, self._sending = serving, sending
+        self._sending = sending
         self._intakes = 0
-        self._next_drop: Millis = 0.0
-        """When the next part may be dropped; `NO_TIMER` until the last one is durable."""
+        self._awaits_commit = False
+        """Whether the last part that was dropped is not durable yet."""
+        self._erased = False
+        """Whether that part had any row."""
         self._next_look: Millis = 0.0
         self.look()
 
@@ -126,32 +127,40 @@ class Leftovers:
             self.look()
         if not self._left:
             return
-        dropping = [left for left in self._left.values() if left.dropping >= 0]
         asking = (left for left in self._left.values() if left.dropping < 0)
         for left in list(islice(asking, config.LEFTOVERS_ACTIVE_MAX)):
             if now >= left.due:
                 self._step(left, now)
-        if dropping and now >= self._next_drop and not (self._yields() and self._sending()):
+        self._go_on()
+
+    def _go_on(self) -> None:
+        dropping = [left for left in self._left.values() if left.dropping >= 0]
+        if dropping and not self._awaits_commit and self._has_time():
             self._drop(dropping)
 
-    def _yields(self) -> bool:
-        """Whether a move goes first. Nobody waits for the cleanup of a member that stays, and has room."""
+    def _has_time(self) -> bool:
+        """A move waits for the cleanup of a member that leaves or has no room. Other cleanup comes last."""
         local = self._local
-        urgent = local.store.fullness or local.me in local.routes.ring.leaving
-        return bool(local.routes.pending) and not urgent
+        if local.store.fullness or local.me in local.routes.ring.leaving:
+            return local.budget.admits(Background.MOVE)
+        if local.routes.pending and self._sending():
+            return False
+        return local.budget.admits(Background.CLEANUP)
 
     def _on_dropped(self, began: Millis) -> None:
-        """The last part is dropped durably: choose the size of the next one, and when it comes."""
-        now = self._local.now
-        took, times = now - began, 1 if self._serving() else config.LEFTOVER_IDLE_TIMES
+        """The last part is dropped durably: choose the size of the next one, and drop it."""
+        limited = self._local.budget.limited
+        took = self._local.now - began
+        times = 1 if limited else config.LEFTOVER_IDLE_TIMES
         if took <= config.LEFTOVER_QUICK_MS * times:
             self._leaves *= 2
         elif took > config.LEFTOVER_SLOW_MS * times:
             self._leaves = max(self._leaves // 2, config.LEFTOVER_LEAVES_MIN)
-        most = config.LEFTOVER_LEAVES_MAX if self._serving() else config.LEFTOVER_LEAVES_IDLE
+        most = config.LEFTOVER_LEAVES_MAX if limited else config.LEFTOVER_LEAVES_IDLE
         self._leaves = min(self._leaves, most)
-        rest = config.LEFTOVER_REST * self._serving()
-        self._next_drop = now + took * (config.LEFTOVER_MOVE_REST if self._yields() else rest)
+        self._awaits_commit = False
+        if self._erased:  # else only damaged leaves are left, which the next tick tries again
+            self._go_on()
 
     def _step(self, left: Leftover, now: Millis) -> None:
         left.due = now + config.LEFTOVER_RETRY_MS
@@ -168,12 +177,13 @@ class Leftovers:
         however little is in it.
         """
         room = self._leaves
+        self._erased = False
         for left in dropping:
             room -= self._drop_of(left, room)
             if room <= 0:
                 break
         if room < self._leaves:
-            self._next_drop = NO_TIMER
+            self._awaits_commit = True
             self._outbox.when_durable(self._on_dropped, self._local.now)
 
     def _drop_of(self, left: Leftover, room: int) -> int:
@@ -198,8 +208,10 @@ class Leftovers:
             for key in keys:
                 if _has(store.get, key):
                     outbox.erase(key)
+                    self._erased = True
                 if _has(store.register, key):
                     outbox.keep_register(key, b"")
+                    self._erased = True
             left.dropping = leaf + 1
             if done >= room:
                 return done

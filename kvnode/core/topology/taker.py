@@ -133,6 +133,9 @@ class Taker:
         them all the while."""
         self._busy_since: Millis | None = None
         """From when on the time of the copying is yet to be measured; None while nothing is copied."""
+        self._partition_bytes = 0
+        """What a partition takes on a source's disk, by the last file."""
+        self._ask_size_at: Millis = 0.0
         self._withdrawn = False
         """Whether the steward must be told that something is ready no more."""
         self.on_ring()
@@ -171,6 +174,7 @@ class Taker:
         """The ring has changed: find out which partitions move here, and how far each has come."""
         local, routes = self._local, self._local.routes
         self._unheard.clear()
+        self._partition_bytes = 0
         wanted = {p: routes.since[p] for p in routes.pending if local.me in routes.takers(p)}
         for p, taken in list(self._taken.items()):
             if wanted.get(p) != taken.since:
@@ -278,7 +282,7 @@ class Taker:
                     and not taken.waiting
                 )
         if self._busy_since is not None:
-            name = "gentle_ms" if self._fetcher.gentle else "ms"
+            name = "gentle_ms" if self._local.budget.limited else "ms"
             self._measure(**{name: round(now) - round(self._busy_since)})
         self._busy_since = now if active and now >= self._not_before else None
         if now >= self._next_ready:
@@ -334,6 +338,12 @@ class Taker:
         sources = self._sources(taken)
         if self._local.store.fullness:
             sources, taken.waiting = [], "the disk of this node is full"
+        elif sources and (no_room := self._lack_of_room(taken)):
+            taken.waiting = no_room
+            if now < self._ask_size_at:
+                taken.due = now + config.TRANSFER_REFUSED_MS
+                return
+            self._ask_size_at = now + config.TRANSFER_NO_ROOM_MS
         if fetch is not None and fetch.source not in sources:
             self._cancel(taken)
         if not sources or self._fetcher.fetching(taken.partition):
@@ -389,9 +399,16 @@ class Taker:
         self._unheard.pop(source, None)
         if file.damaged and self._awaits_mending(taken):
             return "it learns a damaged register again"
+        self._partition_bytes = file.stored_bytes
+        return self._lack_of_room(taken)
+
+    def _lack_of_room(self, taken: Taken) -> str:
+        """Why a partition may not begin: those that have not begun do not fit. Empty if it may."""
+        if taken.leaves:
+            return ""
         room = self._local.store.space()[1]
-        if not taken.leaves and file.stored_bytes * len(self._taken) > room:
-            needed = file.stored_bytes * sum(not other.leaves for other in self._taken.values())
+        if self._partition_bytes * len(self._taken) > room:
+            needed = self._partition_bytes * sum(not other.leaves for other in self._taken.values())
             if needed > room:
                 return (
                     f"the partitions need about {needed / 1e6:,.0f} MB, and the disk of "

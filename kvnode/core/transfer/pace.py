@@ -1,4 +1,4 @@
-"""Pace: how many bytes a second a node asks for, and whether it has to leave time to clients.
+"""Pace: how many bytes a second a node asks for.
 
 Promises: over any time it asks for no more than the limit, one burst and one row. Never: stops altogether.
 """
@@ -16,13 +16,9 @@ class Pace:
         self.limit = limit
         """Bytes a second; 0 for no limit."""
         self._allowance = 0.0
-        self._counted = self._window = self._clients_window = self._gentle_until = 0.0
-        self._in_window = self._requests = 0
+        self._counted = self._window = 0.0
+        self._in_window = 0
         self._file_bytes = config.FILE_BYTES_MIN
-        self.serving = False
-        """Whether this node serves clients."""
-        self.gentle = False
-        """Whether it does, or one of its sources."""
         self.bytes = 0
         """Received so far."""
         self.per_s = 0.0
@@ -37,23 +33,17 @@ class Pace:
         """Whether the operator's limit holds the next file back."""
         return bool(self.limit) and self._allowance < 0
 
-    def on_tick(self, now: Millis, requests: int) -> None:
-        """Time has passed. `requests`: how many this node has coordinated since its start."""
+    def on_tick(self, now: Millis) -> None:
+        """Time has passed."""
         earned, self._counted = self.limit * (now - self._counted) / 1_000, now
         self._allowance = min(self._allowance + earned, self.limit * config.TRANSFER_BURST_S)
         if now - self._window >= config.TRANSFER_WINDOW_MS:
             self.per_s = self._in_window * 1_000 / (now - self._window)
             self._window, self._in_window = now, 0
-        many = requests - self._requests >= config.CLIENTS_REQUESTS
-        if many or now - self._clients_window >= config.CLIENTS_WINDOW_MS:
-            self.serving, self._requests, self._clients_window = many, requests, now
-        self.gentle = self.serving or now < self._gentle_until
 
-    def reserve(self, *, small: bool = False) -> int:
+    def reserve(self, bytes_max: int = config.FILE_BYTES_MAX) -> int:
         """The size of the next file. It counts against the limit until `settle`."""
-        size = config.FILE_BYTES_MIN if small else self._file_bytes
-        if self.gentle:
-            size = min(size, config.FILE_GENTLE_BYTES)
+        size = min(self._file_bytes, bytes_max)
         if self.limit:
             size = min(size, 1 + int(self.limit * config.TRANSFER_BURST_S))
             self._allowance -= size
@@ -68,7 +58,3 @@ class Pace:
         self._file_bytes = (
             config.FILE_BYTES_MIN if late else min(self._file_bytes + size, config.FILE_BYTES_MAX)
         )
-
-    def on_serving_source(self, now: Millis) -> None:
-        """A source says that it serves clients."""
-        self.gentle, self._gentle_until = True, now + 2 * config.CLIENTS_WINDOW_MS

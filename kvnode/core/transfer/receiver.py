@@ -26,6 +26,7 @@ from kvnode.core.state.intake import Delivery
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import NO_ANSWER, Fetch
 from kvnode.core.transfer.pace import Pace
+from kvnode.core.transfer.priority import task_of
 from kvnode.core.values.consensus import decode_register, hole_of, learn
 from kvnode.core.values.hashtree import SLOT_LEAVES, span_of
 from kvnode.core.values.rowfile import NO_ROWS, FileRows
@@ -108,11 +109,6 @@ class Receiver:
         """Whether the operator's limit holds files back."""
         return self._pace.throttled
 
-    @property
-    def gentle(self) -> bool:
-        """Whether files come slowly, to leave time to clients."""
-        return self._pace.gentle
-
     def _stop(self, stream: Stream, why: str = "") -> None:
         fetch = stream.fetch
         if self.streams.get(fetch) is stream:
@@ -135,7 +131,7 @@ class Receiver:
     def _ask_more(self, source: NodeId) -> None:
         local, queue = self._local, self._queues.get(source)
         asked = sum(stream.fetch.source == source for stream, _, _ in self._asked.values())
-        most = 1 if self.gentle else config.FILES_ASKED_MAX
+        most = 1 if local.budget.limited else config.FILES_ASKED_MAX
         while queue and asked < most and not (local.intake.full or self.throttled):
             stream = queue.popleft()
             if stream.asking:
@@ -162,10 +158,14 @@ class Receiver:
             leaf=leaf,
             after=after,
             end=end,
-            # The loop compares the registers of such a file with its own.
-            bytes_max=self._pace.reserve(small=fetch.purpose is Purpose.VOTES),
+            bytes_max=self._pace.reserve(self._file_bytes_max(fetch)),
             pages=pages,
         )
+
+    def _file_bytes_max(self, fetch: Fetch) -> int:
+        if fetch.purpose is Purpose.VOTES:
+            return config.FILE_BYTES_MIN  # the loop compares its registers with this node's
+        return config.FILE_GENTLE_BYTES if self._local.budget.limited else config.FILE_BYTES_MAX
 
     def request_to(self, source: NodeId, rid: int) -> AskFile | None:
         """The open request of this id, if it was put to that source."""
@@ -208,7 +208,7 @@ class Receiver:
         stream = self._close(file.rid, max(0, len(file.data) - len(NO_ROWS)))
         fetch = stream.fetch
         if file.serving:
-            self._pace.on_serving_source(local.now)
+            local.budget.on_serving_source(local.now)
         full = DISK_FULL if local.store.fullness and fetch.purpose is not Purpose.VOTES else ""
         if why := full or fetch.admit(request, file):
             return self._stop(stream, why)
@@ -226,6 +226,7 @@ class Receiver:
             merge=self._merge,
             wanted=lambda: not stream.void,
             then=partial(self._on_stored, stream, request, file),
+            task=task_of(local, request),
         )
         local.intake.add(delivery)
         if file.leaf == start + size:

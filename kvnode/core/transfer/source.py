@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.state.local import Local
-from kvnode.core.transfer.pace import Pace
+from kvnode.core.transfer.priority import task_of
 from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
 from kvnode.core.values.consensus import pack_ballot
 from kvnode.core.values.hashtree import (
@@ -50,12 +50,9 @@ class Export(Struct, frozen=True, kw_only=True):
 class Source:
     """Answers requests for row files."""
 
-    def __init__(
-        self, local: Local, pace: Pace, heal: Callable[[bytes, tuple[NodeId, ...]], None]
-    ) -> None:
+    def __init__(self, local: Local, heal: Callable[[bytes, tuple[NodeId, ...]], None]) -> None:
         self._local = local
         self._outbox = local.outbox
-        self._pace = pace
         self._heal = heal
         self.exports: deque[Export] = deque()
         self.bytes_sent = 0
@@ -82,7 +79,6 @@ class Source:
             registers=request.purpose is not Purpose.RECORDS,
             promised=pack_ballot(local.promises.forgotten(partition)) if promises else b"",
             promises=dict(local.promises.ballots) if promises else {},
-            gentle=self._pace.serving,
         )
         nothing = EngineJob(MadeFile(data=NO_ROWS, leaf=request.end))
         export = Export(
@@ -95,7 +91,8 @@ class Source:
             job=local.store.make_file(wanted) if self._holds_any(wanted) else nothing,
         )
         if export.job.result is None:
-            return self.exports.append(export)
+            self.exports.append(export)
+            return self._give_time()
         return self._answer(export, export.job.result)
 
     def _holds_any(self, wanted: FileRequest) -> bool:
@@ -132,6 +129,14 @@ class Source:
         """Send the files that are made."""
         while self.exports and (made := self.exports[0].job.result) is not None:
             self._answer(self.exports.popleft(), made)
+        if self.exports:
+            self._give_time()
+
+    def _give_time(self) -> None:
+        """One thread makes the files in turn, so the most urgent one decides the share of all."""
+        task = max(task_of(self._local, export.request) for export in self.exports)
+        for export in self.exports:
+            export.job.share = self._local.budget.share(task)
 
     def _answer(self, export: Export, made: MadeFile) -> None:
         local, request, partition = self._local, export.request, export.request.partition
@@ -156,7 +161,7 @@ class Source:
             damaged=made.damaged,
             thinned=partition in local.standing.telling,
             stored_bytes=local.store.space()[0] // len(local.routes.held),
-            serving=self._pace.serving,
+            serving=local.budget.serving,
         )
         # An ack, because the rows may not be durable yet.
         return self._outbox.ack(export.receiver, file)

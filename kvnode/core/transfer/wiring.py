@@ -35,7 +35,7 @@ class Transfers:
         self._local = local
         self._snapshot_open = snapshot_open
         self.pace = Pace(local.settings.transfer_bytes_per_s)
-        self.source = Source(local, self.pace, heal)
+        self.source = Source(local, heal)
         self.receiver = Receiver(local, self.pace, heal=heal)
         self._refill = Refill(local, self.receiver, lacking)
 
@@ -64,17 +64,13 @@ class Transfers:
     def on_tick(self, now: Millis) -> None:
         """Let each mechanism take its next steps."""
         local = self._local
-        self.pace.on_tick(now, local.latency.total)
-        if self.pace.serving != local.counters["serving_clients"]:
-            local.counters["serving_clients"] = int(self.pace.serving)
+        self.pace.on_tick(now)
         if local.standing.recovering or self._refill.active:
             self._refill.on_tick(now)
         if self.source.exports:
             self.source.on_tick()
         if local.intake.active:
             snapshot_open = bool(self._snapshot_open())
-            local.intake.on_tick(
-                local.clock.latest, gentle=self.pace.gentle, snapshot_open=snapshot_open
-            )
+            local.intake.on_tick(local.clock.latest, snapshot_open=snapshot_open)
         if self.receiver.streams:
             self.receiver.on_tick(now)

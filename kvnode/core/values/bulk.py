@@ -21,8 +21,8 @@ class EngineJob(Struct, Generic[T], eq=False):
 
     result: T | None = None
     """None until it is done."""
-    gentle: bool = False
-    """Whether clients are being served by now. The core keeps this current during an intake."""
+    share: float = 1.0
+    """The share of the time that it may take. The core keeps this current."""
 
 
 class FileRequest(Struct, frozen=True, kw_only=True):
@@ -42,8 +42,6 @@ class FileRequest(Struct, frozen=True, kw_only=True):
     """A packed ballot that every register has promised beyond its row."""
     promises: dict[bytes, bytes] = {}
     """The same for single keys."""
-    gentle: bool = False
-    """Whether clients are being served, so that the engine should rest."""
 
 
 class MadeFile(Struct, frozen=True, kw_only=True):

@@ -163,7 +163,7 @@ class Contents:
                         yield leaf, key, held.blob if held else None, registers.get(key, b"")
 
     def take_in(
-        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+        self, files: Sequence[IncomingFile], *, direct: bool, share: float
     ) -> EngineJob[HandedBack]:
         """Check row files, and hand back all their rows."""
         return EngineJob([check_file(file, lambda: None) for file in files])

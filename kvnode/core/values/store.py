@@ -197,7 +197,7 @@ class Store(Protocol):
         ...
 
     def take_in(
-        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+        self, files: Sequence[IncomingFile], *, direct: bool, share: float
     ) -> EngineJob[HandedBack]:
         """Begin to check row files, once the last such job is done. With `direct`, keys that have no
         row may be added: durably, and between two turns. All other rows are handed back.

@@ -103,14 +103,18 @@ class Exporter(Thread):
                 job.result = MadeFile(data=b"")
                 continue
             try:
-                job.result = self._read(request, unflushed, check)
+                job.result = self._read(request, unflushed, check, job)
             except UNUSABLE:
                 job.result = MadeFile(data=b"")
 
     def _read(
-        self, request: FileRequest, unflushed: Unflushed, check: LeafCheck | None
+        self,
+        request: FileRequest,
+        unflushed: Unflushed,
+        check: LeafCheck | None,
+        job: EngineJob[MadeFile],
     ) -> MadeFile:
-        rest = Resting(self._stopping, lambda: request.gentle)
+        rest = Resting(self._stopping, lambda: job.share)
         until = time.monotonic() + config.FILE_S_MAX
 
         def go_on() -> bool:

@@ -45,7 +45,7 @@ class Ingest:
         open_table: Callable[[], Table],
         *,
         direct: bool,
-        gentle: bool,
+        share: float,
     ) -> None:
         """Without `direct` the files are only checked, and all rows handed back."""
         self._files = files
@@ -64,11 +64,11 @@ class Ingest:
         """The chunks of the key filter that the new rows change."""
         self._keys = self._value_bytes = 0
         self.begun = self.done = False
-        self.job: EngineJob[HandedBack] = EngineJob(gentle=gentle)
+        self.job: EngineJob[HandedBack] = EngineJob(share=share)
 
     def again(self, layers: Layers) -> Ingest:
         """The same job, for a table that was rebuilt before it ended."""
-        again = Ingest(self._files, layers, self._open_table, direct=self._direct, gentle=False)
+        again = Ingest(self._files, layers, self._open_table, direct=self._direct, share=1)
         again.job = self.job
         return again
 
@@ -77,7 +77,7 @@ class Ingest:
     def run(self, flusher: FlushThread) -> None:
         """Check the files, and add their new keys to the table. Raises `StoreFailed`."""
         # A full memtable waits for the end of this job, and clients would wait for it.
-        rest = Resting(flusher.stopping, lambda: self.job.gentle and flusher.fill < 1)
+        rest = Resting(flusher.stopping, lambda: self.job.share if flusher.fill < 1 else 1)
         self._back = [check_file(file, rest) for file in self._files]
         rows = None
         if self._direct:

@@ -411,11 +411,11 @@ class SqliteEngine:
         return self._exporter.make_file(request, memtables, layers.tree if checked else None)
 
     def take_in(
-        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+        self, files: Sequence[IncomingFile], *, direct: bool, share: float
     ) -> EngineJob[HandedBack]:
         """Have the flusher take in row files, once no flush is under way."""
         assert self._ingest is None
-        self._ingest = Ingest(files, self._layers, self._open_table, direct=direct, gentle=gentle)
+        self._ingest = Ingest(files, self._layers, self._open_table, direct=direct, share=share)
         self._wake.ring()
         return self._ingest.job
 

@@ -136,11 +136,11 @@ class SimDisk(Contents):
         return job
 
     def take_in(
-        self, files: Sequence[IncomingFile], *, direct: bool, gentle: bool
+        self, files: Sequence[IncomingFile], *, direct: bool, share: float
     ) -> EngineJob[HandedBack]:
         """Begin an intake. After a while it puts the rows of new keys on the platter."""
         job: EngineJob[HandedBack] = EngineJob()
-        checked = super().take_in(files, direct=direct, gentle=gentle).result or []
+        checked = super().take_in(files, direct=direct, share=share).result or []
         self._later(
             job, lambda: [rows and self._add_new(rows) for rows in checked] if direct else checked
         )

@@ -1,4 +1,4 @@
-"""The pace of transfers: within the operator's limit, at full speed without clients, gentle beside them."""
+"""The pace of transfers stays within the operator's limit."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def test_the_limit_holds_however_many_requests_are_open(limit):
     """Files are asked for whenever that is allowed, and come a tick later."""
     pace, asked = Pace(limit), []
     for now in range(0, 10_000, 20):
-        pace.on_tick(now, 0)
+        pace.on_tick(now)
         while asked:
             pace.settle(size := asked.pop(), size, 20)
         while not pace.throttled:
@@ -29,13 +29,3 @@ def test_files_grow_until_one_comes_late():
     assert pace.reserve() == config.FILE_BYTES_MAX and not pace.throttled
     pace.settle(config.FILE_BYTES_MAX, 0, config.TRANSFER_STEP_MS)
     assert pace.reserve() == config.FILE_BYTES_MIN
-
-
-def test_it_is_gentle_while_this_node_or_a_source_has_clients():
-    pace, seen = Pace(0), []
-    for second, requests in enumerate([0, 2, 500, 1_000, 1_001, 1_001, 1_001, 1_001], 1):
-        pace.on_tick(second * 1_000, requests)
-        if second == 6:
-            pace.on_serving_source(second * 1_000)
-        seen.append(pace.gentle)
-    assert seen == [False, False, True, True, False, True, True, False]

@@ -176,7 +176,7 @@ class Boot:
         file = IncomingFile(data, range(SLOTS), 1 << 62)
         rows |= {("register", k): r for k, r in check_file(file, lambda: None).registers.items()}
         self.note("importing", rows)
-        job = self.engine.take_in([file], direct=True, gentle=False)
+        job = self.engine.take_in([file], direct=True, share=1)
         self.engine.durable()
         for _ in range(rng.randrange(2)):
             self.write()

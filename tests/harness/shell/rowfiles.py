@@ -38,7 +38,7 @@ def finished(engine, job):
 
 def taken_in(engine, *files: IncomingFile):
     """What the engine hands back of these files."""
-    return finished(engine, engine.take_in(files, direct=True, gentle=False))
+    return finished(engine, engine.take_in(files, direct=True, share=1))
 
 
 def files_of(engine, bytes_max: int = 20_000, **more) -> list:

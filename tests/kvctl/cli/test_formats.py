@@ -66,6 +66,7 @@ RUNS = {
     "cluster clear": "",
     "cluster plan": "",
     "cluster throttle": "none",
+    "cluster budget": "20",
     "ring show": "",
     "ring owners": "",
     "hints ls": "",

@@ -137,7 +137,7 @@ def test_a_file_has_the_rows_of_an_intake_that_it_does_not_know_yet(name, tmp_pa
     with opening(tmp_path, name) as engine:
         write(engine, 1, b"a")
         rows = dict.fromkeys(named(b"b"), RECORD), dict.fromkeys(named(b"br"), REGISTER)
-        job = engine.take_in([file_of(*rows)], direct=True, gentle=False)
+        job = engine.take_in([file_of(*rows)], direct=True, share=1)
         engine.durable()
         assert eventually(lambda: engine._ingest.done, 20)
 

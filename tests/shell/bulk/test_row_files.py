@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvnode.config import Settings
+from kvnode.core.state.budget import Budget
 from kvnode.core.state.intake import Delivery, FileIntake
 from kvnode.core.values.bulk import CheckedRows, EngineJob
 from kvnode.core.values.consensus import decode_register, hole_of, pack_ballot, with_promise
@@ -121,7 +122,7 @@ def test_writes_during_an_intake_win_and_its_rows_show_at_once(
         file = file_of(
             dict.fromkeys(keys, held(b"file")), dict.fromkeys(keys, register(b"file", 1))
         )
-        before, job = contents(engine), engine.take_in([file], direct=True, gentle=False)
+        before, job = contents(engine), engine.take_in([file], direct=True, share=1)
         engine.durable()
         assert inserted.wait(20)
 
@@ -227,13 +228,13 @@ def test_an_intake_under_way_rests_for_clients_but_not_beside_a_full_memtable(
         )
         monkeypatch.setattr(
             "kvnode.shell.bulk.ingest.Resting",
-            lambda _, gentle: Resting(SimpleNamespace(wait=waits.append), gentle),
+            lambda _, share: Resting(SimpleNamespace(wait=waits.append), share),
         )
-        job = engine.take_in([file_of({b"a": held(b"1")})], direct=True, gentle=False)
+        job = engine.take_in([file_of({b"a": held(b"1")})], direct=True, share=1)
         engine.durable()
         assert begun.wait(20) and not waits
 
-        job.gentle = clients
+        job.share = 0.5 if clients else 1
         if full:
             engine.submit(1, {b"b": held(b"2")})
         go_on.set()
@@ -245,29 +246,27 @@ def test_an_intake_under_way_rests_for_clients_but_not_beside_a_full_memtable(
 def test_the_core_tells_a_running_intake_that_clients_have_come():
     job = EngineJob()
     store = SimpleNamespace(take_in=lambda *_, **__: job)
-    intake = FileIntake(store, SimpleNamespace(any_registers=False))
+    budget = Budget(80)
+    intake = FileIntake(store, SimpleNamespace(any_registers=False), budget)
     intake.add(Delivery(data=b"rows", slots=(), merge=bool, wanted=lambda: True, then=bool))
-    for gentle in (False, True, False):
-        intake.on_tick(0, gentle=gentle, snapshot_open=False)
-        assert job.gentle == gentle
+    for budget.limited, share in ((False, 1), (True, 0.8), (False, 1)):
+        intake.on_tick(0, snapshot_open=False)
+        assert job.share == share
 
 
-@pytest.mark.parametrize(("load", "share"), [(0, 2 / 3), (0.4, 0.4), (1, 0.2), (2, 0.2)])
-def test_bulk_work_takes_a_share_of_the_time_that_clients_leave(load, share, monkeypatch):
-    clock = SimpleNamespace(wall=0.0, others=0.0)
+@pytest.mark.parametrize("share", [1, 2 / 3, 0.2])
+def test_a_thread_works_for_its_share_of_the_time(share, monkeypatch):
+    clock = SimpleNamespace(wall=0.0)
 
     def wait(seconds):
         clock.wall += seconds
-        clock.others += load * seconds
 
-    times = SimpleNamespace(
-        monotonic=lambda: clock.wall, process_time=lambda: clock.others, thread_time=float
+    monkeypatch.setattr(
+        "kvnode.shell.bulk.resting.time", SimpleNamespace(monotonic=lambda: clock.wall)
     )
-    monkeypatch.setattr("kvnode.shell.bulk.resting.time", times)
-    rest = Resting(SimpleNamespace(wait=wait), lambda: True)
+    rest = Resting(SimpleNamespace(wait=wait), lambda: share)
     for _ in range(1_000):
         clock.wall += 0.002
-        clock.others += 0.002  # SQLite's thread, which works for this job
         rest()
     assert 2 / clock.wall == pytest.approx(share, 0.01)
 
@@ -281,7 +280,9 @@ def test_beside_clients_few_rows_are_merged_for_each_commit(clients, value_bytes
     records = {b"%d" % number: held(bytes(value_bytes)) for number in range(100)}
     store = Mock(fullness=0, **{"take_in.return_value": EngineJob([CheckedRows(records, {})])})
     outbox = Mock(number=1, when_durable=lambda then, stored: then(stored))
-    intake, merged, told = FileIntake(store, outbox), [], []
+    budget = Budget(20)
+    budget.limited = clients
+    intake, merged, told = FileIntake(store, outbox, budget), [], []
     intake.add(
         Delivery(
             data=b"rows",
@@ -291,7 +292,7 @@ def test_beside_clients_few_rows_are_merged_for_each_commit(clients, value_bytes
             then=told.append,
         )
     )
-    intake.on_tick(0, gentle=clients, snapshot_open=False)
+    intake.on_tick(0, snapshot_open=False)
     intake.check_invariants()
 
     assert merged == by_commit

@@ -196,19 +196,19 @@ def test_writers_are_hardly_ever_outbid_by_repair(world: World) -> None:
     world.converge()
 
 
-def test_many_registers_are_repaired_within_the_rate(
+def test_many_registers_are_repaired_a_few_at_a_time(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Eighty differ, ten may be begun a second: it takes several seconds and all are repaired."""
-    monkeypatch.setattr(config, "REGISTERS_PER_S", 10)
+    """Eighty differ, and two may be under way at a node."""
+    monkeypatch.setattr(config, "REGISTER_REPAIRS_MAX", 2)
     keys = [f"k{i}" for i in range(80)]
     miss_a_write(world, *keys)
-    began = world.now_ms
+    most = 0
     while not world.converged:
-        before = counter(world, "registers_repaired")
-        world.run(1_000)
-        assert counter(world, "registers_repaired") - before <= 3 * 20
-    assert world.now_ms - began > 2_000
+        world.run(1)
+        most = max(most, *(len(world.node(name).node._proposer.rounds) for name in world.nodes))
+    assert most == 2
+    world.converge()
     assert all(len(ballots(world, key)) == 1 for key in keys)
 
 

@@ -411,25 +411,6 @@ def test_leftovers_rest_by_the_time_that_their_commit_took_and_not_by_the_next_t
     assert world.now_ms - began < parts * 2 * config.SLOW_TICK_MS
 
 
-@pytest.mark.parametrize("clients", [False, True])
-def test_the_cleanup_rests_longer_while_a_move_lasts(monkeypatch, clients):
-    monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0 if clients else 10**9)
-    world = joined_by_n4(400)
-    node = world.node("n1")
-
-    def rest_after_10_ms() -> float:
-        leftovers = node.node.shaping.leftovers
-        leftovers._on_dropped(node.local.now - 10)
-        return leftovers._next_drop - node.local.now
-
-    world.run_until(
-        lambda: node.local.routes.pending and node.node.transfers.pace.serving == clients
-    )
-    assert rest_after_10_ms() == pytest.approx(10 * config.LEFTOVER_MOVE_REST)
-    until_shaped(world)
-    assert rest_after_10_ms() == pytest.approx(10 * config.LEFTOVER_REST * clients)
-
-
 def test_a_taker_counts_partitions_that_have_not_begun_among_what_is_left() -> None:
     """The console showed 45 ms to go where 18 s were left."""
     world = joined_by_n4(4_000)

@@ -168,6 +168,10 @@ def test_a_receiver_without_room_stores_nothing_and_says_why():
     world.run_until(
         lambda: "the disk of n4 has room for" in world.node("n4").node.shaping.view().waiting
     )
+    pace = world.node("n4").node.transfers.pace
+    received = pace.bytes
+    world.run(config.TRANSFER_NO_ROOM_MS)
+    assert 0 < pace.bytes - received < received / 4, "only one file is asked for again"
     assert not world.disk("n4").keys
 
     world.disk("n4").room *= 2

@@ -1,0 +1,24 @@
+"""The budget for background work (`core/state/budget.py`), and the threads that follow it.
+
+Promises: beside clients all steps are small. Never: slows a node that has no clients.
+"""
+
+from __future__ import annotations
+
+CLIENTS_REQUESTS, CLIENTS_WINDOW_MS = 10, 1_000
+"""A node serves clients if it has coordinated so many requests within this time."""
+
+BUDGET_SHARE_OF_IDLE = 2 / 3
+"""Background work takes this part of the time that clients leave. The rest absorbs their bursts."""
+
+BUDGET_LOAD_WINDOW_MS = 200
+"""The clients' load is averaged over about this time."""
+
+BUDGET_DEMAND_SLICES = 5
+"""A task that has not asked for time during so many slices leaves its share to the others."""
+
+BULK_BURST_S = 0.001
+"""A thread that has only a share of the time rests after it has worked for this long."""
+
+BULK_REST_S_MAX = 0.5
+"""The longest such rest."""
