@@ -187,6 +187,7 @@ class Node:
             missed=self.differing.missed,
             unsettled=self.membership.unsettled,
             left_over=self.membership.left_over,
+            oldest_hint=self.membership.oldest_hint_anywhere,
             settle=lambda key, intent: self._reception.transactions.settle(key, intent),
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
         )

@@ -166,6 +166,13 @@ class Membership:
         seen = self._seen.get(node)
         return 0 if seen is None else seen.alive.oldest_hint
 
+    def oldest_hint_anywhere(self) -> WallMillis:
+        """When the oldest hint of any member was written. One without hints counts with the time at
+        which it last said so.
+        """
+        others = [seen.alive.oldest_hint or seen.spoke_at for seen in self._seen.values()]
+        return min([self._oldest_hint() or config.FOREVER_MS, *others])
+
     def left_over(self) -> bool:
         """Whether any member may have a copy of a partition that it does not own any more."""
         return self._oldest_hint() == config.UNKNOWN_AGE or any(

@@ -21,7 +21,8 @@ came before the tombstone, so the wait needs no wall clock. Why a floor? After t
 have dropped the tombstone, a new value must be above the one that the third still has.
 `tests/sim/registers/test_register_reaping.py` breaks each of the three.
 
-A tombstone stays while it hides a stray (`state/modes.py`), which would undo the delete.
+A tombstone stays while it hides a stray (`state/modes.py`), which would undo the delete, or while a
+hint may bring one.
 
 See Rystsov, "CASPaxos" (2018) §3.1, and docs/internals/healing.md "Tombstones".
 """
@@ -122,14 +123,17 @@ class RegisterReaper:
         *,
         unsettled: Callable[[int], str],
         left_over: Callable[[], bool],
+        oldest_hint: Callable[[], WallMillis],
         expire: Callable[[bytes], None],
     ) -> None:
         """`unsettled`: why nothing may be forgotten in this partition now; empty where its owners
         are settled. `left_over`:
         whether any member may still have a copy of a partition that it does not own any more.
+        `oldest_hint`: no member keeps a hint that is older than this.
         `expire` has the deletion of an expired value decided.
         """
         self._left_over = left_over
+        self._oldest_hint = oldest_hint
         self._expire = expire
         self._local = local
         self._unsettled = unsettled
@@ -175,6 +179,8 @@ class RegisterReaper:
         left = died + local.settings.grace_ms - local.wall
         if left > 0:
             return f"it is younger than the grace: {left // 1000} s are left"
+        if self._may_be_hinted(died):
+            return "a member may keep a hint that is older"
         return f"every owner must hold just this, once it has rested for {config.BALLOTS_DEAD_MS // 1000} s"
 
     # ---- what is due -----------------------------------------------------------------------
@@ -332,10 +338,18 @@ class RegisterReaper:
         """Begin the wait of a tombstone. One that fails later is met again by the next pass."""
         begun = self._burials.get(key)
         if (begun is None or begun.ballot != ballot) and self._may_lead(key):
+            if self._may_be_hinted(time_to_wall(ballot.time)):
+                return
             self._burials.pop(key, None)  # or the new one would take its place in the order
             self._burials[key] = RegisterBurial(
                 key, ballot, self._local.now + config.BALLOTS_DEAD_MS
             )
+
+    def _may_be_hinted(self, died: WallMillis) -> bool:
+        """Whether a hint may have an eventual value from before a deletion. Such a write becomes a
+        hint within its deadline, which is at most half the grace.
+        """
+        return self._oldest_hint() <= died + self._local.settings.grace_ms // 2
 
     def _may_lead(self, key: bytes) -> bool:
         """Whether this node is the first owner of a key, and can count on all the others."""

@@ -20,7 +20,7 @@ from kvnode.core.state.dispatch import Handled, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Fetcher, Redirect
 from kvnode.protocol import messages as m
-from kvnode.protocol.types import Millis, NodeId
+from kvnode.protocol.types import Millis, NodeId, WallMillis
 
 
 class Registering:
@@ -39,6 +39,7 @@ class Registering:
         missed: Callable[[int, NodeId], None],
         unsettled: Callable[[int], str],
         left_over: Callable[[], bool],
+        oldest_hint: Callable[[], WallMillis],
         settle: Settle,
         to_eventual: Redirect,
     ) -> None:
@@ -69,6 +70,7 @@ class Registering:
             local,
             unsettled=unsettled,
             left_over=left_over,
+            oldest_hint=oldest_hint,
             expire=self.proposer.expire,
         )
         self.repair: RegisterRepair = RegisterRepair(local, proposer.begin, lambda: proposer.rounds)

@@ -365,6 +365,7 @@ def a_majority_is_enough(patch: pytest.MonkeyPatch) -> None:
             burial.waiting -= self._local.peers.avoided.keys()
 
     patch.setattr(RegisterReaper, "_may_lead", lambda self, key: self._local.me == "n1")
+    patch.setattr(RegisterReaper, "_may_be_hinted", lambda *_: False)
     patch.setattr(RegisterReaper, "_ask", some)
 
 
