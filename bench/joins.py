@@ -1,46 +1,52 @@
-"""`make bench-joins`: the rate of a join without clients and beside one, and that client's latency.
+"""The rate of a join without clients and beside one, and that client's latency.
 
-python -m bench.joins [PAIRS] [KEYSxBYTES ...]
+python -m bench joins [PAIRS] [KEYSxBYTES ...] [--refill] [--baseline CHECKOUT]
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
+from collections import defaultdict
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
-from statistics import median, quantiles
-from threading import Event
+from statistics import quantiles
 from typing import NamedTuple
 
-from bench.backup import write_backup
 from bench.large.moves import restore_s
 from bench.large.site import Site
 from bench.page import publish, table
+from bench.results import ROOT, in_turn, ratios, spread
 from kvctl import Client
 
-RATE, ALONE_S = 100, 8
+RATE, ALONE_S = 100, 5
 SHAPES = ("100000x5000", "500000x100")
+BASELINE, IDLE, BESIDE = "baseline", "idle", "beside"
 
 
-class Join(NamedTuple):
-    """One measured join."""
+class Transfer(NamedTuple):
+    """One measured join or refill."""
 
     keys_per_s: float
     p99_alone_ms: float = 0.0
     p99_beside_ms: float = 0.0
 
 
-def p99_ms(connect: str, stop: Event) -> float:
-    """Read and write until `stop`. A latency counts from when its request was due."""
+def p99_ms(connect: str, stop: Path, requests: int = sys.maxsize) -> float:
+    """Read and write until `stop` exists. A latency counts from when its request was due."""
     latencies: list[float] = []
     with Client(connect, 10) as client:
         client.put("client:0", b"", mode="strong")
         due = time.monotonic()
-        while not stop.wait(due - time.monotonic()):
+        while len(latencies) < requests and not stop.exists():
+            time.sleep(max(0, due - time.monotonic()))
             key = f"client:{len(latencies) // 2 % 1_000}"
             if len(latencies) % 2 == 0:
                 client.put(key, bytes(100), mode="strong")
@@ -49,6 +55,21 @@ def p99_ms(connect: str, stop: Event) -> float:
             latencies.append(time.monotonic() - due)
             due += 1 / RATE
     return 1_000 * quantiles(latencies, n=100, method="inclusive")[-1]
+
+
+def beside_a_client(site: Site, transfer: Callable[[], float]) -> Transfer:
+    """Run a transfer while another process sends requests."""
+    connect = site.ctl("node", "ls")["nodes"][0]["address"]
+    stop = site.home / "stop"
+    stop.unlink(missing_ok=True)
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        alone = pool.submit(p99_ms, connect, stop, RATE * ALONE_S).result()
+        beside = pool.submit(p99_ms, connect, stop)
+        try:
+            keys_per_s = transfer()
+        finally:
+            stop.touch()
+    return Transfer(keys_per_s, alone, beside.result())
 
 
 def commit(site: Site) -> float:
@@ -60,70 +81,98 @@ def commit(site: Site) -> float:
     return site.until("n4", bool).keys / seconds
 
 
-def join(site: Site, *, with_client: bool) -> Join:
-    """Add a fourth node to a copy of the filled cluster."""
-    site.down(wipe=True)
+def run(site: Site, keys: int, *, refill: bool, with_client: bool) -> dict[str, Transfer]:
+    """On a copy of the filled cluster, replace a disk and then add a fourth node."""
+
+    def timed(transfer: Callable[[], float]) -> Transfer:
+        return beside_a_client(site, transfer) if with_client else Transfer(transfer())
+
     shutil.copytree(site.home / "filled", site.home / "cluster")
     os.sync()
-    site.up()
-    connect = ",".join(node["address"] for node in site.ctl("node", "ls")["nodes"])
-    site.ctl("node", "add", "n4")
-    site.ctl("cluster", "join", "n4")
-    site.ctl("cluster", "plan")
-    if not with_client:
-        return Join(commit(site))
-    begins, ends = Event(), Event()
-    with ThreadPoolExecutor(1) as pool:
-        alone, beside = (pool.submit(p99_ms, connect, stop) for stop in (begins, ends))
-        try:
-            time.sleep(ALONE_S)
-            begins.set()
-            keys_per_s = commit(site)
-        finally:
-            begins.set()
-            ends.set()
-    return Join(keys_per_s, alone.result(), beside.result())
+    try:
+        site.up()
+        found = {"refill": timed(lambda: keys / site.refill_s(keys))} if refill else {}
+        site.ctl("node", "add", "n4")
+        site.ctl("cluster", "join", "n4")
+        site.ctl("cluster", "plan")
+        return {"join": timed(lambda: commit(site))} | found
+    finally:
+        site.down(wipe=True)
 
 
-def measure(keys: int, value_bytes: int, pairs: int) -> list[str]:
-    """The cells of one shape of data."""
-    joins: dict[bool, list[Join]] = {False: [], True: []}
+def filled(home: Path, checkout: Path, keys: int, value_bytes: int) -> Site:
+    """A stopped cluster with data, made by the code of a checkout."""
+    site = Site(home, 9 * keys * (value_bytes + 200))
+    site.env |= {"PYTHONPATH": str(checkout.resolve()), "PYTHONSAFEPATH": "1"}
+    program = f"from bench.backup import *; write_backup(Path('backup'), {keys}, {value_bytes})"
+    subprocess.run([sys.executable, "-c", program], cwd=home, env=site.env, check=True)
+    try:
+        restore_s(site)
+    finally:
+        site.down()
+    (home / "cluster").rename(home / "filled")
+    return site
+
+
+def measure(shape: str, options: argparse.Namespace) -> dict[str, dict[str, str]]:
+    """The columns of one shape of data."""
+    keys, value_bytes = map(int, shape.split("x"))
+    runs: dict[str, dict[str, list[Transfer]]] = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory() as home:
-        site = Site(Path(home), 9 * keys * (value_bytes + 200))
-        try:
-            write_backup(site.home / "backup", keys, value_bytes)
-            restore_s(site)
-            site.down()
-            (site.home / "cluster").rename(site.home / "filled")
-            for pair in range(pairs):
-                for with_client in (True, False) if pair % 2 else (False, True):
-                    joins[with_client].append(join(site, with_client=with_client))
-                    print(joins[with_client][-1], file=sys.stderr)
-        finally:
-            site.down()
-    idle, beside = (Join(*map(median, zip(*runs, strict=True))) for runs in joins.values())
-    return [
-        f"{keys:,} of {value_bytes:,} B",
-        f"{idle.keys_per_s:,.0f}",
-        f"{beside.keys_per_s:,.0f} ({beside.keys_per_s / idle.keys_per_s:.2f})",
-        f"{beside.p99_alone_ms:.1f}",
-        f"{beside.p99_beside_ms:.1f} ({beside.p99_beside_ms / beside.p99_alone_ms:.1f})",
-    ]
+        sites = dict.fromkeys((BESIDE, IDLE), filled(Path(home, "own"), ROOT, keys, value_bytes))
+        if options.baseline:
+            sites[BASELINE] = filled(Path(home, BASELINE), options.baseline, keys, value_bytes)
+        for setting in in_turn(list(sites), options.pairs):
+            found = run(sites[setting], keys, refill=options.refill, with_client=setting == BESIDE)
+            print(shape, setting, found, file=sys.stderr)
+            for kind, transfer in found.items():
+                runs[kind][setting].append(transfer)
+    return {f"{kind}, {keys:,} x {value_bytes:,} B": cells(runs[kind]) for kind in runs}
 
 
-def main(pairs: str = "3", *shapes: str) -> None:
-    """Measure, and write the section."""
-    sizes = (map(int, shape.split("x")) for shape in shapes or SHAPES)
-    rows = [measure(keys, value_bytes, int(pairs)) for keys, value_bytes in sizes]
-    head = "values", "keys/s, idle", "keys/s with the client", "p99 ms, no join", "p99 ms, join"
-    publish(
-        "joins",
-        f"A fourth node joins three SQLite nodes. The client sends {RATE} `strong` reads and writes per second, "
+def cells(runs: dict[str, list[Transfer]]) -> dict[str, str]:
+    """One column, by the names of its rows."""
+    rates = {setting: [transfer.keys_per_s for transfer in runs[setting]] for setting in runs}
+    _, alone, beside = zip(*runs[BESIDE], strict=True)
+    column = {
+        "keys/s, idle": spread(rates[IDLE]),
+        "keys/s, with the client": spread(rates[BESIDE]),
+        "p99 without a transfer, ms": spread(alone),
+        "p99 during it, ms": spread(beside),
+        "p99 ratio": spread(ratios(beside, alone), 1),
+    }
+    if BASELINE in rates:
+        for setting, name in ((IDLE, "idle"), (BESIDE, "with the client")):
+            column[f"rate to baseline, {name}"] = spread(ratios(rates[setting], rates[BASELINE]), 2)
+    return column
+
+
+def main() -> None:
+    """Measure, and save the result."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pairs", nargs="?", type=int, default=3)
+    parser.add_argument("shapes", nargs="*", default=SHAPES)
+    parser.add_argument("--refill", action="store_true", help="also replace a disk")
+    parser.add_argument("--baseline", type=Path, help="compare with the idle rate of this checkout")
+    options = parser.parse_args()
+    method = (
+        f"A fourth node joins three SQLite nodes. A client sends {RATE} `strong` reads and writes per second, "
         "one at a time, and a latency counts from when its request was due. A failed request ends the benchmark. "
-        f"Figures are medians, with ratios in brackets. Pairs of runs: {pairs}.",
-        table(head, rows),
+        f"Figures are medians of {options.pairs} rounds, with ranges."
     )
+    if options.refill:
+        method += " A refill (`--refill`) includes the 20 s for which a node with a new disk does not vote."
+    if options.baseline:
+        program = [sys.executable, "-c", "import kvnode; print(kvnode.__version__)"]
+        version = subprocess.check_output(program, cwd=options.baseline, text=True).strip()
+        method += f" The baseline (`--baseline`) is an idle cluster of version {version}."
+    columns: dict[str, dict[str, str]] = {}
+    for shape in options.shapes:
+        columns |= measure(shape, options)
+    names = next(iter(columns.values()))
+    rows = [[name, *(column[name] for column in columns.values())] for name in names]
+    publish("joins", method, table(("", *columns), rows))
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main()

@@ -100,7 +100,7 @@ class Site:
         deadline = time.monotonic() + PATIENCE_S
         while (report := self.reports().get(node)) is None or not holds(report):
             assert time.monotonic() < deadline, report
-            time.sleep(0.25)
+            time.sleep(0.5)
         return report
 
     def restart_s(self) -> float:

@@ -41,6 +41,9 @@ keys of a span lie all over the table, so a large transaction writes far fewer p
 INTAKE_STATEMENT_ROWS = 499
 """Rows in one statement of an intake. Each statement makes two threads wait for each other."""
 
+WRITEBACK_BYTES = 1024 * 1024
+"""Bytes of pages that an intake beside clients sends to the disk at once. A sync of the log may wait for them."""
+
 INTAKE_WAL_S = 2.0
 """The WAL of the table keeps its size for so long after an intake: to write over it is faster
 than to grow it."""

@@ -5,6 +5,7 @@ layers.py      reads and writes over all layers. Read this first: it explains ho
 replay.py      brings the layers from the table to the end of the log, at a start
 flushthread.py the thread that writes to the table, and rests beside requests
 flusher.py     copies full memtables into the table on that thread; `steps.py` are its statements
+writeback.py   sends the pages of an intake to the disk in steps
 table.py       reads the table
 duekeys.py     finds the keys that are due to expire or to be reaped
 migration.py   gives a table of an older format its index of due rows

@@ -24,13 +24,13 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.values.damage import TableHealth
+from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
 from kvnode.shell.sqlite.flushthread import Flush, FlusherJob, FlushThread, NewRows
 from kvnode.shell.sqlite.steps import (
     DueEntries,
-    Rest,
     Statement,
     Steps,
     due_steps,
@@ -38,6 +38,7 @@ from kvnode.shell.sqlite.steps import (
     leaves_steps,
     meta_step,
 )
+from kvnode.shell.sqlite.writeback import IncrementalWriteback
 from kvnode.shell.store import DiskFull, FileDamaged, StoreFailed
 from kvnode.shell.wake import Wake
 
@@ -72,6 +73,7 @@ class Flusher(FlushThread):
         # FULL at every durability, because the log is trimmed after it. Nobody waits for it.
         self._worker = Worker(path, "FULL", autocommit=False)
         self._health = health
+        self._writeback = IncrementalWriteback(path, self._worker)
         try:
             for sql in ("PRAGMA cell_size_check=ON", *COUNT_REMOVED):
                 self._worker.ask(sql)
@@ -126,7 +128,7 @@ class Flusher(FlushThread):
                 self._worker.ask("PRAGMA wal_checkpoint(TRUNCATE)")
         return self._jobs.get()
 
-    def insert(self, new: NewRows, rest: Rest) -> bool:
+    def insert(self, new: NewRows, rest: Resting) -> bool:
         # Each row may change a page of its table, of the places and of two indexes, in the WAL.
         size = new.size
         pages = min(4 * len(new.leaves), self._pragma("page_count")) + len(new.pages) // 4
@@ -144,13 +146,18 @@ class Flusher(FlushThread):
             self._saved_filter = None
             return False
         rest()
-        if large:
+        if self._writes_in_steps(rest):
+            self._writeback.checkpoint(rest)
+        elif large:
             self._worker.run(CHECKPOINT)  # while this thread checks the next files
         else:
             self._checkpoint()
         return True
 
-    def _all_new(self, steps: Iterable[Statement], rest: Rest) -> Iterator[Statement]:
+    def _writes_in_steps(self, rest: Resting) -> bool:
+        return self._writeback.supported and rest.share() < 1
+
+    def _all_new(self, steps: Iterable[Statement], rest: Resting) -> Iterator[Statement]:
         """The steps of an intake, as they are run. Raises `GivenUp`."""
         for step in steps:
             yield step
@@ -160,6 +167,8 @@ class Flusher(FlushThread):
                 adds and self._worker.ask("SELECT changes()") != (len(step.args) // 2,)
             ):
                 raise GivenUp
+            if self._writes_in_steps(rest):
+                self._writeback.write_wal()
             rest()
 
     def index_due(
@@ -233,7 +242,10 @@ class Flusher(FlushThread):
             self._space.reusable = self._pragma("freelist_count") * self._pragma("page_size")
 
     def _close(self, seconds: float) -> bool:
-        return self._worker.close(seconds)
+        closed = self._worker.close(seconds)
+        if closed:
+            self._writeback.close()
+        return closed
 
 
 def _marking(marks: dict[str, int]) -> Statement:

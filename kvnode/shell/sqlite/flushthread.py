@@ -25,6 +25,7 @@ from kvnode.core.values.bulk import (
     CheckedRows,
 )
 from kvnode.core.values.hashtree import HashTree
+from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.format import FILTER_SLOT, encode_filter
 from kvnode.shell.disk.keyfilter import KeyFilter
 from kvnode.shell.disk.memtable import Emptied, Memtable
@@ -32,7 +33,6 @@ from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.sqlite.layers import Summary
 from kvnode.shell.sqlite.steps import (
     DueEntries,
-    Rest,
 )
 from kvnode.shell.store import StoreFailed
 from kvnode.shell.wake import Wake
@@ -174,7 +174,7 @@ class FlushThread(Thread, ABC):
         """Do a flush, and put it into `finished` once it is durable. Raises `StoreFailed`."""
 
     @abstractmethod
-    def insert(self, new: NewRows, rest: Rest) -> bool:
+    def insert(self, new: NewRows, rest: Resting) -> bool:
         """Add all these rows durably; or none, and return False. Raises `StoreFailed`."""
 
     @abstractmethod
