@@ -18,7 +18,7 @@ from kvctl.operate.bench import Bench, Plan
 
 KEYS = 10_000
 WARM_MS = 500
-IDLE_CORES, IDLE_WINDOW_S, IDLE_WINDOWS = 0.15, 0.4, 10
+IDLE_CORES, IDLE_WINDOW_S, IDLE_WINDOWS = 0.2, 0.4, 8
 
 
 def built(home: Path) -> Path:

@@ -94,7 +94,8 @@ def main() -> None:
     method = (
         f"Each system holds {options.keys:,} keys with {VALUE_BYTES}-byte values. A load generator "
         "in C keeps one request in flight per connection,\nand uses kvnode's Redis ports. The systems "
-        f"take turns for {options.rounds} rounds, in changing order. Writes with {MOST} connections\n"
+        f"take turns for {options.rounds} rounds, in changing order, while the others run idle. "
+        f"Writes with {MOST} connections\n"
         f"run for {longest:g} s, and the other workloads for {shortest:g} to {options.seconds:g} s.\n"
     )
     publish(

@@ -181,6 +181,16 @@ def lines_of(text: str) -> str:
     return "\n".join(escape(line) for line in text.split("\n"))
 
 
+def size(count: int) -> str:
+    """A number of bytes, for people."""
+    value = float(count)
+    for unit in ("B", "KB", "MB", "GB"):
+        if value < 1000:
+            return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
+        value /= 1000
+    return f"{value:.1f} TB"
+
+
 def tally(count: int, thing: str) -> str:
     """How many there are of something, as people say it: 1 key, 2,400 keys."""
     return f"{count:,} {thing}{'s' * (count != 1)}"

@@ -18,9 +18,10 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from kvctl.client.space import disk_room
 from kvctl.facts.health import UP, reports_of, size, states
 from kvctl.facts.racks import busiest
-from kvctl.facts.shape import disk_room, leave_space_problems, progress
+from kvctl.facts.shape import leave_space_problems, progress
 from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId

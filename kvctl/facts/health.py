@@ -17,6 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
+from kvctl.output import size as size
 from kvnode.protocol.names import protocol_range
 from kvnode.protocol.reports import HintsFor, NodeReport, PeerView
 from kvnode.protocol.requests import ClusterReport
@@ -234,16 +235,6 @@ def epoch_agreed(cluster: ClusterReport) -> bool:
 
 
 # ---- words ---------------------------------------------------------------------------------
-
-
-def size(count: int) -> str:
-    """A number of bytes, for people."""
-    value = float(count)
-    for unit in ("B", "KB", "MB", "GB"):
-        if value < 1000:
-            return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
-        value /= 1000
-    return f"{value:.1f} TB"
 
 
 def span(ms: float) -> str:

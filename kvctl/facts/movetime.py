@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from statistics import fmean
 from typing import NamedTuple
 
+from kvctl.client.space import stored_rows
 from kvnode import config
 from kvnode.protocol.reports import NodeReport
 
@@ -81,7 +82,7 @@ def mean_partition(report: NodeReport, owned: int) -> Work:
     """One of the partitions that a node owns. Its tombstones travel, too: they are no keys, but
     they take leaves of the hash tree.
     """
-    rows = max(report.keys, report.counters.get("leaves_used", 0))
+    rows = stored_rows(report)
     return Work(1, rows / owned, (report.value_bytes + ROW_BYTES * rows) / owned)
 
 

@@ -40,7 +40,7 @@ from kvctl.facts.racks import (
     racks_advice,
     racks_text,
 )
-from kvctl.facts.shape import replicas, settled, shares
+from kvctl.facts.shape import replicas, settled, shares, waiting_for_space
 from kvctl.facts.thresholds import (
     RAISE_LIMIT,
     REPAIR_FAIL_MS,
@@ -212,6 +212,9 @@ def _ring(cluster: ClusterReport) -> Finding:
         # What is on its way is as it should be, and not at rest.
         away, members = silent(cluster), len(cluster.ring.members)
         if members - len(away) >= majority(members):
+            if full := ", ".join(map(show, waiting_for_space(cluster))):
+                advice = f"free disk space on {full}, or run: kvctl cluster cancel"
+                return Finding("ring agreed", WARN, problem, advice)
             return Finding("ring agreed", WARN, problem)
         text = f"{problem}; without {', '.join(away)} the change can neither end nor be cancelled"
         way_out = "start them; if they are gone for good: kvctl cluster force-remove NODE for each"

@@ -14,6 +14,7 @@ from itertools import zip_longest
 import msgspec
 from msgspec import Struct
 
+from kvctl.client.space import lacking_space, partition_bytes, space_problems
 from kvctl.facts.health import DOWN, held, reports_of, size, span, states, unsure_of, up_of
 from kvctl.facts.movetime import Work, mean_partition, speed_of, whole_move_s
 from kvctl.facts.quorums import Quorums, of_cluster, quorums_if_up
@@ -29,7 +30,6 @@ from kvctl.facts.racks import (
     staying,
 )
 from kvctl.output import show, suggest
-from kvnode.config import ENTRY_OVERHEAD_BYTES
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
@@ -176,60 +176,15 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
     )
 
 
-def disk_room(report: NodeReport, headrooms: int) -> int | None:
-    """The free bytes of a node beyond so many times its headroom. None if it has no disk."""
-    if report.disk_full:
-        return 0
-    if not report.disk_bytes:
-        return None
-    return max(0, report.disk_free_bytes - headrooms * report.disk_headroom_bytes)
-
-
-def space_problems(plan: Plan, cluster: ClusterReport) -> list[str]:
-    """A sentence for each node that lacks the disk space for what a plan would send it."""
-    if plan.problem:
-        return []
-    owned = replicas(cluster.ring)
-    sizes = {
-        report.id: Work(bytes=_stored_bytes(report) / owned[report.id])
-        for report in reports_of(cluster)
-        if owned.get(report.id)
-    }
-    needed: Counter[NodeId | None] = Counter()
-    for transfer in transfers(plan.ring):
-        needed[transfer.taker] += round(_size_of(plan.ring, transfer, sizes).bytes)
-    return _lacking_space(cluster, needed, headrooms=1)
-
-
 def leave_space_problems(cluster: ClusterReport, node: NodeId, headrooms: int) -> list[str]:
-    """The same for a leave that is not planned yet, if so many headrooms are to stay free."""
-    owned = replicas(cluster.ring)
-    report = next((report for report in reports_of(cluster) if report.id == node), None)
-    if report is None or not owned.get(node) or len(owned) == 1:
+    """Who would lack disk space after a leave that is not planned yet, with so many headrooms free."""
+    owned, sizes = replicas(cluster.ring), partition_bytes(cluster)
+    if node not in sizes or len(owned) == 1:
         return []
-    partition_bytes = _stored_bytes(report) / owned[node]
-    needed: Counter[NodeId | None] = Counter()
+    needed: Counter[NodeId] = Counter()
     for taker, share in shares(msgspec.structs.replace(cluster.ring, leaving=(node,))).items():
-        needed[taker] = round((share - owned[taker]) * partition_bytes)
-    return _lacking_space(cluster, needed, headrooms)
-
-
-def _lacking_space(
-    cluster: ClusterReport, needed: Counter[NodeId | None], headrooms: int
-) -> list[str]:
-    rooms = {member.id: disk_room(report, headrooms) for member, report in known(cluster) if report}
-    return [
-        f"{node} needs about {size(needed[node])} of disk space, and has room for {size(room)}"
-        for node, room in rooms.items()
-        if room is not None and needed[node] > room
-    ]
-
-
-def _stored_bytes(report: NodeReport) -> float:
-    """About what a node's rows take on disk. Files may have free pages, and values may compress."""
-    rows = mean_partition(report, 1).rows
-    uncompressed = report.value_bytes * 5 / 4 + rows * ENTRY_OVERHEAD_BYTES
-    return min(report.disk_bytes or uncompressed, uncompressed)
+        needed[taker] = round((share - owned[taker]) * sizes[node])
+    return lacking_space(cluster, needed, headrooms)
 
 
 def share_text(ring: Ring, moving: Sequence[Transfer]) -> str:
@@ -371,6 +326,17 @@ def progress(cluster: ClusterReport) -> Progress:
         | _gone_takers(cluster),
         dropping=sum(view.dropping for view in views.values()),
     )
+
+
+def waiting_for_space(cluster: ClusterReport) -> list[NodeId]:
+    """The nodes whose transfers cannot continue until their disks have more room."""
+    return [
+        report.id
+        for report in reports_of(cluster)
+        if report.moves
+        and report.moves.waiting
+        and (report.disk_full or f"the disk of {report.id} has room for" in report.moves.waiting)
+    ]
 
 
 def _gone_takers(cluster: ClusterReport) -> dict[NodeId, str]:

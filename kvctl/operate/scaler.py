@@ -14,8 +14,8 @@ from msgspec import Struct
 
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError, LaunchFailed
+from kvctl.client.space import space_problems
 from kvctl.facts.autoscale import Decision, Do, Limits, LoadMeter, Observation, decide
-from kvctl.facts.shape import space_problems
 from kvctl.operate.launchers import Launcher
 from kvnode.protocol.requests import ChangeKind, ClusterReport
 
@@ -118,7 +118,7 @@ class Scaler:
                 raise LaunchFailed(plan.problem or "someone else has staged a change as well")
             if problems := space_problems(plan, client.admin.status()):
                 raise LaunchFailed("; ".join(problems))
-            client.admin.commit(plan, COMMIT_S)
+            client.admin.commit(plan, COMMIT_S, ignore_space=True)  # checked above
         except KvError:
             client.admin.clear_staged()
             raise

@@ -353,6 +353,12 @@ def settle_ring(me: Member, engine: Engine, log: logging.Logger) -> tuple[Ring, 
             "serves once a majority of the members has agreed"
         )
         log.warning("%s", text, extra={"kind": "address"})
+    if member is not None and me.rack not in ("", member.rack):
+        text = (
+            f"{me.id} runs in rack {me.rack}, but the ring has {member.rack or 'none'}. To place "
+            "replicas by the new rack, commit: kvctl cluster plan --update-racks"
+        )
+        log.warning("%s", text, extra={"kind": "start"})
     return ring, generation
 
 

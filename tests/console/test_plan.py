@@ -23,6 +23,7 @@ from kvnode.core.placement.assignment import assign
 from kvnode.core.placement.plan import plan_of
 from kvnode.core.placement.transitions import cancelled, flipped
 from kvnode.protocol.messages import Change, ChangeKind, Outsider
+from kvnode.protocol.reports import Setting
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import NodeId
 from tests.harness.kvctl.pilot import Noted, Still, awaited, screen_text, settled, table, until
@@ -137,15 +138,17 @@ def test_a_change_is_followed_from_its_first_ring_to_its_end() -> None:
     assert said(after(half, cancelled(half.ring), 0)) == ""
 
 
+@pytest.mark.parametrize("in_ring", ["aab", "acb"])
 @awaited
-async def test_racks_are_shown_with_what_the_loss_of_each_would_cost() -> None:
-    """Two of three copies are in rack a."""
+async def test_racks_are_shown_with_what_the_loss_of_each_would_cost(in_ring) -> None:
+    """Two of three copies are in rack a, whether or not the ring knows that."""
     racked = tuple(
         msgspec.structs.replace(member, rack=rack)
-        for member, rack in zip(ring3().members, "aab", strict=True)
+        for member, rack in zip(ring3().members, in_ring, strict=True)
     )
     ring = msgspec.structs.replace(ring3(), members=racked)
-    view = advance(ClusterView(), look(*map(report, (N1, N2, N3))), ring)
+    second = report(N2, settings=(Setting("rack", "a", "flag"),))
+    view = advance(ClusterView(), look(report(N1), second, report(N3)), ring)
     app = Console(Still(view), runner=Noted(), asker=Told(planned(ring=ring)))
     async with app.run_test(size=(80, 24)) as pilot:
         await pilot.press("0")

@@ -134,6 +134,8 @@ def planted(mutant: Mutant, source: str) -> str:
     if count != 1:
         raise Wrong(f"{mutant.name}: its text stands {count} times in {mutant.file}, not once")
     mutated = source.replace(mutant.old, mutant.new)
+    if mutant.file.endswith(".sh") and mutated != source:
+        return mutated
     try:
         # Other names or constants are quick to see. Only without them are the trees compared.
         changed = _gist(mutated) != _gist(source) or _program(mutated) != _program(source)

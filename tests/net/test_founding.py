@@ -43,6 +43,11 @@ def test_founders_have_racks_and_are_told_which_flag_differs(nodes: Nodes) -> No
         labels = [(m.host, m.rack, m.weight) for m in kv.admin.ring().members]
     assert labels == [("n1", "a", 2), ("two", "b", 1), ("n3", "c", 1)]
 
+    assert "runs in rack" not in nodes.log("n3")
+    nodes.stop("n3")
+    nodes.start("n3", *bootstrap, "--rack", "a")
+    assert nodes.logged("n3", "n3 runs in rack a, but the ring has c")["level"] == "warning"
+
 
 def test_two_clusters_founded_by_the_same_flags_are_two_clusters(nodes: Nodes) -> None:
     """A disk of the first is a stranger to the second. A new disk in its place is a member."""

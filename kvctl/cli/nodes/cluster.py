@@ -15,7 +15,7 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate
-from kvctl.client.errors import Conflict, Invalid, KvError, Refused
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.effects import Changes, Destroys, Reads
 from kvctl.output import suggest
 
@@ -177,8 +177,6 @@ def plan(
     told = ctl.look()
     racks = changed_racks(told) if update_racks else ()
     found = ctl.client().admin.plan(racks)
-    if found.ring.with_racks(racks) != found.ring:
-        raise Refused("nodes before 0.4.0 cannot change a rack", "upgrade all nodes")
     ctl.show(plan_view(found, cost(found, told), progress(told)))
     if not found.problem:
         printedplan.remember(
@@ -216,7 +214,8 @@ def commit(
 ) -> None:
     """Apply a plan. This returns when the members have agreed, and the transfers continue."""
     from kvctl.cli.nodes import printedplan
-    from kvctl.facts.shape import space_problems, transfers
+    from kvctl.client.space import must_fit, require_space
+    from kvctl.facts.shape import transfers
     from kvctl.render.shape import change_text
 
     begun = time.monotonic()
@@ -230,15 +229,11 @@ def commit(
     what = f"commit plan {found.id} ({changes}): {moved} replicas move"
     told = ctl.look()
     risks = _losses(told, found)
-    # A forced removal restores the majority, so it must not wait for disk space.
-    if not (risks or ignore_space) and (problems := space_problems(found, told)):
-        raise Refused(
-            f"plan {found.id} could not finish: {'; '.join(problems)}",
-            "free disk space or join more nodes; if the estimate is too high, add --ignore-space",
-        )
+    if must_fit(found) and not ignore_space:  # Here, so that a dry run is refused too.
+        require_space(found, told, "--ignore-space")
     if not agreed(ctl, "cluster.commit", what, risks, yes=yes, dry_run=dry_run):
         return
-    epoch = client.admin.commit(found, max(DECIDE_S, ctl.timeout_s), racks)
+    epoch = client.admin.commit(found, max(DECIDE_S, ctl.timeout_s), racks, ignore_space=True)
     printedplan.forget(found.ring.cluster_id)
     _decided(ctl, "cluster.commit", epoch, begun, plan=found.id, replicas_moved=moved)
     ctl.note("next: kvctl wait ring-ready, or kvctl status --watch")

@@ -18,10 +18,11 @@ from typing import TypeAlias, TypeVar
 
 from kvctl.client import requests
 from kvctl.client.call import Budget, Call, Outcome
-from kvctl.client.errors import Conflict, KvError
+from kvctl.client.errors import Conflict, KvError, Refused
 from kvctl.client.pool import Lent, Pool
 from kvctl.client.pump import POLL_MS
 from kvctl.client.requests import Key, Times
+from kvctl.client.space import must_fit, require_space
 from kvnode import config
 from kvnode.protocol import requests as m
 from kvnode.protocol.authors import Author
@@ -128,14 +129,21 @@ class Admin:
     def plan(self, racks: m.Racks = ()) -> m.Plan:
         """Ask what a commit of the staged changes would do, with new `racks` for some members."""
         planned = self.ask(m.Planned, lambda rid, _: m.AskPlan(rid, racks))
+        if planned.plan.ring.with_racks(racks) != planned.plan.ring:
+            raise Refused("nodes before 0.4.0 cannot change a rack", "upgrade all nodes")
         return planned.plan
 
-    def commit(self, plan: m.Plan, timeout: float, racks: m.Racks = ()) -> int:
+    def commit(
+        self, plan: m.Plan, timeout: float, racks: m.Racks = (), *, ignore_space: bool = False
+    ) -> int:
         """Have the members choose a plan, and return the epoch that begins with it.
 
         Raises `Conflict` if the cluster has changed since the plan was made, or if it was made with
-        other `racks`.
+        other `racks`. Raises `Refused` if a node lacks the disk space, unless `ignore_space` is set.
         """
+        if must_fit(plan) and not ignore_space:
+            cluster = self.status()
+            require_space(plan, cluster, "ignore_space=True")
         try:
             committed = self.ask(
                 m.Committed, lambda rid, ms: m.CommitPlan(rid, plan.id, ms, racks), timeout

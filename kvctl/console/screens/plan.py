@@ -34,7 +34,7 @@ from kvctl.console.widgets.orderform import Draft, OrderForm
 from kvctl.console.widgets.pane import Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, Line, bar, wrapped
-from kvctl.facts.racks import RackLoss, rack_losses
+from kvctl.facts.racks import RackLoss, changed_racks, rack_losses
 from kvctl.facts.shape import (
     Cost,
     cost,
@@ -183,6 +183,8 @@ class PlanScreen(QuestionPage[PlanDetails]):
         rings.entitle(title, cell_text(ring, style))
 
     def _show_holders(self, view: ClusterView, ring: Ring, outside: Sequence[Member]) -> None:
+        if view.ring is not None and len(view.sample.reports) == len(view.ring.members):
+            ring = ring.with_racks(changed_racks(cluster_report(view.ring, view.sample)))
         rows = member_rows(view, ring, outside, colour=not self.app.no_color)
         self.query_one("#members", KeyTable).show(rows)
         racks, losses = self.query_one("#racks", Text), rack_losses(settled(ring))

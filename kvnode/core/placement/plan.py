@@ -36,7 +36,7 @@ def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
     members_before, ring = ring.members, ring.with_racks(racks)
     staged = tuple(sorted(changes, key=lambda change: (change.node, change.kind)))
     name = plan_id(ring, staged)
-    problem = problem_of(ring, staged)
+    problem = problem_of(ring, staged) or _racks_problem(ring, racks)
     if problem:
         return Plan(
             id=name,
@@ -103,6 +103,17 @@ def problem_of(ring: Ring, staged: Sequence[Change]) -> str:
         return "no member would be left"
     if len(ring.members) + len(added) > config.MEMBERS_MAX:
         return f"a cluster has at most {config.MEMBERS_MAX} members"
+    return ""
+
+
+def _racks_problem(ring: Ring, racks: Racks) -> str:
+    """Why these members cannot be given these racks; empty if they can."""
+    members = {member.id for member in ring.members}
+    for node, rack in racks:
+        if node not in members:
+            return f"{node[:64]!r} is not a member, so it cannot change its rack"
+        if not rack.isprintable():
+            return f"the rack of {node} must be printable text"
     return ""
 
 

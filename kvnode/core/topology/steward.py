@@ -91,7 +91,7 @@ class Steward:
         """Why the last proposal failed. The same reason is not told twice for one ring."""
         self._due_since: Millis = 0.0
         """Since when the next ring has been due; 0 while none is."""
-        self._planned: tuple[Ring, tuple[Change, ...], Plan] | None = None
+        self._planned: tuple[tuple[Ring, tuple[Change, ...], Racks], Plan] | None = None
         self._next: Millis = 0.0
         self._absent: frozenset[NodeId] = frozenset()
         """Takers that are down, as the last event said."""
@@ -139,12 +139,10 @@ class Steward:
         """The plan for the present ring and staged changes. It is kept, because planning takes a
         second in a cluster of a thousand members.
         """
-        ring, changes = self._local.routes.ring, self._staging.changes()
-        if racks:
-            return plan_of(ring, changes, racks)
-        if self._planned is None or self._planned[0] is not ring or self._planned[1] != changes:
-            self._planned = ring, changes, plan_of(ring, changes)
-        return self._planned[2]
+        inputs = self._local.routes.ring, self._staging.changes(), racks
+        if self._planned is None or self._planned[0] != inputs:
+            self._planned = inputs, plan_of(*inputs)
+        return self._planned[1]
 
     def on_ask_plan(self, client: Address, ask: AskPlan) -> None:
         """An operator asks what a commit would do."""

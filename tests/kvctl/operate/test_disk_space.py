@@ -7,13 +7,16 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli.nodes.cluster import commit
+from kvctl.client.admin.cluster import Admin
 from kvctl.client.errors import Refused
+from kvctl.client.space import space_problems
 from kvctl.facts.autoscale import Limits, LoadMeter, decide
-from kvctl.facts.shape import cost, space_problems
+from kvctl.facts.rules import findings
+from kvctl.facts.shape import cost
 from kvnode.core.placement.plan import plan_of
 from kvnode.protocol.requests import Change, ChangeKind
 from tests.harness.kvctl.reports import report
-from tests.harness.kvctl.shapes import FIVE, five
+from tests.harness.kvctl.shapes import FIVE, five, moves
 
 MB = 10**6
 LEAVE = plan_of(FIVE, [Change(ChangeKind.LEAVE, "n5")])
@@ -46,6 +49,37 @@ def test_such_a_plan_is_committed_only_with_ignore_space(tmp_path, monkeypatch):
     admin.commit.assert_not_called()
     commit(ctl, LEAVE.id, ignore_space=True)
     admin.commit.assert_called_once()
+
+
+def test_the_python_client_makes_the_same_check():
+    admin = Mock(status=lambda: status(60))
+    with pytest.raises(Refused, match="n1 needs about"):
+        Admin.commit(admin, LEAVE, 1)
+    admin.ask.assert_not_called()
+    Admin.commit(admin, LEAVE, 1, ignore_space=True)
+    admin.ask.assert_called_once()
+
+
+def test_a_forced_removal_does_not_wait_for_space():
+    plan = plan_of(FIVE, [Change(ChangeKind.FORCE_REMOVE, "n5")])
+    admin = Mock(status=lambda: status(0))
+    assert space_problems(plan, status(0))
+    Admin.commit(admin, plan, 1)
+    admin.ask.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    ("waiting", "full", "advice"),
+    [
+        ("the disk of n1 has room for 4 MB", False, "free disk space on n1"),
+        ("the disk of this node is full", True, "free disk space on n1"),
+        ("n5 does not answer", False, "kvctl wait ring-ready"),
+    ],
+)
+def test_check_does_not_advise_waiting_for_a_move_without_space(waiting, full, advice):
+    receiver = report("n1", epoch=LEAVE.ring.epoch, disk_full=full, moves=moves(waiting=waiting))
+    found = {finding.rule: finding for finding in findings(five(LEAVE.ring, n1=receiver))}
+    assert found["ring agreed"].next.startswith(advice)
 
 
 @pytest.mark.parametrize(("free_mb", "cause"), [(90, "high"), (110, "at-disk"), (140, "low")])

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
+import pytest
 from msgspec.structs import replace
 
+from kvctl.client.admin.cluster import Admin
+from kvctl.client.errors import Refused
 from kvctl.facts.autoscale import Decision, Do, Limits, LoadMeter, decide
 from kvctl.facts.racks import rack_losses
 from kvctl.facts.rules import Finding, findings
@@ -91,4 +96,17 @@ def test_a_new_rack_can_be_committed_even_if_nothing_moves():
     plan = plan_of(ring, [], (("n3", "d"),))
     assert not plan.problem and not plan.ring.moves and plan.ring.member("n3").rack == "d"
     assert plan.id != plan_of(ring, []).id
-    assert plan_of(ring, [], (("n3", "c"), ("n9", "d"))) == plan_of(ring, [])
+    assert plan_of(ring, [], (("n3", "c"),)) == plan_of(ring, [])
+
+
+def test_a_rack_for_an_unknown_node_or_with_control_characters_is_refused():
+    ring = ring_in("abc")
+    assert "'n9' is not a member" in plan_of(ring, [], (("n3", "d"), ("n9", "d"))).problem
+    assert "must be printable" in plan_of(ring, [], (("n3", "d\n"),)).problem
+
+
+def test_the_client_notices_that_an_older_node_has_ignored_the_racks():
+    admin = Mock()
+    admin.ask.return_value.plan = plan_of(ring_in("abc"), [])
+    with pytest.raises(Refused, match="cannot change a rack"):
+        Admin.plan(admin, (("n3", "d"),))

@@ -1,0 +1,86 @@
+"""Whether the nodes have the disk space for a plan. Pure. Sizes are estimated from their reports."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import chain
+
+from kvctl.client.errors import Refused
+from kvctl.output import size
+from kvnode.config import ENTRY_OVERHEAD_BYTES
+from kvnode.protocol.reports import NodeReport
+from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
+from kvnode.protocol.types import NodeId
+
+
+def disk_room(report: NodeReport, headrooms: int) -> int | None:
+    """The free bytes of a node beyond so many times its headroom. None if it has no disk."""
+    if report.disk_full:
+        return 0
+    if not report.disk_bytes:
+        return None
+    return max(0, report.disk_free_bytes - headrooms * report.disk_headroom_bytes)
+
+
+def partition_bytes(cluster: ClusterReport) -> dict[NodeId, float]:
+    """The mean size on disk of a partition, for each member that answers and owns any."""
+    owned = Counter(chain.from_iterable(cluster.ring.owners))
+    return {
+        report.id: _stored_bytes(report) / owned[index]
+        for index, report in enumerate(cluster.reports)
+        if report and owned[index]
+    }
+
+
+def stored_rows(report: NodeReport) -> int:
+    """About how many rows a node has. Tombstones are not keys, but use leaves of the hash tree."""
+    return max(report.keys, report.counters.get("leaves_used", 0))
+
+
+def _stored_bytes(report: NodeReport) -> float:
+    """About what a node's rows take on disk. Files may have free pages, and values may compress."""
+    uncompressed = report.value_bytes * 5 / 4 + stored_rows(report) * ENTRY_OVERHEAD_BYTES
+    return min(report.disk_bytes or uncompressed, uncompressed)
+
+
+def lacking_space(cluster: ClusterReport, needed: Counter[NodeId], headrooms: int) -> list[str]:
+    """A sentence for each node that needs more bytes than it has room for."""
+    reports = (*(outsider.report for outsider in cluster.outside), *cluster.reports)
+    rooms = {report.id: disk_room(report, headrooms) for report in reports if report}
+    return [
+        f"{node} needs about {size(needed[node])} of disk space, and has room for {size(room)}"
+        for node, room in rooms.items()
+        if room is not None and needed[node] > room
+    ]
+
+
+def space_problems(plan: Plan, cluster: ClusterReport) -> list[str]:
+    """A sentence for each node that lacks the disk space for what a plan would send it."""
+    if plan.problem:
+        return []
+    sizes = partition_bytes(cluster)
+    needed: Counter[NodeId] = Counter()
+    for move in plan.ring.moves:
+        old = plan.ring.owner_ids(move.partition)
+        new = [plan.ring.members[index].id for index in move.owners]
+        largest = max((sizes.get(node, 0) for node in old), default=0)
+        given = [sizes.get(node, largest) for node in old if node not in new]
+        for receiver in (node for node in new if node not in old):
+            needed[receiver] += round(given.pop(0) if given else largest)
+    return lacking_space(cluster, needed, headrooms=1)
+
+
+def must_fit(plan: Plan) -> bool:
+    """Whether a commit checks disk space. A forced removal restores the majority, so it cannot wait."""
+    return all(change.kind != ChangeKind.FORCE_REMOVE for change in plan.changes)
+
+
+def require_space(plan: Plan, cluster: ClusterReport, override: str) -> None:
+    """Raise `Refused` if the plan does not fit. `override` names the option that skips this check."""
+    if plan.epoch < cluster.ring.epoch:
+        return  # It is outdated or committed already, and the nodes know which.
+    if problems := space_problems(plan, cluster):
+        raise Refused(
+            f"plan {plan.id} could not finish: {'; '.join(problems)}",
+            f"free disk space or join more nodes; if the estimate is too high, add {override}",
+        )
