@@ -192,3 +192,7 @@ def pytest_sessionfinish() -> None:
     """Should a fixture not have come to its end: the same, for all homes."""
     for home in tuple(HOMES):
         Kvctl(home).end()
+    # Pytest runs five full collections after a worker has reported its end, and xdist interrupts a
+    # worker that needs over 5 s to exit. So collect now, and leave them nothing to look at.
+    gc.collect()
+    gc.freeze()
