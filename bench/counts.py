@@ -30,9 +30,9 @@ RECORDS = HERE / "counts.json"
 TOLERANCE = 1.05
 METHOD = """\
 Instructions, log bytes and syncs for one request, of all nodes together: three, with 20,000 keys of 100 bytes
-and 256 requests in flight. The doors are `strong`; "put" and "get" are the native client's. Valgrind counts real
-nodes that take turns in one process, on a simulated clock, so the figures repeat within 1 %. They leave out
-the kernel, ZeroMQ and the harness. The later flush to the table has its own column.
+and 256 requests in flight. Redis commands use mode `strong`; "put" and "get" are the native client's.
+Valgrind counts real nodes that take turns in one process, on a simulated clock, so the figures repeat within 1 %.
+They leave out the kernel, ZeroMQ and the harness. The later flush to the table has its own column.
 Counts of different interpreters do not compare. This one is {}."""
 
 

@@ -45,14 +45,14 @@ def main() -> None:
     rows = []
     for (keys, value_bytes), rate in product(SHAPES, RATES):
         moves = join_and_leave(keys, value_bytes, rate)
-        cells = (f"{took:.1f}, {planned:.1f} ({took / planned:.2f})" for took, planned in moves)
+        cells = (f"{seconds:.1f}" for move in moves for seconds in move)
         rows.append((f"{keys:,} of {value_bytes:,} B", str(rate), *cells))
         print(rows[-1], file=sys.stderr)
     publish(
         "estimates",
-        "A fourth node joins a new cluster of three, and leaves again. Each cell has the seconds from "
-        "the commit until `wait ring-ready`, those of the plan, and their ratio. One run.",
-        table(("pairs", "requests a second", "join", "leave"), rows),
+        "A fourth node joins a new cluster of three, and leaves again. A move lasts from "
+        "the commit until `wait ring-ready`. One run.",
+        table(("values", "requests/s", "join, s", "estimated", "leave, s", "estimated"), rows),
     )
 
 

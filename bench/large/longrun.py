@@ -203,11 +203,11 @@ class LongRun:
         reads = 10 / sum(1 / figures[f"read{tenth}"] for tenth in range(1, 11))
         return [
             (
-                "keys written a second: the first tenth, the last",
+                "writes/s in the first and last 10 % of the load (ratio)",
                 f"{first:,.0f}, {last:,.0f} ({last / first:.2f})",
             ),
             ("writes that had to be repeated", f"{figures.get('repeated', 0):,}"),
-            ("a node's disk then", f"{disk / 1e9:.1f} GB"),
+            ("disk use per node", f"{disk / 1e9:.1f} GB"),
             ("a cold read: p50, p99", f"{p50:.1f} ms, {p99:.1f} ms"),
             (f"{BRIEF:,} expired values are gone after", f"{figures['expiry']:.0f} s"),
             ("a start after SIGKILL", f"{figures['start']:.1f} s"),
@@ -215,11 +215,11 @@ class LongRun:
             ("a backup", f"{figures['backup']:.0f} s"),
             ("its restore into the emptied cluster", f"{figures['restore']:.0f} s"),
             (
-                "2 % more keys, until the autoscaler's fourth node has its share",
+                "the autoscaler adds and fills a fourth node, after 2 % more keys",
                 f"{figures['grow']:.0f} s",
             ),
-            (f"all {self._grown:,} keys read back and compared, a second", f"{reads:,.0f}"),
-            ("the most memory of any node", f"{figures['memory'] / 1e6:.0f} MB"),
+            (f"all {self._grown:,} keys read back and compared, keys/s", f"{reads:,.0f}"),
+            ("peak memory of a node", f"{figures['memory'] / 1e6:.0f} MB"),
         ]
 
 

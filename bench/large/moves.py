@@ -12,6 +12,7 @@ import argparse
 import os
 import shutil
 import time
+from itertools import product
 from pathlib import Path
 from statistics import median
 
@@ -118,10 +119,16 @@ class Run:
                 self._keys / (figures["refill"] - config.BALLOTS_DEAD_MS / 1_000)
             ),
             "a join, keys a second": to_floor(keys / join_s),
-            "that join, seconds (as planned)": f"{join_s:.0f} ({planned_s:.0f})",
-            "a join and a leave with a tenth of the data": "{:.0f} ({:.0f}), {:.0f} ({:.0f})".format(
-                *figures["small"]
-            ),
+            "that join, measured s": f"{join_s:.0f}",
+            "that join, estimated s": f"{planned_s:.0f}",
+            **{
+                f"a {change} with a tenth of the data, {kind} s": f"{seconds:.0f}"
+                for (change, kind), seconds in zip(
+                    product(("join", "leave"), ("measured", "estimated")),
+                    figures["small"],
+                    strict=True,
+                )
+            },
             "a start after SIGKILL, seconds (to a tenth of the data)": f"{start_s:.2f} ({start_s / tenth_s:.2f})",
             "a whole backup": f"{whole_s:.0f} s, {whole_bytes / 1e6:,.0f} MB",
             "`--since` after 1 % of the keys changed (to that)": (

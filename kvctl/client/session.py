@@ -61,7 +61,7 @@ KNOCK_S = 0.01
 
 __all__ = ["Call", "Outcome", "Session"]
 FOUNDED_ANEW = (
-    "kvctl check; if the cluster was founded anew, as for a restore, restart this program or make a "
+    "kvctl check; if the cluster was recreated, as for a restore, restart this program or make a "
     "new client"
 )
 """A client stays with the cluster that it reached first."""

@@ -73,7 +73,7 @@ def key_problems(report: NodeReport) -> Iterator[tuple[bool, str]]:
     now = report.wall_ms // 1000
     client = state.get(keystate.CLIENT_CERT)
     certificates = {
-        (keystate.CERT_BEGINS, keystate.CERT_ENDS): "the certificate of the doors",
+        (keystate.CERT_BEGINS, keystate.CERT_ENDS): "the server certificate",
         (keystate.CLIENT_CERT_BEGINS, keystate.CLIENT_CERT_ENDS): f"the certificate of {client}",
     }
     for (start, name), which in certificates.items():
@@ -86,7 +86,7 @@ def key_problems(report: NodeReport) -> Iterator[tuple[bool, str]]:
             yield False, f"{which} expires on {_date(ends)}"
     begins = state.get(keystate.CERT_BEGINS)
     if isinstance(begins, int) and now < begins:
-        yield True, f"the certificate of the doors is not valid before {_date(begins)}"
+        yield True, f"the server certificate is not valid before {_date(begins)}"
     if keystate.RELOAD_PROBLEM in state:
         yield False, f"the last reload failed, and {state[keystate.RELOAD_PROBLEM]}"
     if keystate.OTHER_CLUSTER_KEY in state:

@@ -77,7 +77,7 @@ def parse_toml(text: str) -> dict[str, Any]:
     except RecursionError:
         raise TomlError(_TOO_DEEP) from None
     except ValueError as error:  # also a number of thousands of digits
-        raise TomlError(f"it is no TOML: {error}{_cause(text, str(error))}") from None
+        raise TomlError(f"invalid TOML: {error}{_cause(text, str(error))}") from None
     level: list[Any] = [table]
     for _ in range(TOML_DEPTH_MAX):
         inner = (v for one in level for v in (one.values() if isinstance(one, dict) else one))

@@ -50,7 +50,7 @@ def with_stored_keys(local: Local, client: Address, ask: AboutKeys) -> AboutKeys
     for key in keys:
         problem = key_problem(db, key)
         if isinstance(ask, Put | Transact) and stored_key(db, key).startswith(TABLES_HEADER):
-            problem = "tables are written through the DynamoDB door alone"
+            problem = "tables are written only through the DynamoDB port"
         if problem:
             local.outbox.send(client, Failed(ask.rid, local.routes.epoch, Error.INVALID, problem))
             return None

@@ -39,28 +39,30 @@ FLAGS = {
     "bootstrap": Flag("", "n1=HOST:PORT,n2=...: the first members; the same text on each."),
     "join": Flag("", "HOST:PORT,...: members of the cluster that it is to join."),
     "cluster": Flag("", "Name of the cluster (local, unless it joins one)."),
-    "n": Flag(3, "Copies of each key (default: 3)."),
+    "n": Flag(3, "Replicas of each key (default: 3)."),
     "q": Flag(256, "Partitions: a power of two, 16..16384 (default: 256)."),
-    "host_label": Flag("", "Its host. Copies are kept on different hosts."),
-    "rack": Flag("", "Its rack or zone, as for hosts."),
+    "host_label": Flag("", "Its host. Replicas are kept on different hosts."),
+    "rack": Flag("", "Its rack or zone. Replicas are spread over racks."),
     "weight": Flag(1, "Its share of the data (default: 1)."),
-    "redis": Flag("", "HOST:PORT for clients of Redis (default: none)."),
+    "redis": Flag("", "HOST:PORT for Redis clients (default: none)."),
     "advertise_redis": Flag("", "HOST:PORT at which those clients reach it."),
-    "memcached": Flag("", "HOST:PORT for clients of memcached (default: none)."),
+    "memcached": Flag("", "HOST:PORT for memcached clients (default: none)."),
     "advertise_memcached": Flag("", "HOST:PORT at which those clients reach it."),
-    "dynamodb": Flag("", "HOST:PORT for clients of DynamoDB (default: none)."),
+    "dynamodb": Flag("", "HOST:PORT for DynamoDB clients (default: none)."),
     "advertise_dynamodb": Flag("", "HOST:PORT at which those clients reach it."),
     "metrics": Flag("", "HOST:PORT for /metrics, /healthz and /readyz (default: none)."),
     "engine": Flag("sqlite", "sqlite (default), rocksdb or memory."),
     "durability": Flag("fsync", "fsync (default), os or none."),
-    "allow_faults": Flag(False, "Let clients order faults inside this node."),
-    "insecure_listen": Flag(False, "Listen beyond loopback, without protection."),
-    "key": Flag(None, "This node's key file, of `kvctl auth new --role node`."),
-    "identities": Flag(None, "The list of those who are let in; read again at SIGHUP."),
-    "tls_cert": Flag(None, "With --key: the TLS certificate of the front doors (PEM)."),
+    "allow_faults": Flag(False, "Allow fault injection on this node."),
+    "insecure_listen": Flag(False, "Listen beyond loopback, without authentication."),
+    "key": Flag(None, "This node's key file, from `kvctl auth new --role node`."),
+    "identities": Flag(None, "The file of authorized identities. SIGHUP reloads it."),
+    "tls_cert": Flag(
+        None, "With --key: the TLS certificate of the Redis, memcached and DynamoDB ports (PEM)."
+    ),
     "tls_key": Flag(None, "The key of that certificate."),
     "config": Flag(None, "A TOML file of flags and settings."),
-    "log_file": Flag(None, "Log here instead of stderr. SIGHUP opens it anew."),
+    "log_file": Flag(None, "Log here instead of stderr. SIGHUP reopens it."),
     "log_level": Flag("info", "debug, info (default), warning or error."),
 }
 
@@ -95,8 +97,8 @@ def command_line() -> argparse.ArgumentParser:
     restored.add_argument("directory", metavar="DIR", type=Path, help="The data directory.")
     about = "Run a node until SIGTERM."
     epilog = (
-        "Each flag can also stand in the --config file (host_label = ...) or in the environment "
-        f"({PREFIX}HOST_LABEL). A flag goes before the environment, and that before the file. "
+        "Each flag can also be set in the --config file (host_label = ...) or in the environment "
+        f"({PREFIX}HOST_LABEL). Flags override the environment, which overrides the file. "
         f"Settings, for the file and the environment: {', '.join(Settings.__struct_fields__)}."
     )
     run = commands.add_parser(

@@ -70,7 +70,7 @@ class KeyFiles(NamedTuple):
         """
         if self.key is not None and self.tls_cert is None and MEMCACHED in doors:
             return (
-                "on a node with keys, memcached clients are known by their TLS certificates: "
+                "on a secured node, memcached clients are known by their TLS certificates: "
                 "add --tls-cert and --tls-key, or leave out --memcached"
             )
         unprotected = [*doors.values()] if self.key is not None else [host, *doors.values()]

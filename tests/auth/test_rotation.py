@@ -99,7 +99,7 @@ def test_a_certificate_outside_its_dates_is_not_taken(keys, tmp_path, days, why)
     ((locks_out, text),) = problems(node)
     assert f"{tls.cert} {why}" in text and not locks_out
     ((locks_out, text),) = problems(node_of(keys, tls))  # a start has no old one to keep
-    assert f"the certificate of the doors {why}" in text and locks_out
+    assert f"the server certificate {why}" in text and locks_out
 
 
 def test_an_expired_link_of_a_chain_counts_too(keys, tmp_path):
@@ -115,7 +115,7 @@ def test_certificates_of_doors_and_clients_are_warned_of_three_weeks_ahead(keys,
     keys.add("cache", Role.READ, cert=Path(dated(tmp_path, "cache", -300, 5).cert))
     found = problems(node_of(keys, dated(tmp_path, "doors", -300, 20)))
     assert [(locks_out, text.partition(" on ")[0]) for locks_out, text in found] == [
-        (False, "the certificate of the doors expires"),
+        (False, "the server certificate expires"),
         (False, "the certificate of cache expires"),
     ]
     with pytest.raises(Invalid, match="expired on"):
@@ -125,7 +125,7 @@ def test_certificates_of_doors_and_clients_are_warned_of_three_weeks_ahead(keys,
 def test_a_short_lived_certificate_is_warned_of_in_its_last_quarter(keys, tmp_path):
     keys.add("cache", Role.READ, cert=Path(dated(tmp_path, "cache", -1, 6).cert))
     assert not problems(node_of(keys, dated(tmp_path, "doors", -5, 2)))
-    assert "doors expires" in problems(node_of(keys, dated(tmp_path, "doors", -6, 1)))[0][1]
+    assert "certificate expires" in problems(node_of(keys, dated(tmp_path, "doors", -6, 1)))[0][1]
 
 
 def test_changed_tls_files_are_read_without_a_signal_and_other_files_are_not(keys, tmp_path):

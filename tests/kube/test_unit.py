@@ -32,7 +32,7 @@ def test_from_the_page_alone_a_node_is_installed_and_serves_as_its_user(
     (host,), op, root = site.add_hosts(1), site.op, tmp_path / "root"
     site.network.set_names({host.name: ip4(host.number)})
     machines = sections(ROOT / "docs/three-machines.md")
-    send_files = re.sub(r".*nohup kvnode.*\n", "", machines["2"].partition("\nfounders=")[0])
+    send_files = re.sub(r".*nohup kvnode.*\n", "", machines["2"].partition("\nbootstrap=")[0])
     follow(op, machines["1"] + send_files + "start_node 1 a ''")
     root.mkdir()
     subprocess.run(["cp", "-a", "/etc", root], check=True)

@@ -159,7 +159,7 @@ def test_up_opens_the_doors_that_its_flags_name(kvctl: Kvctl) -> None:
     base, first, second = free_ports(3)
     up = ("up", "--nodes", "1", "--base-port", str(base), "--no-dynamodb")
     assert "twice" in kvctl(*up, "--redis", str(base), "--no-memcached").errors
-    assert "keeps shut" in kvctl(*up, "--redis", str(first), "--no-redis").errors
+    assert "flag disables" in kvctl(*up, "--redis", str(first), "--no-redis").errors
     assert f"redis-cli -p {first}" in kvctl(*up, "--redis", str(first), "--no-memcached").errors
     assert told(first, b"SET a 1\r\n") == b"+OK\r\n"
     assert kvctl("up", "--no-redis").code, "it runs with that door"

@@ -74,7 +74,7 @@ def test_from_the_pages_alone_prometheus_scrapes_and_alerts(site: Site) -> None:
 
     assert eventually(lambda: not without_data(), WITHIN_S), without_data()
 
-    (founders,) = re.findall(r"(?m)^founders=.*\n", machines["2"])
+    (founders,) = re.findall(r"(?m)^bootstrap=.*\n", machines["2"])
     note = f"python -c '{OPEN}' http://127.0.0.1:9090/api/v1/alerts > alerts.json\nstart_node"
     assert 'alertname="KvnodeDown", alertstate="firing", instance="kv3:9101"' in follow(
         op, founders + kill.replace("start_node", note)

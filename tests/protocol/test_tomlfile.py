@@ -38,7 +38,7 @@ def test_a_file_reads_the_same_however_it_was_saved(
         ("a\u00a0= 1\n".encode(), "no-break"),
         (b"a = True\n", "lower case"),
         (b"a = kill\n", "text goes in quotes"),
-        (b"a = " + b"9" * 5000, "no TOML"),
+        (b"a = " + b"9" * 5000, "invalid TOML"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

@@ -91,7 +91,7 @@ def test_a_cluster_of_an_earlier_release_starts_where_the_port_is_taken(kvctl):
     with socket.create_server(("127.0.0.1", int(port))):
         assert "cannot be used" in kvctl("up", "--dynamodb", port).errors
         ran = kvctl("up", "-o", "json")
-        assert (ran.code, ran.json["dynamodb"]) == (0, None) and "no DynamoDB door" in ran.errors
+        assert (ran.code, ran.json["dynamodb"]) == (0, None) and "no DynamoDB port" in ran.errors
     for flags, expected in (((), endpoint), (("--no-dynamodb",), None), ((), None)):
         kvctl("down")
         assert kvctl("up", "-o", "json", *flags).json["dynamodb"] == expected

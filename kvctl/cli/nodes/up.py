@@ -215,7 +215,7 @@ def up(
 def door_port(protocol: str, port: int | None, *, shut: bool) -> int | None:
     """The port that the flags give to a door of n1: 0 for none, None if they are silent. Raises `Usage`."""
     if shut and port:
-        raise Usage(f"--{protocol} opens a door that another flag keeps shut")
+        raise Usage(f"--{protocol} enables a port that another flag disables")
     return 0 if shut else port
 
 
@@ -258,7 +258,9 @@ def with_doors(
 
     usual = {"redis": REDIS_PORTS, "memcached": MEMCACHED_PORTS}
     if ports["memcached"] and spec.secure and not spec.tls_cert:
-        raise Usage("with keys, memcached clients are known by TLS: add --tls-cert and --tls-key")
+        raise Usage(
+            "in a secured cluster, memcached clients are known by TLS: add --tls-cert and --tls-key"
+        )
     above = (usual if fronts else {}) | spec.door_offsets
     kept = spec.dynamodb_chosen and bool(spec.dynamodb_above or not fronts)
     above |= {} if kept else {"dynamodb": 0}
@@ -301,7 +303,7 @@ def with_usual_dynamodb(ctl: Ctl, spec: ClusterSpec) -> ClusterSpec:
             return msgspec.structs.replace(spec, dynamodb_above=DYNAMODB_PORTS)
     first = spec.base_port + DYNAMODB_PORTS
     ctl.note(
-        f"no DynamoDB door: not all ports from {first} on are free. --dynamodb PORT names others"
+        f"no DynamoDB port: not all ports from {first} on are free. --dynamodb PORT names others"
     )
     return spec
 

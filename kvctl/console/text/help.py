@@ -38,7 +38,7 @@ def help_lines(screen: Screen[None], page: str, width: int = 100) -> list[Line]:
             lines += [(), ((title, "head"),)]
         for same in actions.values():
             lines += _action_lines(screen, same, width)
-    lines += [(), ((f"Your own keys: {EXAMPLE} in keys.toml.", "dim"),)]
+    lines += [(), ((f"Custom bindings: {EXAMPLE} in keys.toml.", "dim"),)]
     return lines[1:]
 
 

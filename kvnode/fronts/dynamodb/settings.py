@@ -42,7 +42,7 @@ def check_allowed(
             raise invalid(f"{name} needs kvnode 0.4.0 or newer on all members")
         if name in PROTECTIVE and secured and not local.settings.allow_unenforced_settings:
             raise invalid(
-                f"{name} is not supported by kvnode: it would protect nothing. A cluster with keys "
+                f"{name} is not supported by kvnode: it would protect nothing. A secured cluster "
                 "stores it only if its nodes have the setting allow_unenforced_settings"
             )
 

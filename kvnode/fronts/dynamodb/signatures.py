@@ -50,7 +50,8 @@ def unsigned(login: Login, error: str) -> ApiError:
     """Count a request without a whole signature, and return its error."""
     login.refuse("anonymous", "sent a request without a whole signature")
     return ApiError(
-        error, "This cluster has keys: sign with Signature Version 4 (kvctl auth aws NAME)"
+        error,
+        "This cluster requires authentication: sign with Signature Version 4 (kvctl auth aws NAME)",
     )
 
 

@@ -60,7 +60,7 @@ def test_a_file_is_a_case() -> None:
 @pytest.mark.parametrize(
     ("was", "becomes", "told"),
     [
-        ("nodes = 5", "nodes = five", "it is no TOML"),
+        ("nodes = 5", "nodes = five", "invalid TOML"),
         ("nodes = 5", 'nodes = "five"', "nodes: Expected `int`"),
         ("seconds = 20", "seconds = 20.5", "seconds: Expected `int`"),
         ("seconds = 20", "seconds = -1", "seconds must be 1..86400, not -1"),
