@@ -34,7 +34,7 @@ the processor's makes each read slower."""
 BULK_ROWS = 32
 """Rows after which a thread looks whether it should rest; and rows that a turn merges beside clients."""
 
-INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 4 * 1024 * 1024
+INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 8 * 1024 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
 

@@ -7,7 +7,6 @@ it works on every system. Never: blocks.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 
 RING = b"\0"
 HEARD_AT_ONCE = 4_096
@@ -27,13 +26,17 @@ class Wake:
 
     def ring(self) -> None:
         """Wake the thread that polls."""
-        with suppress(BlockingIOError):  # the pipe is full: it was rung often enough
+        try:  # not `suppress`, which costs more than the call, at each commit
             os.write(self._rings, RING)
+        except BlockingIOError:
+            return  # the pipe is full: it was rung often enough
 
     def hear(self) -> None:
         """Make the descriptor unreadable until the next ring."""
-        with suppress(BlockingIOError):  # it was not rung
+        try:
             os.read(self._hears, HEARD_AT_ONCE)
+        except BlockingIOError:
+            return  # it was not rung
 
     def close(self) -> None:
         """Close the pipe. Nobody may ring it any more."""

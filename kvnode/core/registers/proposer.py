@@ -219,9 +219,8 @@ class Proposer:
         """End a round that is overdue, or park one that must wait for others. False if it goes on."""
         intent = one.record[0].intent if one.record else None
         if intent and one.awaited:
-            one.needs_prepare = (
-                True  # its Accept ends the wait of other nodes, also if it is blocked
-            )
+            # Its Accept ends the wait of other nodes, also if it is blocked.
+            one.needs_prepare = True
         if one.deadline <= self._local.now:
             one.again_at = one.deadline  # no owner is to blame
             self.fail(one, *one.overdue(self._local))

@@ -302,7 +302,8 @@ class CommitLog:
         # `_returned` is read first. A failure is noted before it is set, so none can slip in
         # between.
         returned = self._returned
-        self.check()
+        if not returned or self._worker.failure:  # a worker that has just answered is alive
+            self._worker.check()
         if self.unsaved is not None:
             self._save_facts(self.unsaved)
         if self._flying_turn and (self._result is None or (returned and self._result.full)):
