@@ -18,6 +18,7 @@ socket.
     storage.py      commits, flushes, the log
     backups.py      snapshots of nodes, and the blocks of a backup
     fronts.py       the front doors: clients of Redis and memcached
+    notifications.py  pub/sub, blocking pops and watches
     tables.py       the DynamoDB door
     scripts.py      Lua scripts; unions and random picks of collections
     auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
@@ -39,6 +40,7 @@ from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *
 from kvnode.config.liveness import *
+from kvnode.config.notifications import *
 from kvnode.config.registers import *
 from kvnode.config.requests import *
 from kvnode.config.scripts import *

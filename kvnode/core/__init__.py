@@ -22,6 +22,7 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     registers      mode `strong`: each key is one register, changed by consensus
     transactions   commands on several registers at one moment
     ranges         pages of registers in the order of their keys, for protocols
+    notifications  pub/sub, blocking pops and watches
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners

@@ -28,6 +28,7 @@ from kvnode.core.liveness.membership import Membership
 from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import Tenures
 from kvnode.core.losses import Losses
+from kvnode.core.notifications.wiring import Notifications
 from kvnode.core.operations.backups import backup_rows
 from kvnode.core.operations.explain import held_of_key, state_of
 from kvnode.core.operations.faultdesk import Breakable, FaultDesk
@@ -43,6 +44,7 @@ from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handler, from_client, from_node, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
+from kvnode.core.state.routes import Routes
 from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
@@ -100,6 +102,7 @@ class Node:
         )
         """What it keeps for others; the simulator looks."""
         ballots = Ballots(local)
+        self._notifications = Notifications(local)
         self._wire_requests()
         self._wire_liveness(founded=founded, moved=displaced(self.ring, self.id, as_member.address))
         self._wire_registers(ballots)
@@ -117,7 +120,7 @@ class Node:
         self._at_tick = local.peers, self._admission, self._glances, *quick
         """Whose timers clients wait for."""
         self._at_slow_tick = (
-            *(self._reception.transactions, self.snapshots),
+            *(self._reception.transactions, self.snapshots, self._notifications),
             *(self.membership, self._tenures, self._recovery, self._registering, *slow),
             *(self._roots, self._scrubber, self._reaper, self._registering.reaper),
             tasks,
@@ -192,7 +195,9 @@ class Node:
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
         )
         self._proposer = self._registering.proposer
-        self._reception: Reception = Reception(self._local, self._requesting, self._registering)
+        self._reception: Reception = Reception(
+            self._local, self._requesting, self._registering, self._notifications.publisher
+        )
         self._admission, self._glances = self._reception.admission, self._reception.glances
         self.scripts = self._reception.transactions.scripts
 
@@ -230,7 +235,7 @@ class Node:
             unchecked=self._tenures.unchecked,
             heard=self._tenures.heard_by,
             on_doubt=self._judge.drop,
-            rerouted=lambda before, changed: self._rerouting.on_ring(before, changed),
+            rerouted=self._on_ring,
             replay=self.receive,
             on_superseded=self._tenures.on_superseded,
         )
@@ -286,6 +291,7 @@ class Node:
             from_client(m.ListFaults, self.fault_desk.on_order),
             *self.shaping.rows_for_clients(),
             *self._backup_rows,
+            *self._notifications.rows_for_clients(),
             *(row for service in self.services for row in service.rows_for_clients()),
         )
 
@@ -325,6 +331,7 @@ class Node:
             *self._healing.rows(),
             *self.transfers.rows(),
             *self._registering.rows(),
+            *self._notifications.rows_for_nodes(),
             *(row for service in self.services for row in service.rows_for_nodes()),
             *self.shaping.rows_for_nodes(),
         )
@@ -366,6 +373,8 @@ class Node:
             self._losses.look()
         outbox = local.outbox
         if durable > outbox.durable:
+            if self._notifications.changes.wanted:
+                self._notifications.changes.on_durable(durable)
             outbox.committed(durable)
         if outbox.ready:
             self._go_on()
@@ -514,7 +523,9 @@ class Node:
             # To ask each mechanism costs as much as a small turn: amid requests a tick is cheaper.
             return tick
         beat = self.membership.wake_at
-        return tick if beat <= tick else max(tick, min(beat, self._first_timer))
+        if beat <= tick:
+            return tick
+        return max(tick, min(beat, self._first_timer, self._notifications.wake_at))
 
     @property
     def ready(self) -> bool:
@@ -548,12 +559,17 @@ class Node:
             *(self._local, self._requesting, self._reception, self._registering, self.hints),
             *(self.differing, self._healing, self.membership, self._tenures, self._recovery),
             *(self.shaping, self._observer, self.snapshots, self._local.activity),
+            self._notifications,
         ):
             mechanism.check_invariants()
         for service in self.services:
             service.check_invariants()
 
     # ---- where mechanisms know what another one needs --------------------------------------
+
+    def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
+        self._rerouting.on_ring(before, changed)
+        self._notifications.on_ring(before)
 
     def _on_faults(self) -> None:
         for service in self.services:

@@ -27,6 +27,7 @@ from kvnode.core.requests.admission import Admission
 from kvnode.core.requests.glances import Glances
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.state.local import Local
+from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Transact, Written
@@ -42,6 +43,7 @@ class Reception:
         local: Local,
         requesting: Requesting,
         registering: Registering,
+        publisher: Publishes,
     ) -> None:
         self._local = local
         self._outbox = local.outbox
@@ -56,6 +58,7 @@ class Reception:
             self.tasks,
             settled=partial(registering.proposer.wake, settled=True),
             read_list=self.glances.takes_list,
+            publisher=publisher,
         )
         ledgers = self._writer.ledger, self._reader.ledger
         proposer = registering.proposer

@@ -8,6 +8,7 @@ replication.py   between a coordinator and the owners of a key
 repair.py        hints, exchanges of hash trees, reaping
 consensus.py     registers, in mode `strong`
 transactions.py  commands on several registers at one moment
+notifications.py  pub/sub, blocking pops and watches
 liveness.py      heartbeats and gossip
 topology.py      changes of the ring, and moves of partitions
 backup/          snapshots of nodes, and the blocks of a restore

@@ -17,6 +17,7 @@ from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
+from kvnode.protocol.notifications import KeysChanged, WatchKeys
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
@@ -385,6 +386,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """The time of day, which dates the names of writes; 0 if this node does not know it now."""
     databases: Count = 1
     """How many it has, with that of tables. A node that has one ignores `db` in a request."""
+    watches: bool = False
+    """Whether it knows `WatchKeys`. A node that does not would not answer one."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -654,6 +657,7 @@ ClientRequest: TypeAlias = (
     | SetBudget
     | SnapshotRequest
     | RestoreRequest
+    | WatchKeys
 )
 ClientReply: TypeAlias = (
     Welcome
@@ -672,6 +676,7 @@ ClientReply: TypeAlias = (
     | Committed
     | SnapshotReply
     | RestoreState
+    | KeysChanged
 )
 
 

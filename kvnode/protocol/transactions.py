@@ -14,6 +14,7 @@ from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import Database
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import STRONG, WireKey
@@ -72,6 +73,8 @@ class Transact(Wire, frozen=True, tag=35):
     db: Database = 0
     gets: list[WireKey] = field(default_factory=list)
     """In place of steps: a GET of each of these keys."""
+    messages: tuple[Publication, ...] = ()
+    """Published after the commit. Their numbers of receivers follow the replies of the steps."""
 
     mode: ClassVar[int] = STRONG
 

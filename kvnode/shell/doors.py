@@ -87,6 +87,8 @@ class Doors:
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
         self.oversized = Oversized()
+        self.warnings: list[str] = []
+        """About slow subscribers. The loop takes them out, and logs them."""
         self._rng = rng
         self._admit = admit
         self._tell = tell
@@ -317,6 +319,9 @@ class Doors:
             guest.backlog += data
             guest.ended = not data
             self._watch(guest)
+            if guest.ended and speaker.listener is not None:
+                speaker.listener.ended = True
+                self._keeps_listener(guest)
             return []
         if not data:
             guest.ended = True
@@ -374,7 +379,23 @@ class Doors:
             self._close(guest)
         elif guest.changes:
             self._watch(guest)
+        if guest.desk.connection.listener is not None and not self._keeps_listener(guest):
+            return []  # the node is told that it has gone, and must not register it again
         return errand.messages
+
+    def _keeps_listener(self, guest: Guest) -> bool:
+        """Close a subscriber that reads too slowly, or a waiter that has left. False if it is closed."""
+        connection = guest.desk.connection
+        limit = config.UNSENT_BYTES_MAX if self._crowded else config.SUBSCRIBER_BUFFER_BYTES
+        if len(guest.out) > limit and any(connection.subscribed):
+            self.warnings.append(
+                f"the subscriber at {address_text(*guest.peer)} left more than {limit >> 20} MB "
+                "unread, and was disconnected"
+            )
+            self._close(guest)
+        elif connection.listener is not None and connection.listener.abandoned:
+            self._close(guest)
+        return guest.name in self.guests
 
     # ---- answering -------------------------------------------------------------------------
 
@@ -484,7 +505,8 @@ class Doors:
         if self._guests.pop(fd, None) is not None:
             del self.guests[guest.name]
             guest.door.connections -= 1
-            guest.desk.connection.release()
+            if farewell := guest.desk.close():
+                self._asked.append((guest.name, farewell))
             self._unread.discard(fd)
             self._select(guest, 0)
             guest.socket.close()

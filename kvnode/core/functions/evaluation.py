@@ -23,6 +23,7 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.notifications import Publication, Topic
 from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS
 
@@ -45,6 +46,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """No step begins after this time of the machine's monotonic clock. The shell sets it."""
     micros: int = 0
     """What `TIME` tells the first step; each further one gets a microsecond more. 0 for `wall`."""
+    receivers: tuple[tuple[Topic, int], ...] = ()
+    """What `PUBLISH` answers for these channels; 0 for any other."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):
@@ -58,6 +61,8 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """The names of keys whose writes were refused for their size."""
     latest: int = 0
     """The latest microsecond that a script has got from `TIME`; 0 if none has asked."""
+    messages: tuple[tuple[int, Publication], ...] = ()
+    """What it would publish, each with the number of its step."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -123,6 +123,7 @@ class Observer:
             wall_ms=local.steady,
             date_ms=0 if local.standing.refusal else local.wall,
             databases=config.DATABASES + 1,
+            watches=True,
         )
         local.outbox.send(client, welcome)
 

@@ -412,6 +412,10 @@ class Outbox:
         """Of the turn under way."""
         return self._number
 
+    def writes_until(self, number: int) -> list[tuple[dict[bytes, Held], dict[bytes, bytes]]]:
+        """The records and registers of each turn up to this one that is not `committed` yet."""
+        return [(records, rest) for turn, records, rest in self._committing if turn <= number]
+
     def committed(self, number: int) -> None:
         """Every turn up to this number is durable, and the store shows it."""
         assert number < self._number, f"turn {number} is durable, and turn {self._number} under way"

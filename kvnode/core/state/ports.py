@@ -5,19 +5,39 @@ Promises: types. Never: behaviour.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Sequence
 from typing import Protocol, TypeAlias
 
 from msgspec import Struct
 
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import Change, Error, Get, Put
+from kvnode.protocol.notifications import Publication
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.topology import AskFile, Purpose, SpanFile
 from kvnode.protocol.types import Address, Millis, NodeId
 
 Redirect: TypeAlias = Callable[[Address, Get | Put, Millis], None]
 """Begins a client's request anew in the other mode, with its deadline (`core/keyspace.py`)."""
+
+
+class Publishes(Protocol):
+    """What transactions need of the publisher."""
+
+    staged: dict[Hashable, Sequence[Publication]]
+    """Transaction under way -> the messages that it publishes if it commits."""
+
+    def refusal(self) -> tuple[Error, str] | None:
+        """Why no message may be staged now; None if one may."""
+        ...
+
+    def receivers(self, message: Publication) -> int:
+        """How many subscriptions a message would reach."""
+        ...
+
+    def settle(self, transaction: Hashable, *, committed: bool | None) -> None:
+        """A transaction has ended. committed: None if nobody knows."""
+        ...
 
 
 class Reads(Protocol):

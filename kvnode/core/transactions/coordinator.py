@@ -21,12 +21,14 @@ from kvnode import config
 from kvnode.core.functions import Reply, pack_step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Steps, Tasks
-from kvnode.core.transactions.locking import IntentWrites, reply_of
+from kvnode.core.state.ports import Publishes
+from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
+from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.queueing import TransactionQueue
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
+from kvnode.protocol.notifications import size_of, total_size_problem
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
@@ -41,11 +43,13 @@ class Transactions:
         tasks: Tasks,
         settled: Callable[[bytes], None],
         read_list: Callable[[list[bytes], Callable[[list[bytes] | None], object]], bool],
+        publisher: Publishes,
     ) -> None:
         """`settled` is told when `settle` has done what it can.
         `read_list` begins to read keys at one moment, if it can (`requests/glances.py`).
         """
         self._read_list = read_list
+        self._publisher = publisher
         self._local = local
         self._settled = settled
         self.tasks = tasks
@@ -55,7 +59,7 @@ class Transactions:
         self._finishing: set[int] = set()
         """Ids of the committed transactions whose keys this node releases."""
         self._queue = TransactionQueue(local, self.tasks, self._finishing)
-        self.scripts = Scripts(local, self.tasks, self._finishing, self._answer)
+        self.scripts = Scripts(local, self.tasks, self._finishing, self._answer, publisher)
 
     def on_transact(self, client: Address, ask: Transact) -> None:
         """Begin a transaction, or refuse it before it leaves a trace."""
@@ -66,6 +70,8 @@ class Transactions:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif self.tasks.transactions + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
+        elif ask.messages:
+            return self.tasks.start(self._publishing(client, ask))
         elif SCRIPT not in (functions := {step.function for step in ask.steps}):
             longest = config.BALLOT_LIFE_MS + steps  # many keys take many ballots
             timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
@@ -81,6 +87,20 @@ class Transactions:
         else:
             return self.scripts.begin(client, ask, keys)
         return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+
+    def _publishing(self, client: Address, ask: Transact) -> Coroutine[None]:
+        """Carry out a transaction, and then publish its messages, also if its client has gone."""
+        publisher, rid = self._publisher, self._rids.next()
+        problem = total_size_problem(size_of(ask.messages))
+        if refusal := (Error.INVALID, problem) if problem else publisher.refusal():
+            return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+        publisher.staged[rid] = ask.messages
+        (answer,) = yield [replace(ask, rid=rid, messages=())]
+        result = reply_of(answer)
+        publisher.settle(rid, committed=is_committed(result))
+        if isinstance(result, tuple):
+            result = (*result, *map(publisher.receivers, ask.messages))
+        return self._answer(client, ask.rid, result)
 
     def _after_reading(
         self,

@@ -114,6 +114,13 @@ def reply_of(answer: Outcome) -> Reply | Failed:
     return answer
 
 
+def is_committed(result: Reply | Failed) -> bool | None:
+    """Whether a transaction with this result has taken effect; None if nobody knows."""
+    if isinstance(result, Failed) and result.maybe_applied:
+        return None
+    return isinstance(result, tuple)
+
+
 def overwritten(steps: Sequence[KeyStep]) -> dict[bytes, KeyStep]:
     """The keys whose steps are all a plain SET, each with the last one. Neither their old values nor
     the time matter to any step.

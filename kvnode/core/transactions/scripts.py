@@ -15,7 +15,7 @@ its rank, so other nodes let the next one through: a hot key costs a batch one P
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from functools import partial
 from operator import attrgetter
 from typing import TypeAlias
@@ -29,8 +29,9 @@ from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, digest_of,
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.stored import content_of, newest_of
 from kvnode.core.state.local import Local
-from kvnode.core.tasks.scheduler import Steps, Tasks
-from kvnode.core.transactions.locking import Finish, lock, reply_of
+from kvnode.core.state.ports import Publishes
+from kvnode.core.tasks.scheduler import Outcome, Steps, Tasks
+from kvnode.core.transactions.locking import Finish, is_committed, lock, reply_of
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.core.values.consensus import HEAD_BYTES, LOCKED, VALUED
@@ -60,15 +61,29 @@ _version_of = attrgetter("cas")
 _SWAPPED = pack_reply(1)
 
 
+def _name_of(batch: Batch) -> Hashable:
+    """What tells a batch from all others under way."""
+    client, first = batch[0]
+    return client, first.rid, *first.keys
+
+
 class Scripts:
     """The transactions with scripts that this node coordinates."""
 
-    def __init__(self, local: Local, tasks: Tasks, finishing: set[int], answer: TellClient) -> None:
+    def __init__(
+        self,
+        local: Local,
+        tasks: Tasks,
+        finishing: set[int],
+        answer: TellClient,
+        publisher: Publishes,
+    ) -> None:
         """`finishing` is explained by `lock`. `answer` tells a client what is no packed reply."""
         self._local = local
         self._tasks = tasks
         self._finishing = finishing
         self._answer = answer
+        self._publisher = publisher
         self._queues: dict[frozenset[bytes], Batch] = {}
         """Keys of a batch under way -> who waits for it. Invariant: `waiting` counts them all."""
         self.waiting = 0
@@ -230,6 +245,8 @@ class Scripts:
         job = ScriptJob(self._tasks.rids.next(), steps, {**contents}, wall, limit)
         job.micros = self._clock.reserve(count, wall, map(_version_of, contents.values()))
         (result,) = yield [job]
+        if type(result) is ScriptResult and (result.messages or self._publisher.staged):
+            result = yield from self._stage_messages(batch, job, result)
         if type(result) is not ScriptResult or len(result.replies) != len(batch):
             return NO_LUA
         changes = {}
@@ -239,8 +256,29 @@ class Scripts:
         after = time_of(result.latest) if result.latest else 0
         return tuple(result.replies), changes, after
 
+    def _stage_messages(self, batch: Batch, job: ScriptJob, result: Outcome) -> Steps[Outcome]:
+        """Stage the messages of a run in place of those of the last one. The job runs again if
+        PUBLISH should have had another reply: a number above 0, or an error.
+        """
+        publisher = self._publisher
+        publisher.settle(_name_of(batch), committed=False)
+        while type(result) is ScriptResult and result.messages:
+            counts = {each.topic: publisher.receivers(each) for _, each in result.messages}
+            if refusal := publisher.refusal():
+                errors = {step: f"TRYAGAIN {refusal[1]}" for step, _ in result.messages}
+                job = replace(job, failed=job.failed | errors)
+            elif any(counts.values()) and not job.receivers:
+                job = replace(job, receivers=tuple(counts.items()))
+            else:
+                publisher.staged[_name_of(batch)] = [each for _, each in result.messages]
+                break
+            (result,) = yield [replace(job, rid=self._tasks.rids.next())]
+        return result
+
     def _tell(self, batch: Batch, result: Reply | Failed) -> None:
         local = self._local
+        if self._publisher.staged:
+            self._publisher.settle(_name_of(batch), committed=is_committed(result))
         for place, (client, ask) in enumerate(batch):
             packed = result[place] if isinstance(result, tuple) else None
             if isinstance(packed, bytes):

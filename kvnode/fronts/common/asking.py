@@ -2,7 +2,7 @@
 
 Promises: every command becomes one of these plain values. Never: says how a request is carried out.
 
-The core and the shell see only the four that need them: `Run`, `Together`, `Walk` and `Ask`. The
+The core and the shell see only those that need them, which `Question` names. The
 others say how the replies become one, and `pipeline.py` takes care of them.
 """
 
@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias, final
 from msgspec import Struct
 
 from kvnode.core.functions import Problem, Reply
+from kvnode.protocol.notifications import DoorRequest, Publication
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import STRONG
 
@@ -49,6 +50,8 @@ class Together(Struct, frozen=True, gc=False):
     watched: dict[bytes, bytes] = {}
     pipelined: bool = False
     """Whether the runs need only take effect in their order."""
+    messages: tuple[Publication, ...] = ()
+    """Published after the commit. Their numbers of receivers follow the replies of the runs."""
 
 
 class Walk(NamedTuple):
@@ -81,7 +84,7 @@ class Ask(NamedTuple):
     args: tuple[bytes, ...] = ()
 
 
-Question: TypeAlias = Run | Together | Walk | Ask
+Question: TypeAlias = Run | Together | Walk | Ask | DoorRequest
 
 
 class Known(NamedTuple):

@@ -21,6 +21,7 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Question, Run, Together
 from kvnode.fronts.common.pipeline import Packer, Pipeline
+from kvnode.protocol.notifications import Push
 
 TOO_LONG = Problem(
     "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
@@ -38,8 +39,29 @@ class Due(Struct, frozen=True, gc=False):
     """Whether the connection is to be closed once the output has left."""
 
 
+class Listener(Struct):
+    """The state of a connection that has subscribed, or has sent a blocking command."""
+
+    output: bytearray = bytearray()
+    """Messages that leave before the next replies."""
+    blocked: bool = False
+    """Whether a blocking command has found nothing so far, and no pop of it is under way."""
+    ended: bool = False
+    """Whether the client has closed its side."""
+    missed: bool = False
+    """Whether it may have missed a message."""
+
+    @property
+    def abandoned(self) -> bool:
+        """Whether the connection is to be closed without further replies."""
+        return self.missed or (self.blocked and self.ended)
+
+
 class Connection(ABC):
     """One client of a front door."""
+
+    # CPython reads the attributes of an instance quickly only while it has fewer than 30 in its dict.
+    __slots__ = ("__dict__", "__weakref__", "_pipeline", "listener", "lone", "refused")
 
     functions: ClassVar[Functions] = Functions()
     """Those that its commands may name."""
@@ -67,6 +89,7 @@ class Connection(ABC):
         """Whether its pipeline was too long. No further command is carried out then."""
         self.refusals = 0
         """Commands that have come since, and have not been told so yet."""
+        self.listener: Listener | None = None
 
     @property
     def full(self) -> bool:
@@ -112,6 +135,16 @@ class Connection(ABC):
     def end(self) -> None:
         """The client sends no more. What it has sent is still carried out and answered."""
         self._closing = True
+        if self.listener is not None:
+            self.listener.ended = True
+
+    @property
+    def subscribed(self) -> tuple[int, int, int]:
+        """How many channels, patterns and shard channels it has."""
+        return 0, 0, 0
+
+    def push(self, push: Push) -> None:  # noqa: B027 -- most protocols have no subscriptions
+        """A message for one of its subscriptions."""
 
     def release(self) -> None:  # noqa: B027 -- most connections share nothing
         """The connection is closed: give back what it shares with others."""
@@ -139,6 +172,12 @@ class Connection(ABC):
             count = min(self.refusals, config.UNANSWERED_MAX)
             self.refusals -= count
             output += self._refusal_text() * count
+        if (listener := self.listener) is not None:
+            pushed, listener.output = bytes(listener.output), bytearray()
+            if listener.abandoned:
+                self._closing = True
+                return Due([], pushed if listener.missed else pushed + output, True)
+            output = pushed + output
         return Due(questions, output, self._closing and not (entries or self.refusals or self.lone))
 
 

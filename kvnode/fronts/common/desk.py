@@ -9,6 +9,7 @@ clock.
     Together     ─► Transact              ─► Written  ─► the replies of all its runs
     GETs         ─► Transact, with a list ─► Written  ─► their values
     Walk         ─► Scan                  ─► Scanned  ─► some keys, and where to go on
+    DoorRequest  ─► as it is              ─► DoorReply; later, pushes for a subscriber
     Ask          ─► `tell`, which the shell gives: what only the node itself knows
 
 Reads and plain writes follow the mode of their key (`core/keyspace.py`). Of siblings a client is shown
@@ -20,9 +21,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Content, Problem, Reply
@@ -42,6 +44,7 @@ from kvnode.fronts.common.asking import (
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
+from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
 from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
 from kvnode.protocol.redis.kinds import KIND_NAMES
 from kvnode.protocol.redis.patterns import matches, prefix_of
@@ -143,8 +146,20 @@ class Desk:
             rid = getattr(message, "rid", -1)
             asked = self._asked.pop(rid, None)
             if asked is None:
+                self._hear_unasked(message)
                 continue
             self.connection.answer(rid - 1, self._heard(message, *asked, wall))
+
+    def _hear_unasked(self, message: object) -> None:
+        if isinstance(message, Push):
+            self.connection.push(message)
+        elif isinstance(message, Gap) and self.connection.listener is not None:
+            self.connection.listener.missed = True
+
+    def close(self) -> list[m.Message]:
+        """The connection is closed. Returns what the node is to be told."""
+        self.connection.release()
+        return [] if self.connection.listener is None else [cast("m.Message", Disconnected())]
 
     def ask_alone(self, rid: int, wall: WallMillis) -> m.Message | None:
         """The message for the connection's lone command. None if it must go through the pipeline."""
@@ -226,6 +241,10 @@ class Desk:
                     message = self._run(number + 1, question, wall)
                 elif type(question) is Together:
                     message = self._transact(number + 1, question)
+                elif isinstance(question, DoorRequest):
+                    self._asked[number + 1] = (question, None)
+                    messages.append(cast("m.Message", replace(question, rid=number + 1)))
+                    continue
                 else:
                     message = self._message(number + 1, question, wall)
                 if isinstance(message, ToNode):
@@ -316,7 +335,14 @@ class Desk:
         else:
             steps = [KeyStep(run.key, run.function, run.args, run.more) for run in runs]
         ask = m.Transact(
-            rid, tuple(steps), timeout, together.watched, together.pipelined, STORED, gets
+            rid,
+            tuple(steps),
+            timeout,
+            together.watched,
+            together.pipelined,
+            STORED,
+            gets,
+            together.messages,
         )
         if not (all(keys := ask.keys) and are_usual(keys)):
             for key in keys:
@@ -366,7 +392,7 @@ class Desk:
 
     # ---- what came back --------------------------------------------------------------------
 
-    def _reply(self, message: m.Message, question: Question, wall: WallMillis) -> Reply:
+    def _reply(self, message: m.Message | DoorReply, question: Question, wall: WallMillis) -> Reply:
         match message, question:
             case m.Failed(), Run(_, function):
                 return problem_of(message, reads=function in self._functions.reads)
@@ -374,6 +400,8 @@ class Desk:
                 return problem_of(message, reads=False)
             case m.Failed(), _:
                 return problem_of(message, reads=True)
+            case DoorReply(_, value), _:
+                return value
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
             case m.Got(), Ask():

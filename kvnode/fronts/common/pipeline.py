@@ -41,6 +41,7 @@ from kvnode.fronts.common.asking import (
     Then,
     Together,
 )
+from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
 
 Packer = Callable[[Reply], bytes]
@@ -218,6 +219,8 @@ def _runs(functions: Functions, entry: Entry) -> Sequence[Run]:
 
 def _side_by_side(waiting: deque[Entry]) -> int:
     """How many of the first commands need not wait for each other."""
+    if type(waiting[0].request) is Publish:  # the node keeps their order
+        return sum(1 for _ in takewhile(lambda entry: type(entry.request) is Publish, waiting))
     keys: set[bytes] = set()
     for entry in waiting:
         run = entry.request

@@ -10,6 +10,8 @@ keyed.py         commands on keys, as requests to the node
 scans.py         commands about all keys: SCAN, KEYS, DBSIZE
 databases.py     MOVE and COPY
 scripts/         EVAL and its relatives, and what a script's commands do
+pubsub.py        PUBLISH, PUBSUB, and the subscriptions of a connection
+blocking.py      BLPOP and its relatives
 transaction.py   MULTI and EXEC as one request
 answers.py       replies that need neither node nor connection: settings, users, names
 about.py         what a node tells of itself: INFO, TIME and the like

@@ -161,7 +161,8 @@ class About:
             "Clients": {
                 "connected_clients": len(guests.visitors),
                 "maxclients": GUESTS_MAX,
-                "blocked_clients": 0,
+                "blocked_clients": sum("b" in _flags(each) for each in guests.visitors),
+                "pubsub_clients": sum("P" in _flags(each) for each in guests.visitors),
             },
             "Memory": {
                 "used_memory": report.rss_bytes,
@@ -191,9 +192,11 @@ class About:
 def listed(visitors: Sequence[Visitor], words: Sequence[bytes]) -> Sequence[Visitor]:
     """The connections that CLIENT LIST names by its filter."""
     match words:
-        case [] | [b"TYPE", b"NORMAL"]:
+        case []:
             return visitors
-        case [b"TYPE", b"MASTER" | b"REPLICA" | b"SLAVE" | b"PUBSUB"]:
+        case [b"TYPE", b"NORMAL" | b"PUBSUB" as kind]:
+            return [v for v in visitors if ("P" in _flags(v)) == (kind == b"PUBSUB")]
+        case [b"TYPE", b"MASTER" | b"REPLICA" | b"SLAVE"]:
             return ()
         case [b"TYPE", other]:
             raise Refused(Problem(f"ERR Unknown client type '{other.decode('latin-1').lower()}'"))
@@ -229,8 +232,15 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
     return [v for v in visitors if v.number != spared]
 
 
+def _flags(visitor: Visitor) -> str:
+    connection, listener = visitor.connection, visitor.connection.listener
+    blocked = listener is not None and listener.blocked
+    return "P" * any(connection.subscribed) + "x" * (connection.queued >= 0) + "b" * blocked or "N"
+
+
 def _line(visitor: Visitor) -> str:
     connection = visitor.connection
+    channels, patterns, shards = connection.subscribed
     fields = {
         "id": visitor.number,
         "addr": visitor.address,
@@ -239,12 +249,13 @@ def _line(visitor: Visitor) -> str:
         "name": connection.name.decode("latin-1"),
         "age": visitor.age_ms // 1000,
         "idle": visitor.idle_ms // 1000,
-        "flags": "N" if connection.queued < 0 else "x",
+        "flags": _flags(visitor),
         "db": connection.db,
-        "sub": 0,
-        "psub": 0,
+        "sub": channels,
+        "psub": patterns,
         "multi": connection.queued,
         "omem": visitor.unsent_bytes,
         **{w.decode(): connection.library.get(w, b"").decode() for w in (b"lib-name", b"lib-ver")},
+        "ssub": shards,
     }
     return " ".join(f"{name}={value}" for name, value in fields.items()) + "\n"

@@ -24,17 +24,18 @@ from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import Ask, Fan, Known, Request, Run, Then, first_problem
-from kvnode.fronts.common.connection import TOO_LONG, Connection
+from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import flush, in_database
 from kvnode.fronts.common.pipeline import Packer
-from kvnode.fronts.redis import answers, databases, scans
+from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
 from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
-from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack
+from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.transaction import transaction
+from kvnode.protocol.notifications import Push, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import MODES, STRONG
@@ -63,6 +64,7 @@ ARGUMENT_BYTES = 48
 """What Python needs to keep an argument, beside its bytes."""
 
 EXECABORT = Problem("EXECABORT Transaction discarded because of previous errors.")
+NOT_IN_MULTI = Problem("ERR Command not allowed inside a transaction")
 QUEUED = Simple("QUEUED")
 BAD_VERSION = Problem("ERR Protocol version is not an integer or out of range")
 NO_VERSION = Problem("NOPROTO unsupported protocol version")
@@ -124,7 +126,9 @@ class RedisConnection(Connection):
         self._alone = False
         """Whether the command that is being accepted is the only one of this connection."""
         self._deferred: list[Command] | None = None
-        """Commands behind an EXEC that may change the state of this connection, until it is known."""
+        """Commands behind one that may change the state of this connection, until it is known."""
+        self._subscriptions: pubsub.Subscriptions | None = None
+        """None unless it has a subscription, or is getting one."""
         self._requests = Requests()
         self._commands: dict[str, Callable[[Args], Request]] = self._table()
         self._begin_anew()
@@ -172,7 +176,12 @@ class RedisConnection(Connection):
         if self._pipeline.entries or self._closing or self.refused or not self._is_known():
             return super().receive_alone(data)
         unusual = self.db or self._follows or self._silent or self._skips or self.mode != STRONG
-        if not unusual and self._queue is None and (keys := self._requests.keys_of_gets(data)):
+        if (
+            not unusual
+            and self._queue is None
+            and self._subscriptions is None
+            and (keys := self._requests.keys_of_gets(data))
+        ):
             self.lone = keys, PACKERS[self.version]
             return len(keys)
         commands = self._requests.feed(data)
@@ -216,6 +225,8 @@ class RedisConnection(Connection):
                 return
 
     def _accept(self, command: Command) -> None:
+        if self._subscriptions is not None and self._accept_of_subscriber(command):
+            return
         if self._follows and (moved := self._moved(command)) is not None:
             self._pipeline.add(Known(moved), self._packer())
             return
@@ -244,9 +255,14 @@ class RedisConnection(Connection):
                 return
             self._spoilt = True
             request: Request = Known(spec)
+        elif spec.name in pubsub.SUBSCRIBING:
+            self._accept_subscribing(spec.name, command[1:])
+            return
         elif self._queue is not None and spec.name not in AT_ONCE:
             self._queue.append((spec, command))
             request = Known(QUEUED)
+        elif "blocking" in spec.flags:
+            request = self._blocking(spec, command, waits=True)
         else:
             request = self._request(spec, command)
         # After the command, because HELLO answers in the version that it has chosen.
@@ -287,7 +303,7 @@ class RedisConnection(Connection):
         spec = TOP.get(command[0].decode("latin-1").lower())
         if spec is None or self._queue is not None or not spec.counts(command):
             return None
-        if self._reads_anywhere and "readonly" in spec.flags:
+        if spec.group == "pubsub" or (self._reads_anywhere and "readonly" in spec.flags):
             return None
         slots = {hash_slot(key) for key in spec.keys(command)}
         return self._better(slots.pop()) if len(slots) == 1 else None
@@ -301,6 +317,8 @@ class RedisConnection(Connection):
                 return Known(help_of(parent))
             if parent in ASKED:
                 return Ask(parent.upper().encode(), tuple(command[1:]))
+            if "blocking" in spec.flags:
+                return self._blocking(spec, command, waits=False)
             if spec.name in self._scripts.commands:
                 request = self._scripts.request(spec.name, command[1 + bool(word) :])
             else:
@@ -322,6 +340,7 @@ class RedisConnection(Connection):
     def _table(self) -> dict[str, Callable[[Args], Request]]:
         """The commands of the connection itself."""
         return {
+            **pubsub.COMMANDS,
             "ping": answers.ping,
             "echo": lambda args: Known(args[0]),
             "quit": self._quit,
@@ -384,7 +403,11 @@ class RedisConnection(Connection):
 
     def _reset(self, args: Args) -> Request:
         self._begin_anew()
-        return Known(Simple("RESET"))
+        if self._subscriptions is None:
+            return Known(Simple("RESET"))
+        topics, self._subscriptions = tuple(self._subscriptions.topics), None
+        self._deferred = []
+        return Then(Unsubscribe(topics), lambda _: self._resume(Simple("RESET")))
 
     def _hello(self, args: Args) -> Request:
         """HELLO [version [AUTH user password] [SETNAME name]]."""
@@ -485,6 +508,74 @@ class RedisConnection(Connection):
         self._pipeline.ordered = ORDERS[args[0].lower()]
         return Known(OK)
 
+    # ---- subscriptions and blocking commands ---------------------------------------------------
+
+    def _listen(self) -> Listener:
+        if self.listener is None:
+            self.listener = Listener()
+        return self.listener
+
+    def _accept_of_subscriber(self, command: Command) -> bool:
+        """Answer a command that RESP2 treats otherwise while it is subscribed. False for any other."""
+        spec = look_up(command)
+        if self.version != 2 or isinstance(spec, Problem):
+            return False
+        if spec.name == "ping" and len(command) <= 2:
+            reply: Reply = (b"pong", b"".join(command[1:]))
+        elif spec.name in pubsub.WHILE_SUBSCRIBED:
+            return False
+        else:
+            reply = pubsub.not_while_subscribed(spec.name)
+        self._pipeline.add(Known(reply), self._packer())
+        return True
+
+    def _accept_subscribing(self, name: str, args: Args) -> None:
+        """SUBSCRIBE or a relative. What the next commands mean depends on its outcome, so they wait."""
+        subscriptions, packer = self._subscriptions or pubsub.Subscriptions(), self._packer()
+        if self._queue is not None:
+            self._spoilt = True
+            return self._pipeline.add(Known(NOT_IN_MULTI), packer)
+        try:
+            request = subscriptions.request(name, args, self.version)
+        except Refused as refused:
+            return self._pipeline.add(Known(refused.problem), packer)
+
+        def done(reply: Reply) -> Request:
+            self._subscriptions = subscriptions if subscriptions.topics else None
+            return self._resume(reply)
+
+        self._listen()
+        self._subscriptions, self._deferred = subscriptions, []
+        return self._pipeline.add(Then(request, done), pack_pushes)
+
+    @property
+    def subscribed(self) -> tuple[int, int, int]:
+        """How many channels, patterns and shard channels it has."""
+        if self._subscriptions is None:
+            return 0, 0, 0
+        channels, patterns, shards = (self._subscriptions.counts[kind] for kind in pubsub.LETTERS)
+        return channels, patterns, shards
+
+    def push(self, push: Push) -> None:
+        """A message for one of its subscriptions."""
+        listener, subscriptions = self._listen(), self._subscriptions
+        if subscriptions is not None and not listener.missed:
+            listener.output += subscriptions.output_for(push, self.version)
+            waiting = len(listener.output) + len(subscriptions.early)
+            listener.missed = waiting > config.SUBSCRIBER_BUFFER_BYTES
+
+    def _blocking(self, spec: Spec, command: Command, *, waits: bool) -> Request:
+        """BLPOP or a relative. In a transaction it does not wait."""
+        if self.mode != STRONG:
+            return in_mode(Run(command[1], command[0].upper()), self.mode, reads=False)
+        try:
+            pop = blocking.parse(spec.name, command[1:])
+            if not waits:
+                return in_database(pop.at_once, self.db)
+            return blocking.BlockingPop(pop, self.db, self._listen()).request()
+        except Refused as refused:
+            return Known(refused.problem)
+
     # ---- transactions --------------------------------------------------------------------------
 
     def _multi(self, args: Args) -> Request:
@@ -528,10 +619,16 @@ class RedisConnection(Connection):
         """A transaction that changes this connection is over: the commands behind it can begin."""
         if isinstance(reply, tuple):
             self._restore(state)
+        return self._resume(reply)
+
+    def _resume(self, reply: Reply) -> Request:
+        """Accept the commands that have waited for the one with this reply."""
         commands, self._deferred = self._deferred or [], None
         ended, self._closing = self._closing, False
         self._take_on(commands)
         self._closing |= ended
+        if ended and self.listener is not None:
+            self.listener.ended = True
         return Known(reply)
 
     def _discard(self, args: Args) -> Request:

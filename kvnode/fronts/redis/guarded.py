@@ -34,7 +34,10 @@ _WITHOUT_KEYS = {
         cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
         cluster|myid cluster|countkeysinslot cluster|help
         memory memory|help kv.mode kv.order kv.story
+        subscribe unsubscribe psubscribe punsubscribe ssubscribe sunsubscribe pubsub pubsub|help
+        pubsub|channels pubsub|numsub pubsub|numpat pubsub|shardchannels pubsub|shardnumsub
     """,
+    Role.WRITE: "publish spublish",
     Role.ADMIN: """
         flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
         slowlog|get slowlog|len slowlog|reset

@@ -296,10 +296,21 @@ NULL_ARRAY = {2: b"*-1\r\n", 3: b"_\r\n"}
 """What EXEC answers if a watched key has changed, by version of the protocol."""
 
 
+class Packed(bytes):
+    """Any number of replies that are packed already. Only `pack_pushes` takes them."""
+
+    __slots__ = ()
+
+
 class Verbatim(bytes):
     """Text for people, such as that of INFO: a verbatim string in RESP3."""
 
     __slots__ = ()
+
+
+def pack_pushes(reply: Reply) -> bytes:
+    """The confirmations of SUBSCRIBE and its relatives, or their error."""
+    return reply if type(reply) is Packed else pack(reply)
 
 
 def pack(reply: Reply, version: int = 2) -> bytes:

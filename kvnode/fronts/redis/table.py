@@ -133,6 +133,11 @@ lrem          4 write          1  1 1 list        Removes elements that are equa
 lmove         5 write          1  2 1 list        Moves an element from one list to another
 rpoplpush     3 write          1  2 1 list        Moves the tail of one list to the head of another
 lmpop        -4 write,keys@1   0  0 0 list        Takes elements from the first list that has any
+blpop        -3 write,blocking 1 -2 1 list        Waits for an element, and takes it from the head
+brpop        -3 write,blocking 1 -2 1 list        Waits for an element, and takes it from the tail
+blmove        6 write,blocking 1  2 1 list        Waits for an element, and moves it to another list
+brpoplpush    4 write,blocking 1  2 1 list        Waits for a tail, and moves it to the head of another list
+blmpop       -5 write,blocking,keys@2 0 0 0 list  Waits for elements in any of several lists, and takes some
 sadd         -3 write,fast     1  1 1 set         Adds members
 srem         -3 write,fast     1  1 1 set         Removes members
 scard         2 readonly,fast  1  1 1 set         How many members there are
@@ -173,6 +178,9 @@ zremrangebylex 4 write         1  1 1 sorted-set  Removes the members between tw
 zpopmin      -2 write,fast     1  1 1 sorted-set  Takes the lowest members
 zpopmax      -2 write,fast     1  1 1 sorted-set  Takes the highest members
 zmpop        -4 write,keys@1   0  0 0 sorted-set  Takes members from the first set that has any
+bzpopmin     -3 write,blocking,fast 1 -2 1 sorted-set Waits for a member, and takes the lowest
+bzpopmax     -3 write,blocking,fast 1 -2 1 sorted-set Waits for a member, and takes the highest
+bzmpop       -5 write,blocking,keys@2 0 0 0 sorted-set Waits for members in any of several sets, and takes some
 zscan        -3 readonly       1  1 1 sorted-set  The members that match a pattern
 zrandmember  -2 readonly,random 1 1 1 sorted-set  Some members at random
 zunion       -3 readonly,keys@1 0 0 0 sorted-set  The members of any of the sets
@@ -191,6 +199,20 @@ script|load   3 -              0  0 0 scripting   Compiles a script, and tells i
 script|exists -3 -             0  0 0 scripting   Whether this node knows some scripts
 script|flush -2 -              0  0 0 scripting   Makes this node forget all scripts
 script|kill   2 -              0  0 0 scripting   An error, because a script ends by its limit of time
+publish       3 pubsub,fast    0  0 0 pubsub      Sends a message to the subscribers of a channel
+subscribe    -2 pubsub         0  0 0 pubsub      Listens to channels
+unsubscribe  -1 pubsub         0  0 0 pubsub      Stops listening to channels
+psubscribe   -2 pubsub         0  0 0 pubsub      Listens to the channels that match patterns
+punsubscribe -1 pubsub         0  0 0 pubsub      Stops listening to patterns
+spublish      3 pubsub,fast    1  1 1 pubsub      Sends a message to the subscribers of a shard channel
+ssubscribe   -2 pubsub         1 -1 1 pubsub      Listens to shard channels
+sunsubscribe -1 pubsub         1 -1 1 pubsub      Stops listening to shard channels
+pubsub       -2 -              0  0 0 pubsub      The subscriptions of the cluster
+pubsub|channels -2 pubsub      0  0 0 pubsub      The channels that have subscribers
+pubsub|numsub -2 pubsub        0  0 0 pubsub      How many subscribers some channels have
+pubsub|numpat 2 pubsub         0  0 0 pubsub      How many patterns have subscribers
+pubsub|shardchannels -2 pubsub 0  0 0 pubsub      The shard channels that have subscribers
+pubsub|shardnumsub -2 pubsub   0  0 0 pubsub      How many subscribers some shard channels have
 multi         1 fast           0  0 0 transactions Begins a transaction
 exec          1 -              0  0 0 transactions Carries out a transaction
 discard       1 fast           0  0 0 transactions Drops a transaction

@@ -10,6 +10,8 @@ from collections.abc import Mapping, Sequence
 
 from kvnode.core.functions import Problem, Reply
 from kvnode.fronts.common.asking import Fan, Known, Request, Run, Then, Together, first_problem
+from kvnode.fronts.redis.scripts.requests import as_script
+from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
 
 NOT_ON_KEYS = Problem(
@@ -25,6 +27,9 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
     """The requests of the queued commands as one. `watched` may still be filled by a WATCH that is
     under way: it is read when this begins.
     """
+    if Then in map(type, parts):
+        parts = [_in_order_with_scripts(part) for part in parts]
+    messages = tuple([part.message for part in parts if type(part) is Publish])
     runs: list[Run] = []
     for part in parts:
         match part:
@@ -32,37 +37,49 @@ def transaction(parts: Sequence[Request], watched: Mapping[bytes, Reply]) -> Req
                 runs.append(part)
             case Fan(several) | Then(Together(several)):
                 runs += several
-            case Known():
+            case Known() | Publish():
                 continue
             case _:
                 return Known(NOT_ON_KEYS)
     if any(run.mode != STRONG for run in runs):
         return Known(NOT_STRONG)
-    if not runs and not watched:
-        return Known(_apart(parts, ()))
+    if not (runs or watched or messages):
+        return Known(_apart(parts, (), 0))
 
     def begin(_: Reply) -> Request:
         problem = first_problem(list(watched.values()))
         if problem is not None:
             return Known(problem)
         tokens = {key: token for key, token in watched.items() if isinstance(token, bytes)}
-        return Then(Together(tuple(runs), tokens), lambda replies: Known(_apart(parts, replies)))
+        together = Together(tuple(runs), tokens, messages=messages)
+        return Then(together, lambda replies: Known(_apart(parts, replies, len(runs))))
 
     return Then(Known(None), begin)
 
 
-def _apart(parts: Sequence[Request], replies: Reply) -> Reply:
-    """One reply for each command, from one for each run."""
+def _in_order_with_scripts(part: Request) -> Request:
+    """A PUBLISH beside a script becomes a script too, so that their messages keep their order."""
+    if not isinstance(part, Publish):
+        return part
+    message = part.message
+    name = b"SPUBLISH" if message.sharded else b"PUBLISH"
+    return as_script((name, message.channel, message.payload or b""))
+
+
+def _apart(parts: Sequence[Request], replies: Reply, runs: int) -> Reply:
+    """One reply for each command, from one for each run and then one for each message."""
     if not isinstance(replies, tuple):
         return replies
-    rest = iter(replies)
+    rest, receivers = iter(replies), iter(replies[runs:])
     shown: list[Reply] = []
     for part in parts:
         match part:
             case Known(reply):
                 shown.append(reply)
-            case Fan(runs, join):
-                shown.append(join([next(rest) for _ in runs]))
+            case Fan(several, join):
+                shown.append(join([next(rest) for _ in several]))
+            case Publish():
+                shown.append(next(receivers))
             case Then(_, then):  # a script
                 known = then((next(rest),))
                 shown.append(known.reply if isinstance(known, Known) else None)

@@ -7,6 +7,7 @@ pattern can hold up a node.
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 
 from kvnode import config
@@ -83,6 +84,23 @@ def matches(pattern: bytes, text: bytes) -> bool:
         else:
             return False
     return all(left is STAR for left in steps[step:])
+
+
+def compiled(pattern: bytes) -> re.Pattern[bytes]:
+    """An expression whose `fullmatch` says the same as `matches`, for a pattern that is used often."""
+    parts = [b""]
+    for step in _steps(pattern, len(pattern)):
+        if isinstance(step, str):
+            parts.append(b"")
+        elif step is None:
+            parts[-1] += b"."
+        else:
+            parts[-1] += b"[%b]" % re.escape(step) if step else b"(?!)"
+    # Atomic groups keep the first place at which a part fits, so no `*` but the last is tried again.
+    middle = b"".join(b"(?>.*?%b)" % part for part in parts[1:-1])
+    last = b".*" + parts[-1] if parts[1:] else b""
+    not_empty = b"" if pattern in (b"", b"*") else b"(?=.)"
+    return re.compile(not_empty + parts[0] + middle + last, re.DOTALL)
 
 
 def prefix_of(pattern: bytes) -> bytes:

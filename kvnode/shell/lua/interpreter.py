@@ -22,6 +22,7 @@ from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.scripts.calls import ScriptKeys
 from kvnode.fronts.redis.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, usable_keys
+from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.transactions import SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
@@ -146,6 +147,7 @@ class Interpreter:
         """Those of the script that runs."""
         self._oversized: list[bytes] = []
         self._latest = 0
+        self._messages: tuple[tuple[int, Publication], ...] = ()
         self._version = 2
 
     def _library(self, functions: Mapping[str, Callable[..., Any]]) -> Any:
@@ -156,13 +158,16 @@ class Interpreter:
         """Carry out a job."""
         held, changed, packed, first = {**job.contents}, {}, [], 0
         self._oversized, self._latest = [], 0
+        self._messages = ()
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
             packed.append(pack_reply(replies))
+            if self._messages and type(replies) is Problem:
+                self._messages = tuple(each for each in self._messages if each[0] < first)
             first += len(steps)
             held |= changes
             changed.update(changes)
-        return ScriptResult(job.rid, packed, changed, self._oversized, self._latest)
+        return ScriptResult(job.rid, packed, changed, self._oversized, self._latest, self._messages)
 
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
@@ -211,6 +216,8 @@ class Interpreter:
             return SYNTAX, {}
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
         own.micros = (job.micros or own.micros) + number
+        if job.receivers:
+            own.receivers = dict(job.receivers)
         self._version = 2
         self._cjson.changed.clear()
         try:
@@ -225,6 +232,8 @@ class Interpreter:
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
         self._oversized += own.oversized
+        if own.messages:
+            self._messages += tuple(zip(itertools.repeat(number), own.messages))
         self._latest = own.micros if own.timed else self._latest
         return reply, {
             stored[name]: new for name, new in own.changes.items()

@@ -37,6 +37,7 @@ from kvnode.protocol.messages import (
     StagedNow,
     Written,
 )
+from kvnode.protocol.notifications import KeysChanged
 from kvnode.protocol.types import QUORUM, STRONG, Address, NodeId, Past, Record, decode_record
 from kvnode.sim.judge.history import Dot, Fate, Op, dot_of
 from kvnode.sim.judge.linear import ANY
@@ -289,8 +290,8 @@ class SimClients:
             if then is not None:
                 then(message)
                 continue
-            if isinstance(message, Done | StagedNow | Planned | Committed):
-                continue  # for an operator, who has heard it before or does not listen
+            if isinstance(message, Done | StagedNow | Planned | Committed | KeysChanged):
+                continue  # for an operator or a watch, who has heard it before or does not listen
             assert isinstance(message, Got | Written | Failed | Scanned), f"{message} is no reply"
             call = self._pending.pop(message.rid, None)
             if call is not None:

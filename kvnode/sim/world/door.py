@@ -32,6 +32,8 @@ TAKES: tuple[Tenths, Tenths] = (1, 20)
 """Shortest and longest time that bytes take on a wire."""
 CUT_EACH = 4
 """One packet in so many arrives in two parts."""
+GUEST = b"front:"
+"""What the names of connections begin with."""
 NO_PROCESS = Problem("ERR a simulated node has no process to tell of")
 
 
@@ -46,6 +48,8 @@ class GuestWire:
     def __init__(self, timeline: Timeline, rng: Random, arrive: Callable[[bytes], None]) -> None:
         self.open = True
         """False once the client has learned that the connection is gone."""
+        self.on_message: Callable[[Told], None] | None = None
+        """Of a subscriber: gets each message, and `NO_REPLY` when the connection ends."""
         self._timeline = timeline
         self._rng = rng
         self._arrive = arrive
@@ -66,6 +70,10 @@ class GuestWire:
         for part in filter(None, (data[:cut], data[cut:])):
             self._carry(self._arrive, part)
 
+    def hang_up(self) -> None:
+        """The client closes its side."""
+        self._carry(self._arrive, b"")
+
     def reply(self, data: bytes) -> None:
         """The node sends bytes to the client."""
         self._carry(self._read, data)
@@ -81,6 +89,9 @@ class GuestWire:
     def _read(self, data: bytes) -> None:
         self._reader.feed(data)
         while (reply := self._reader.gets()) is not False:
+            if self.on_message and isinstance(reply, list) and reply[0].endswith(b"message"):
+                self.on_message(reply)
+                continue
             assert self._waiting, f"{reply!r} is the reply to no command"
             failed = isinstance(reply, hiredis.ReplyError)
             self._waiting.popleft()(ErrorReply(str(reply)) if failed else reply)
@@ -89,6 +100,8 @@ class GuestWire:
         self.open = False
         while self._waiting:
             self._waiting.popleft()(NO_REPLY)
+        if self.on_message:
+            self.on_message(NO_REPLY)
 
 
 class HttpWire(GuestWire):
@@ -123,7 +136,7 @@ class SimDoor:
     def connect(self) -> GuestWire:
         """A new connection. The node must be up."""
         self._number += 1
-        name = b"front:%d" % self._number
+        name = GUEST + b"%d" % self._number
         wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         desk = Desk(RedisConnection(self._number), self._rng, _tell)
         self.guests[name] = desk, wire
@@ -132,7 +145,7 @@ class SimDoor:
     def connect_http(self) -> HttpWire:
         """The same at the DynamoDB door."""
         self._number += 1
-        name = b"front:%d" % self._number
+        name = GUEST + b"%d" % self._number
         wire = HttpWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         connection = HttpConnection(self._number, HttpDoor(self._node.encode()))
         self.guests[name] = HttpDesk(connection, self._rng, _tell), wire
@@ -157,6 +170,8 @@ class SimDoor:
 
     def hear(self, name: Address, messages: list[Message], wall: WallMillis) -> None:
         """The node answers a client."""
+        if name not in self.guests:
+            return
         self.guests[name][0].hear(messages, wall)
         if following := self._serve(name, wall):
             self.due.append((name, following))
@@ -168,17 +183,29 @@ class SimDoor:
             self._wake()
 
     def _read(self, name: Address, data: bytes, wall: WallMillis) -> list[Message]:
-        self.guests[name][0].connection.receive(data)
+        if name not in self.guests:
+            return []
+        if data:
+            self.guests[name][0].connection.receive(data)
+        else:
+            self.guests[name][0].connection.end()
         return self._serve(name, wall)
 
     def _serve(self, name: Address, wall: WallMillis) -> list[Message]:
         """Send what is due to the client, and return what is due to the node."""
         desk, wire = self.guests[name]
         errand = desk.take(wall)
-        assert not errand.closes, f"{self._node} sends a client away with {errand.output!r}"
+        listens = desk.connection.listener is not None
+        assert listens or not errand.closes, (
+            f"{self._node} sends a client away with {errand.output!r}"
+        )
         if output := errand.output:
             self._note(self._node, name, output)
             wire.reply(output)
+        if errand.closes:
+            del self.guests[name]
+            wire.close()
+            return desk.close()
         return errand.messages
 
     def _note(self, sender: Address, to: Address, data: bytes) -> None:

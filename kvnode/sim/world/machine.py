@@ -28,7 +28,7 @@ from kvnode.protocol.types import Address, NodeId
 from kvnode.sim.world.clock import SkewedClock, Tenths, derive, millis, tenths
 from kvnode.sim.world.debts import Debts
 from kvnode.sim.world.disk import SimDisk
-from kvnode.sim.world.door import SimDoor
+from kvnode.sim.world.door import GUEST, SimDoor
 from kvnode.sim.world.network import Network
 from kvnode.sim.world.timeline import Timeline, Trace
 
@@ -313,7 +313,7 @@ class SimNode:
         lost: list[NodeId] = []
         network = self._around.network
         for to, messages in sends:
-            if to in self.door.guests:
+            if isinstance(to, bytes) and to.startswith(GUEST):
                 self.door.hear(to, messages, self._cluster_wall)
                 continue
             machine, greeting = self._way_to(to)

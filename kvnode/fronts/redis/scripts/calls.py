@@ -10,14 +10,15 @@ from collections.abc import Iterator, Sequence
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply
-from kvnode.core.functions.content import STRING, too_large
+from kvnode.core.functions.content import STRING, Refused, too_large
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.fronts.common.asking import Fan, Known, Request, Run
-from kvnode.fronts.redis import answers
+from kvnode.fronts.redis import answers, blocking, pubsub
 from kvnode.fronts.redis.commands import Spec, look_up
 from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
+from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 
 UNKNOWN = Problem("ERR Unknown Redis command called from script")
 MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script")
@@ -46,6 +47,11 @@ class ScriptKeys:
         self._changes: dict[bytes, Content] = {}
         self.oversized: list[bytes] = []
         """The keys of the first writes that were refused for their size. A script may not tell."""
+        self.messages: list[Publication] = []
+        """What it has published."""
+        self._published_bytes = 0
+        self.receivers: dict[Topic, int] = {}
+        """What `PUBLISH` answers."""
 
     def call(self, command: Sequence[bytes]) -> Reply:
         """Carry out one command."""
@@ -69,7 +75,11 @@ class ScriptKeys:
             return MISCOUNTED if spec.text.startswith("ERR wrong number") else UNKNOWN
         if self.read_only and "write" in spec.flags:
             return READ_ONLY
-        match self._request(spec, command[1:]):
+        try:
+            request = self._request(spec, command[1:])
+        except Refused as refused:
+            return refused.problem
+        match request:
             case Known(reply):
                 return reply
             case Run() as run:
@@ -88,6 +98,11 @@ class ScriptKeys:
                 return answers.ping(args)
             case "echo":
                 return Known(args[0])
+            case "publish" | "spublish":
+                message = pubsub.publication(args, sharded=spec.name == "spublish")
+                return Known(READ_ONLY if self.read_only else self._publish(message))
+            case _ if "blocking" in spec.flags:
+                return blocking.parse(spec.name, args).at_once
             case "copy" if [word.upper() for word in args[2:]] in ([], [b"REPLACE"]):
                 same = args[0] == args[1]
                 run = Run(args[0], b"COPY", tuple(args[2:]), more=(args[1],))
@@ -98,6 +113,13 @@ class ScriptKeys:
                 return request_of(spec, args, next(self._seeds))
             case _:
                 return Known(NOT_ALLOWED)
+
+    def _publish(self, message: Publication) -> Reply:
+        if problem := total_size_problem(self._published_bytes + message.size):
+            return Problem(f"ERR {problem}")
+        self._published_bytes += message.size
+        self.messages.append(message)
+        return self.receivers.get(message.topic, 0)
 
     def _run(self, fan: Fan) -> Reply:
         keys = [key for run in fan.runs for key in (run.key, *run.more)]

@@ -138,6 +138,12 @@ def _script(source: bytes, mode: bytes, count: int, args: Args) -> Together:
     return Together((Run(key, SCRIPT, (source, mode, *args[1:]), more=tuple(more)),))
 
 
+def as_script(command: Args) -> Request:
+    """A script that calls one command without keys."""
+    source = b"return redis.pcall(unpack(ARGV))"
+    return Then(_script(source, WRITES, 0, (source, b"0", *command)), _only)
+
+
 def _only(replies: Reply) -> Known:
     return Known(replies[0] if isinstance(replies, tuple) else replies)
 

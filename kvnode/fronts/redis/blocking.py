@@ -1,0 +1,162 @@
+"""Blocking pops and moves: BLPOP and its relatives.
+
+Promises: waiting writes nothing, and an element is taken by one ordinary pop. Never: repeats a pop that
+has failed, or begins one for a client that has left while it waited.
+
+    join the queues ─► read the lengths ─► pop the first key with elements ─► reply
+                             ▲    │ all empty        │ another client was quicker
+                             └─ wait for a notice ◄──┘
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from kvnode import config
+from kvnode.core.functions import GONE, Problem, Reply
+from kvnode.core.functions.content import NO_ARRAY, WRONG_TYPE, Refused, Rows
+from kvnode.fronts.common.asking import Fan, Known, Request, Run, Then
+from kvnode.fronts.common.connection import Listener
+from kvnode.fronts.common.databases import in_database
+from kvnode.fronts.redis.functions import combining
+from kvnode.fronts.redis.functions.numbers import real
+from kvnode.fronts.redis.keyed import request_of
+from kvnode.fronts.redis.table import SPECS
+from kvnode.protocol.notifications import AwaitKeys, EndWait
+from kvnode.protocol.redis.databases import key_problem, stored_key
+
+Args = Sequence[bytes]
+
+BAD_TIMEOUT = Problem("ERR timeout is not a float or out of range")
+ENDS = {"blpop": b"LEFT", "brpop": b"RIGHT", "bzpopmin": b"MIN", "bzpopmax": b"MAX"}
+POPS = {b"LEFT": b"LPOP", b"RIGHT": b"RPOP", b"MIN": b"ZPOPMIN", b"MAX": b"ZPOPMAX"}
+
+
+class Pop(NamedTuple):
+    """A blocking command, with the client's names for its keys."""
+
+    keys: Args
+    """Those that it waits for."""
+    length: bytes
+    """The function that counts the elements of one."""
+    timeout_ms: int
+    at_once: Request
+    """The whole command without waiting, as in a transaction or a script."""
+    take: Callable[[bytes], Request]
+    """Pops one key. The reply is the command's, or null if the key is empty."""
+
+
+def parse(name: str, args: Args) -> Pop:
+    """A command with the flag `blocking`. Raises `Refused`."""
+    if name in ("blmove", "brpoplpush"):
+        move = _without_waiting(name[1:], args[:-1])
+        return Pop(args[:1], b"LLEN", _timeout_ms(args[-1]), move, lambda _: move)
+    if name in ENDS:
+        timeout, words = args[-1], [b"%d" % (len(args) - 1), *args[:-1], ENDS[name]]
+    else:
+        timeout, words = args[0], list(args[1:])
+    ranked = name.startswith("bz")
+    whole = _without_waiting("zmpop" if ranked else "lmpop", words)
+    keys, (end, *options) = words[1 : 1 + int(words[0])], words[1 + int(words[0]) :]
+
+    def shaped(reply: Reply) -> Reply:
+        """The reply of LMPOP or ZMPOP as that of this command."""
+        match reply:
+            case (key, (first,)) if name in ENDS:
+                return (key, *first) if isinstance(first, tuple) else (key, first)
+            case _:
+                return reply
+
+    def taken(key: bytes, replies: Sequence[Reply]) -> Reply:
+        elements = replies[0].items if isinstance(replies[0], Rows) else replies[0]
+        if isinstance(elements, Problem):
+            return None if elements == WRONG_TYPE else elements
+        return shaped((key, elements)) if isinstance(elements, tuple) and elements else None
+
+    def take(key: bytes) -> Request:
+        count = options[-1] if options else b"1"
+        return Fan((Run(key, POPS[end.upper()], (count,)),), partial(taken, key))
+
+    at_once = whole._replace(join=lambda replies: shaped(replies[0]))
+    return Pop(keys, b"ZCARD" if ranked else b"LLEN", _timeout_ms(timeout), at_once, take)
+
+
+def _without_waiting(name: str, args: Args) -> Fan:
+    """The request of LMOVE or LMPOP. It is tried on empty keys, to refuse wrong arguments at once."""
+    request = request_of(SPECS[name], args, 0)
+    if isinstance(request, Known) and isinstance(request.reply, Problem):
+        raise Refused(request.reply)
+    assert isinstance(request, Fan)
+    (run,) = request.runs
+    keys = run.key, *run.more
+    combining.FUNCTIONS[run.function](keys, run.args, dict.fromkeys(keys, GONE))
+    for key in keys:
+        if problem := key_problem(0, key):
+            raise Refused(Problem(f"ERR {problem}"))
+    return request
+
+
+def _timeout_ms(text: bytes) -> int:
+    seconds = real(text, BAD_TIMEOUT)
+    if text.startswith(b"-") and (seconds is None or seconds * 1000 <= -1):
+        raise Refused(Problem("ERR timeout is negative"))
+    if seconds is None or seconds * 1000 >= 1 << 62:
+        raise Refused(Problem("ERR timeout is out of range"))
+    return math.ceil(seconds * 1000)
+
+
+class BlockingPop:
+    """The steps of one blocking command."""
+
+    def __init__(self, pop: Pop, db: int, listener: Listener) -> None:
+        """Raises `Refused`."""
+        if len(pop.keys) > config.BLOCKING_KEYS_MAX:
+            limit = f"the limit is {config.BLOCKING_KEYS_MAX}"
+            raise Refused(Problem(f"ERR the command waits for {len(pop.keys)} keys; {limit}"))
+        self._pop = pop
+        self._db = db
+        self._listener = listener
+        self._stored = tuple(stored_key(db, key) for key in pop.keys)
+        self._waited = False
+
+    def request(self) -> Request:
+        """Ask the node when to read the keys."""
+        return Then(AwaitKeys(self._stored, self._pop.length, self._pop.timeout_ms), self._read)
+
+    def _read(self, woken: Reply) -> Request:
+        if woken != 1:
+            self._listener.blocked = False
+            return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
+        # Each key by itself: a read of several at one moment may take locks, which are writes.
+        lengths = Fan(tuple(Run(key, self._pop.length) for key in self._stored), tuple)
+        return Then(lengths, self._choose)
+
+    def _choose(self, lengths: Reply) -> Request:
+        assert isinstance(lengths, tuple)
+        if self._listener.abandoned:
+            return self.request()
+        for key, length in zip(self._pop.keys, lengths, strict=True):
+            if length == WRONG_TYPE and self._waited:
+                continue
+            if isinstance(length, Problem):
+                return self._finish(length)
+            if length:
+                self._listener.blocked = False
+                return Then(in_database(self._pop.take(key), self._db), self._popped)
+        self._listener.blocked = self._waited = True
+        return self.request()
+
+    def _popped(self, reply: Reply) -> Request:
+        if reply is not None:
+            return self._finish(reply)
+        # The write that emptied the key wakes only the first waiter, and other keys may have elements.
+        self._listener.blocked = self._waited
+        retry = AwaitKeys(self._stored, self._pop.length, self._pop.timeout_ms, at_once=True)
+        return Then(retry, self._read)
+
+    def _finish(self, reply: Reply) -> Request:
+        self._listener.blocked = False
+        return Then(EndWait(), lambda _: Known(reply))
