@@ -191,8 +191,10 @@ def _result(mutant: Mutant, fate: Fate, by: str, how: str, seconds: float) -> Re
 def _plant(mutant: Mutant, copy: Path) -> None:
     path = copy / mutant.file
     text = planted(mutant, path.read_text())
+    mode = path.stat().st_mode
     path.unlink()  # it is a hard link to the sound file
     path.write_text(text)
+    path.chmod(mode)
     # Compiled code is told from its source by size and second: of a bug of the same length it might
     # be the old.
     Path(importlib.util.cache_from_source(str(path))).unlink(missing_ok=True)
