@@ -214,6 +214,9 @@ static int dial(const char *address) {
     if (inet_pton(AF_INET, host, &to.sin_addr) != 1) die(address);
     if (connect(fd, (struct sockaddr *)&to, sizeof to)) die(address);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+    /* Close with a reset: thousands of ports in TIME_WAIT leave no free range for the next cluster. */
+    struct linger reset = {1, 0};
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
     fcntl(fd, F_SETFL, O_NONBLOCK);
     return fd;
 }

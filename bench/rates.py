@@ -12,6 +12,7 @@ import json
 import re
 import resource
 import socket
+import struct
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -116,6 +117,8 @@ def turn(load: Path, cluster: Running, work: Workload) -> dict[str, Any]:
     with ExitStack() as stack:
         for _ in range(work.idle):
             connection = stack.enter_context(socket.create_connection((host, int(port))))
+            # Close with a reset, as `load.c` does, so that the port is free again at once.
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.sendall(b"PING\r\n")
             assert connection.recv(16) == b"+PONG\r\n"
         run(load, cluster, work._replace(seconds=0.1))  # starts the Lua processes
