@@ -68,6 +68,9 @@ EXCHANGE_BUSY_MS = 500
 """A partition is not exchanged with a second owner while its exchange with the first was heard of
 in this time."""
 
+EXCHANGES_PUT_OFF_MAX = 8
+"""A peer that has put off so many exchanges in a row is left alone for the rest of `URGENT_REPAIRS_MS`."""
+
 TRACE_PATHS = 4
 """Paths from the root to a leaf that the trace of an exchange follows. Others are only counted."""
 

@@ -46,6 +46,7 @@ class Differing:
 
     def __init__(self, local: Local) -> None:
         self._local = local
+        self._routes = local.routes
         self._pairs: dict[Pair, PairState] = {}
 
     def __contains__(self, pair: object) -> bool:
@@ -110,11 +111,14 @@ class Differing:
         gets a later time for its next one.
         """
         now, local = self._local.now, self._local
+        if self._routes is not local.routes:
+            self._routes = local.routes
+            for partition, peer in list(self._pairs):
+                if peer not in (local.routes.peers[partition] or ()):
+                    del self._pairs[partition, peer]
         found = []
-        for pair, one in list(self._pairs.items()):
-            if pair[1] not in (local.routes.peers[pair[0]] or ()):
-                del self._pairs[pair]
-            elif one.due <= now and pair[1] not in local.peers.avoided:
+        for pair, one in self._pairs.items():
+            if one.due <= now and pair[1] not in local.peers.avoided:
                 found.append((one.due, pair))
                 one.due = now + one.wait
                 one.wait = min(2 * one.wait, local.settings.repair_interval_ms)

@@ -13,7 +13,7 @@ Input: RunRepair, PauseRepair, ticks.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
@@ -92,6 +92,9 @@ class Schedule:
         self._next_pair: Millis = 0.0
         """When the next pair has its turn. Invariant: at most one round from now."""
         self._next_urgent: Millis = 0.0
+        self._refusals: Counter[NodeId] = Counter()
+        """Peer -> the exchanges that it has put off since one with it ended, or since `_next_urgent`
+        was set. A peer that is being refilled puts off nearly all."""
         self.paused = False
         self._routes = local.routes
         self._mine: list[Pair] = self._pairs()
@@ -127,6 +130,7 @@ class Schedule:
         others.
         """
         self._queue.setdefault(pair)
+        self._refusals[pair[1]] += 1
 
     # ---- time ------------------------------------------------------------------------------
 
@@ -158,6 +162,7 @@ class Schedule:
 
     def on_exchanged(self, pair: Pair, since: Millis, *, alike: bool) -> None:
         """An exchange is over. If the two sides are not alike, registers may still differ."""
+        del self._refusals[pair[1]]
         if alike:
             self._differing.alike(pair, since)
         else:
@@ -174,6 +179,7 @@ class Schedule:
             self._take_turn(now)
         if now >= self._next_urgent:
             self._next_urgent = now + config.URGENT_REPAIRS_MS
+            self._refusals.clear()
             for partition, peer in self._urgent():
                 if peer in (self._local.routes.peers[partition] or ()):
                     self._queue.setdefault((Partition(partition), peer))
@@ -217,7 +223,10 @@ class Schedule:
 
     def _fill(self) -> None:
         avoided = self._local.peers.avoided
-        for pair in list(self._queue):
+        busy = {
+            peer for peer, count in self._refusals.items() if count >= config.EXCHANGES_PUT_OFF_MAX
+        }
+        for pair in [pair for pair in self._queue if pair[1] not in busy]:
             if self._local.awaits_files(pair[0]):
                 continue
             if self._exchanges.answered >= config.EXCHANGES_ACTIVE_MAX:

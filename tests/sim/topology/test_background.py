@@ -98,3 +98,15 @@ def test_an_operator_raises_the_share_of_a_file_that_is_being_made(monkeypatch):
     assert job.share == pytest.approx(0.9)
     world.disk("n3").job_commits = 1
     until_shaped(world)
+
+
+def test_a_peer_that_puts_off_all_exchanges_is_asked_seldom(monkeypatch):
+    world, asked = filled(settings=Settings()), []
+    world.order("n3", m.PauseRepair(1, True))
+    with monkeypatch.context() as patch:
+        responder = world.node("n3").node._answering
+        patch.setattr(responder, "_busy", lambda sender, _: asked.append(sender) or True)
+        world.order("n1", m.RunRepair(1, -1))
+        world.run(5_000)
+    assert 5 <= asked.count("n1") <= 6 * (config.EXCHANGES_PUT_OFF_MAX + 1)
+    world.run_until(lambda: world.node("n1").node.rounds.quiet)
