@@ -8,10 +8,13 @@ from __future__ import annotations
 # ---- between members ---------------------------------------------------------------------------
 
 RENEW_MS = 250
-"""How often a node with interests renews its lease at each member. The next four count these periods."""
+"""How often a node repeats a renewal that has no answer. All `_PERIODS` below count this time."""
+
+IDLE_RENEW_PERIODS = 4
+"""How long after an answer a lease is renewed, if there is nothing to say."""
 
 LEASE_PERIODS = 8
-"""A lease at a suspected member is lost after so many renewals without an answer. A new member waits
+"""A lease at a suspected member is lost after so long without an answer. A new member waits
 as long for leases."""
 
 GRANT_PERIODS = 20
@@ -29,7 +32,7 @@ NOTICE_OVERHEAD_BYTES = 64
 NOTICES_ACK_BYTES = 256 * 1024
 """After so many bytes of notices a node renews at once, which acknowledges them."""
 
-NOTICES_WINDOW_BYTES, NOTICES_WINDOW_PERIODS = 4 * 1024 * 1024, 4
+NOTICES_WINDOW_BYTES, NOTICES_WINDOW_PERIODS = 4 * 1024 * 1024, 7
 """Publishers wait while a member has not acknowledged so much, unless it is silent for so long.
 The subscribers of such a member are not counted either."""
 

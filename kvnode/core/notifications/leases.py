@@ -61,6 +61,12 @@ class HeldLease(Struct, kw_only=True):
     silent_periods: int = 0
     closed: bool = False
 
+    @property
+    def renewal_due(self) -> bool:
+        """Whether something is outstanding, or the last answer is old."""
+        settled = 0 < self.confirmed == self.sent and not self.early
+        return not settled or self.silent_periods >= config.IDLE_RENEW_PERIODS
+
 
 class Leases:
     """The interests of one node, and its leases."""
@@ -280,7 +286,7 @@ class Leases:
             patience = config.LEASE_PERIODS if suspected else config.GRANT_PERIODS
             if lease.silent_periods > patience and (lease.grant or not lease.lost):
                 self._restart(member, f"{member} does not answer", lost=True)
-            else:
+            elif lease.renewal_due:
                 self._renew(member, lease, resend=bool(lease.early))
         self._confirm()
         any_lost = any(lease.lost for lease in self.held.values())

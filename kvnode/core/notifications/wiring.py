@@ -110,10 +110,10 @@ class Notifications:
 
     @property
     def wake_at(self) -> Millis:
-        """When the next timer is due. Grants alone can do with the turns of heartbeats."""
-        if not (self._leases.held or self.publisher.queue):
+        """When the next timer is due. Periods can do with the turns that every node has."""
+        if not self._leases.held:
             return NO_TIMER
-        return min(self._next_period, self._waiters.wake_at, self._watches.wake_at)
+        return min(self._waiters.wake_at, self._watches.wake_at)
 
     def on_tick(self, now: Millis) -> None:
         """Serve the timers."""
@@ -123,7 +123,7 @@ class Notifications:
         self._watches.on_tick(now)
         if now < self._next_period:
             return
-        self._next_period = now + config.RENEW_MS
+        self._next_period = (now // config.RENEW_MS + 1) * config.RENEW_MS
         if not self._local.deaf:  # else the silence of others is this node's own
             self._leases.on_period()
             self._grants.on_period()

@@ -245,7 +245,7 @@ class Scripts:
         job = ScriptJob(self._tasks.rids.next(), steps, {**contents}, wall, limit)
         job.micros = self._clock.reserve(count, wall, map(_version_of, contents.values()))
         (result,) = yield [job]
-        if type(result) is ScriptResult and (result.messages or self._publisher.staged):
+        if type(result) is ScriptResult and (result.messages or self._publisher.staged) and batch:
             result = yield from self._stage_messages(batch, job, result)
         if type(result) is not ScriptResult or len(result.replies) != len(batch):
             return NO_LUA

@@ -32,6 +32,7 @@ class Feature(StrEnum):
     FULL_DISK = "full-disk"
     SKEW = "skew"
     TABLE = "table"
+    WATCH = "watch"
 
 
 APART = {(Feature.BACKUP, Feature.RESTORE): "a node refuses a backup while it restores one"}
@@ -66,9 +67,11 @@ class Meetings:
         for key, at_work in counters.items():
             surroundings = self._surroundings(key)
             at_work[feature] += 1
+            # A watch lasts so long that these states begin during it.
+            lasting = surroundings | {Feature.WATCH}
             present = [each for each in Feature if at_work[each] or each in surroundings]
             for pair in combinations(present, 2):
-                if feature in pair or surroundings.issuperset(pair):
+                if feature in pair or lasting.issuperset(pair):
                     self.counts[pair_name(*pair)] += 1
 
         def end() -> None:

@@ -12,7 +12,7 @@ In one seed of eight, DynamoDB clients take part (`cases/tables.py`), and their 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from kvnode import config
 from kvnode.core.values.consensus import LOCKED
 from kvnode.core.values.store import FULL
 from kvnode.protocol.messages import Get, Got, Scan, Scanned
+from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, CaseReport, broken_by, heal, world_of
@@ -41,8 +42,10 @@ from kvnode.sim.judge.linear import TooMuch
 from kvnode.sim.judge.transactions import Transaction
 from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients, TimedBackup, Tools
 from kvnode.sim.mixed.features import Feature, Meetings
+from kvnode.sim.mixed.listeners import Listeners
 from kvnode.sim.mixed.plan import RESTORED_FROM_MS, SKEW_MS, Act, database_of, second_act
 from kvnode.sim.mixed.verdict import Evidence, GroupVerdict
+from kvnode.sim.mixed.watcher import Watcher
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, derive, millis, tenths
 from kvnode.sim.world.lua import SimLua
@@ -80,6 +83,8 @@ class MixedRun:
         self._outcomes: Counter[str] = Counter()
         self._healed_ms: int | None = None
         self._table: TableClients | None = None
+        self._listeners: Listeners | None = None
+        self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
 
     @in_force(SHORT_LIMITS)
     def run(self) -> CaseReport:
@@ -101,6 +106,8 @@ class MixedRun:
         clients.schedule(ops, 0)
         if self._case.seed % 16 in WITH_TABLE:
             self._begin_table(clients)
+        self._listeners = Listeners(world, self._case, clients)
+        self._watch_group(clients, ops)
         breaker, operators = self._disturb(0, self._second)
         for op in ops:
             wait_ms = millis(START - world.timeline.now) + op.at_ms
@@ -119,10 +126,25 @@ class MixedRun:
         case, rng = self._case, derive(self._case.seed, "table")
         calls = plan_calls(rng, replace(case.load, rate=TABLE_RATE), case.lasts_ms)
         self._table = TableClients(self._world, calls, partial(self._meetings.begin, Feature.TABLE))
+        db, key = split_key(TABLE_KEY)
+        self._watch(clients, db, key, [key])
         for group in self._groups[: bool(case.faults)]:
             clients.schedule(
                 [replace(rng.choice(calls), key=group, condition=Act.FILL, count=FULL)], 0
             )
+
+    def _watch_group(self, clients: MixedClients, ops: Sequence[PlannedOp]) -> None:
+        """Watch one of the groups that these operations use, or one key of it."""
+        rng = derive(self._case.seed, "watch")
+        for op in rng.sample(ops, min(1, len(ops))):
+            keys = keys_of(op.key)
+            key = rng.choice(keys)
+            name, keys = rng.choice(((op.key + b":", keys), (key, [key])))
+            self._watch(clients, database_of(op.key), name, keys)
+
+    def _watch(self, clients: MixedClients, db: int, name: bytes, keys: list[bytes]) -> None:
+        end = self._meetings.begin(Feature.WATCH, [stored_key(db, key) for key in keys])
+        self._watchers.append((Watcher(self._world, clients, db, name, keys), end))
 
     def _second_act(self, restore: PlannedOp) -> None:
         world, second = self._world, self._second
@@ -139,6 +161,8 @@ class MixedRun:
         clients = MixedClients(world, self._tools, self._meetings, self._groups)
         later = second + RESTORED_FROM_MS
         clients.schedule([op for op in self._case.ops if second <= op.at_ms < later], second)
+        if self._case.seed % 3 == 1:
+            self._watch_group(clients, self._case.ops)
         breaker, operators = self._disturb(second, config.FOREVER_MS)
         world.run(restore.at_ms - second)
         restored = self._restore(clients, breaker, restore.count)
@@ -216,6 +240,7 @@ class MixedRun:
         elif self._table:
             self._table.read_all("", self._violations)
         world.run(EXPIRED_MS)
+        self._conclude_notifications()
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
         self._await_unlocked(clients.stored_keys(self._groups))
@@ -241,6 +266,14 @@ class MixedRun:
                 right_clocks=all(f.kind != "skew" or abs(f.amount) <= SKEW_MS for f in case.faults),
             )
             self._judge(evidence)
+
+    def _conclude_notifications(self) -> None:
+        if self._listeners is not None:
+            self._violations += self._listeners.conclude(self._outcomes)
+        for watcher, end in self._watchers:
+            self._violations += watcher.conclude()
+            end()
+        self._listeners, self._watchers = None, []
 
     def _read(self, clients: MixedClients, group: bytes) -> dict[bytes, tuple[Call, Call]]:
         """Read the versions and the register of each key of a group. All of it must be answered."""

@@ -127,7 +127,7 @@ def test_a_quick_restart_of_a_member_disconnects_subscribers_once(world):
     first = Client(world, "n1").subscribe()
     world.crash("n2")
     world.restart("n2")
-    world.run_until(lambda: not first.wire.open, 1_000)
+    world.run_until(lambda: not first.wire.open, 1_500)
     second = Client(world, "n1").subscribe()
     world.run(6_000)
 
@@ -149,7 +149,7 @@ def test_a_node_that_was_paused_catches_up(world):
     subscriber = Client(world, "n1").subscribe()
     world.pause("n1")
     ask(world, "n2", "PUBLISH c 0")
-    world.run(4_000)
+    world.run(3_500)
     world.resume("n1")
     world.run(1_000)
 

@@ -1,0 +1,261 @@
+"""The subscribers and waiters of the mixed workload, and the clients that publish and push for them.
+
+Promises: a subscriber or a waiter that is sent away comes back, at another node if need be.
+Never: judges (`judge/notifications.py` does).
+
+A queue gets few pushes, timed to meet its waiters: a later push would hide a notice that was missed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from kvnode import config
+from kvnode.protocol.notifications import NOTIFICATIONS_PROTOCOL
+from kvnode.protocol.types import NodeId
+from kvnode.sim.cases.case import Case
+from kvnode.sim.cases.workloads import EXEC, MULTI
+from kvnode.sim.judge.check import Violation
+from kvnode.sim.judge.history import Fate
+from kvnode.sim.judge.notifications import (
+    QueueHistory,
+    SentMessage,
+    SubscriberHistory,
+    judge_queue,
+    judge_subscriber,
+)
+from kvnode.sim.judge.redis import MAYBE_DONE, NO_REPLY, NOT_DONE, ErrorReply, Words
+from kvnode.sim.mixed.clients import MixedClients
+from kvnode.sim.mixed.plan import database_of
+from kvnode.sim.world.clock import START, derive, millis, tenths
+from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.world import World
+
+DATABASE = config.DATABASES - 1
+CHANNEL, COUNTER = b"news", b"published"
+PUBLISHES = b"redis.call('incr', KEYS[1]) return redis.call('publish', ARGV[1], ARGV[2])"
+MESSAGE_EACH_MS, QUEUE_EACH_MS = 250, 1_300
+AGAIN_MS = 400
+"""The pause of a client that was sent away."""
+SETTLES_MS, STEP_MS = 6_000, 200
+"""How long notices may take once all is mended, and how often that is looked at."""
+HARMLESS = ("skew", "duplicate", "reorder")
+"""Faults that are no reason to disconnect a subscriber."""
+
+
+def node_for(world: World, place: int) -> NodeId | None:
+    """A member that serves. The same place gives the same one while they do not change."""
+    members = [member.id for member in world.ring.members if world.serves(member.id)]
+    return members[place % len(members)] if members else None
+
+
+def _fate(reply: object) -> Fate:
+    if not isinstance(reply, ErrorReply):
+        return Fate.FAILED if reply is None else Fate.OK
+    assert reply.text.startswith((*MAYBE_DONE, *NOT_DONE)), f"a client is told {reply.text}"
+    return Fate.UNKNOWN if reply.text.startswith(MAYBE_DONE) else Fate.FAILED
+
+
+class Listeners:
+    """The subscribers and waiters of the first act."""
+
+    def __init__(self, world: World, case: Case, clients: MixedClients) -> None:
+        self._world, self._case, self._clients = world, case, clients
+        self._rng = rng = derive(case.seed, "listeners")
+        self._sent: dict[bytes, SentMessage] = {}
+        self._publishers: dict[NodeId, tuple[int, GuestWire]] = {}
+        self._subscribers: list[SubscriberHistory] = []
+        self._queues: list[QueueHistory] = []
+        self._wires: list[GuestWire] = []
+        self._ended = False
+        self._mixed_releases = any(
+            node.local.protocol < NOTIFICATIONS_PROTOCOL for node in world.nodes.values()
+        )
+        self._after(0, self._subscribe, case.seed, (b"SUBSCRIBE", CHANNEL))
+        later = rng.randrange(case.lasts_ms)
+        self._after(later, self._subscribe, self._place(), (b"PSUBSCRIBE", b"n?w*"))
+        for at_ms in range(0, case.lasts_ms, MESSAGE_EACH_MS):
+            self._after(at_ms + rng.randrange(MESSAGE_EACH_MS), self._publish)
+        for _ in range(max(1, case.lasts_ms // QUEUE_EACH_MS)):
+            self._plan_queue(rng.randrange(case.lasts_ms))
+
+    def _place(self) -> int:
+        """Listeners keep to few nodes, because the leases of each cost time."""
+        return self._case.seed + self._rng.randrange(2) * (self._case.seed % 3 == 0)
+
+    def _after(self, ms: float, act: Callable[..., None], *args: object) -> None:
+        self._world.timeline.after(tenths(ms), lambda: None if self._ended else act(*args))
+
+    def _connect(self, node: NodeId) -> GuestWire:
+        return self._clients.connect(node, DATABASE)
+
+    # ---- pub/sub ---------------------------------------------------------------------------
+
+    def _subscribe(self, place: int, command: Words) -> None:
+        timeline, node = self._world.timeline, node_for(self._world, place)
+        if node is None:
+            return self._after(AGAIN_MS, self._subscribe, place, command)
+        history, wire = SubscriberHistory(node=node), self._connect(node)
+
+        def on_message(message: Any) -> None:
+            if message is not NO_REPLY:
+                return history.received.append(message[-1])
+            history.closed = timeline.now
+            history.excused |= self._may_disconnect(node)
+            return self._after(AGAIN_MS, self._subscribe, place, command)
+
+        def on_reply(reply: object) -> None:
+            if _fate(reply) is Fate.OK:
+                history.confirmed = timeline.now
+                self._publish()
+            elif wire.open:
+                history.excused = True
+                wire.hang_up()
+
+        self._subscribers.append(history)
+        self._wires.append(wire)
+        wire.on_message = on_message
+        return wire.send([command], on_reply)
+
+    def _may_disconnect(self, node: NodeId) -> bool:
+        """Whether anything has happened for which a subscriber of this node may be sent away."""
+        case, now_ms = self._case, millis(self._world.timeline.now - START)
+        return (
+            self._mixed_releases
+            or self._world.ring.member(node) is None
+            or any(f.at_ms <= now_ms and f.kind not in HARMLESS for f in case.faults)
+            or any(c.at_ms <= now_ms and c.kind == "replace" for c in case.changes)
+            or any(n.local.protocol < NOTIFICATIONS_PROTOCOL for n in self._world.nodes.values())
+            or any(m.transactional and m.fate is Fate.UNKNOWN for m in self._sent.values())
+        )
+
+    def _publish(self) -> None:
+        """Publish one or two messages, often at the newest member."""
+        rng = self._rng
+        node = node_for(self._world, rng.choice((-1, rng.randrange(60), rng.randrange(60))))
+        if node is None:
+            return
+        if node not in self._publishers or not self._publishers[node][1].open:
+            self._publishers[node] = len(self._sent), self._connect(node)
+        connection, wire = self._publishers[node]
+        for _ in range(rng.randint(1, 2)):
+            payload = b"%d" % len(self._sent)
+            plain, count = (b"PUBLISH", CHANNEL, payload), (b"INCR", COUNTER)
+            ways: list[list[Words]] = [
+                [plain],
+                [MULTI, count, plain, EXEC],
+                [(b"WATCH", COUNTER), count, MULTI, plain, EXEC],
+                [(b"EVAL", PUBLISHES, b"1", COUNTER, CHANNEL, payload)],
+            ]
+            *before, last = rng.choices(ways, (24, 1, 1, 1))[0]
+            self._sent[payload] = message = SentMessage(
+                connection=connection,
+                number=len(self._sent),
+                invoked=self._world.timeline.now,
+                transactional=last != plain,
+            )
+            if before:
+                wire.send(before, lambda _: None)
+            wire.send([last], partial(self._on_published, message))
+
+    def _on_published(self, message: SentMessage, reply: object) -> None:
+        message.fate = _fate(reply)
+
+    # ---- queues ----------------------------------------------------------------------------
+
+    def _plan_queue(self, at_ms: int) -> None:
+        rng = self._rng
+        queue = QueueHistory(key=b"q%d" % len(self._queues), ranked=not rng.randrange(4))
+        self._queues.append(queue)
+        for _ in range(rng.randint(1, 3)):
+            self._after(at_ms + rng.uniform(5, 12), self._wait, queue, self._place())
+        pushed_ms = rng.choice((at_ms, at_ms, rng.randint(at_ms, self._case.lasts_ms)))
+        self._after(pushed_ms + rng.uniform(0, 12), self._push, queue)
+
+    def _push(self, queue: QueueHistory) -> None:
+        node = node_for(self._world, self._rng.randrange(60))
+        if node is None:
+            return self._after(AGAIN_MS, self._push, queue)
+        elements = [b"%d" % (len(queue.pushed) + n) for n in range(self._rng.randint(1, 3))]
+        words = [word for element in elements for word in [element] * (1 + queue.ranked)]
+
+        def on_reply(reply: object) -> None:
+            queue.pushed |= dict.fromkeys(elements, _fate(reply))
+            if _fate(reply) is Fate.FAILED:
+                self._after(2 * AGAIN_MS, self._push, queue)
+
+        queue.pushed |= dict.fromkeys(elements, Fate.UNKNOWN)
+        command = b"ZADD" if queue.ranked else b"RPUSH", queue.key, *words
+        return self._connect(node).send([command], on_reply)
+
+    def _wait(self, queue: QueueHistory, place: int) -> None:
+        """Wait for one element."""
+        rng, key, node = self._rng, queue.key, node_for(self._world, place)
+        if node is None:
+            return self._after(AGAIN_MS, self._wait, queue, place)
+        move = b"BLMOVE", key, key + b":moved", b"LEFT", b"RIGHT"
+        pops: list[Words] = [(b"BLPOP", key), (b"BLPOP", key), (b"BRPOP", b"empty", key), move]
+        command = (b"BZPOPMIN", key) if queue.ranked else rng.choice(pops)
+
+        def on_reply(reply: Any) -> None:
+            queue.waiting -= 1
+            if _fate(reply) is not Fate.OK:
+                queue.unknown_pops += _fate(reply) is Fate.UNKNOWN and command != move
+                self._after(2 * AGAIN_MS if reply else 0, self._wait, queue, place)
+            elif command == move:
+                queue.moved.append(reply)
+            else:
+                queue.popped.append(reply[1])
+
+        queue.waiting += 1
+        self._wires.append(self._connect(node))
+        return self._wires[-1].send([(*command, rng.choice((b"0", b"0", b"0.01")))], on_reply)
+
+    # ---- the end ---------------------------------------------------------------------------
+
+    def conclude(self, outcomes: Counter[str]) -> list[Violation]:
+        """All is mended. Returns what stays wrong after notices have had their time."""
+        world = self._world
+        self._publish()
+        self._ended = True
+        for _ in range(SETTLES_MS // STEP_MS):
+            if not (violations := self._violations()):
+                break
+            world.run(STEP_MS)
+        outcomes.update(
+            messages_received=sum(len(each.received) for each in self._subscribers),
+            elements_popped=sum(len(each.popped + each.moved) for each in self._queues),
+        )
+        for wire in self._wires:
+            wire.hang_up()
+        return violations
+
+    def _violations(self) -> list[Violation]:
+        records = self._clients.records
+        flushed = any(
+            database_of(group) == DATABASE and records[group].flushes for group in records
+        )
+        found: list[Violation] = []
+        for queue in self._queues:
+            left, arrived = self._contents(queue)
+            if isinstance(left, list) and isinstance(arrived, list):
+                found += judge_queue(queue, left, arrived, flushed=flushed)
+            else:
+                found.append(Violation("no_lost_element", queue.key, f"{left}, {arrived}"))
+        for subscriber in self._subscribers:
+            found += judge_subscriber(subscriber, self._sent)
+        return found
+
+    def _contents(self, queue: QueueHistory) -> list[Any]:
+        replies: list[Any] = []
+        reads = (
+            (b"ZRANGE" if queue.ranked else b"LRANGE", queue.key),
+            (b"LRANGE", queue.key + b":moved"),
+        )
+        wire = self._connect(self._world.ring.members[0].id)
+        wire.send([(*read, b"0", b"-1") for read in reads], replies.append)
+        self._world.run_until(lambda: len(replies) == len(reads))
+        return replies

@@ -1,0 +1,105 @@
+"""A watch of the mixed workload, on keys that all other features use.
+
+Promises: it reads a key only if a node has named it, or a request has failed. So a missed notice leaves
+it stale. Never: sets a timer for a time to live: values that have expired are not compared.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from kvnode.protocol.messages import Get, Got, Message
+from kvnode.protocol.notifications import KeysChanged, WatchKeys
+from kvnode.protocol.types import DEFAULT, EVENTUAL, NodeId, expired
+from kvnode.sim.judge.check import Violation
+from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients
+from kvnode.sim.mixed.listeners import AGAIN_MS, SETTLES_MS, STEP_MS, node_for
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import tenths
+from kvnode.sim.world.world import World
+
+WAIT_MS = 2_000
+PAUSES_MS = (0, 30, 150)
+"""How long the client of a seed takes before it asks again."""
+
+
+class Watcher:
+    """One client that watches one key, or the prefix of several."""
+
+    def __init__(
+        self, world: World, clients: MixedClients, db: int, name: bytes, keys: list[bytes]
+    ) -> None:
+        self._world, self._clients = world, clients
+        self._db, self._name, self._keys = db, name, keys
+        self._node = NodeId("")
+        self._cursor = 0
+        self._rid: int | None = None
+        self._seen: dict[bytes, Call] = {}
+        self._ended = False
+        self._ask()
+
+    def _ask(self) -> None:
+        world = self._world
+        if self._ended:
+            return
+        if not self._cursor:
+            self._node = node_for(world, world.seed) or world.ring.members[0].id
+        self._rid = rid = world.clients.next_number()
+        prefix = self._keys != [self._name]
+        request = WatchKeys(rid, self._name, prefix, self._cursor, WAIT_MS, self._db)
+        world.clients.question(b"watcher", self._node, request, partial(self._on_reply, rid))
+        world.timeline.after(tenths(WAIT_MS + AGAIN_MS), self._on_reply, rid, None)
+
+    def _on_reply(self, rid: int, reply: Message | None) -> None:
+        if rid != self._rid or self._ended:
+            return
+        self._rid = None
+        if isinstance(reply, KeysChanged):
+            self._cursor = reply.cursor
+            self._read([key for key in self._keys if reply.everything or key in reply.keys])
+        else:
+            self._cursor = 0
+            self._read(self._keys)
+
+    def _get(self, node: NodeId, key: bytes) -> Call:
+        request = Get(0, key, DEFAULT, EVENTUAL, TIMEOUT_MS, follow=True, db=self._db)
+        return self._clients.call(node, request)
+
+    def _read(self, keys: list[bytes]) -> None:
+        """Read these keys one by one, and then ask for more. Without a cursor the client polls."""
+        world = self._world
+        if not keys or self._ended:
+            pause = PAUSES_MS[world.seed % len(PAUSES_MS)] if self._cursor else 3 * AGAIN_MS
+            world.timeline.after(tenths(pause), self._ask)
+            return
+
+        def on_done(call: Call) -> None:
+            if isinstance(call.result, Got):
+                self._seen[keys[0]] = call
+                return self._read(keys[1:])
+            self._cursor = 0
+            return self._read([])
+
+        self._get(self._node, keys[0]).on_done = on_done
+
+    def conclude(self) -> list[Violation]:
+        """All is mended and nobody writes. Returns the keys of which the watch stays stale."""
+        for _ in range(SETTLES_MS // STEP_MS):
+            if not (stale := [found for key in self._keys if (found := self._stale(key))]):
+                break
+            self._world.run(STEP_MS)
+        self._ended = True
+        return stale
+
+    def _stale(self, key: bytes) -> Violation | None:
+        latest = self._values(self._world.wait(self._get(self._world.ring.members[0].id, key)))
+        seen = self._values(self._seen.get(key))
+        if seen is not None and seen == latest:
+            return None
+        return Violation("watch_ends_fresh", key, f"a watch shows {seen}, and a read {latest}")
+
+    def _values(self, call: Call | None) -> set[bytes] | None:
+        if call is None or not isinstance(call.result, Got):
+            return None
+        wall = self._world.wall_ms
+        return {v.value for v in call.record if v.value is not None and not expired(v, wall)}
