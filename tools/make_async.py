@@ -18,7 +18,7 @@ TWINS = {
 HEADER = '''"""What `AsyncClient` does with {what}. `make async-client` makes this file from `{source}`."""
 '''
 WHAT = {"operations.py": "keys", "cluster.py": "the cluster", "views.py": "values of one type"}
-CALLS = "_do|_many|_sleep|get|fetch|put|delete|update|ask|ask_each|status|pump"
+CALLS = "_do|_many|_sleep|_watch_once|get_many|get|fetch|put|delete|update|ask|ask_each|status|pump"
 CHANGES = (
     (r"\bclass Operations\b", "class AsyncOperations"),
     (r"\bTypedKeys\b", "AsyncTypedKeys"),
@@ -29,6 +29,7 @@ CHANGES = (
     (r"(?<!\w)pump\.(finish|turn)\(", r"await pump.\1("),
     (r"(?m)^    def (?!__)", "    async def "),
     (rf"(?<!def )\bself\.((?:_client\.)?(?:{CALLS}))\(", r"await self.\1("),
+    (r"\blist\((self\.scan\(.*\))\)", r"[item async for item in \1]"),
     (r"\bOperations\.", "AsyncOperations."),
     (r"operations import Operations\b", "operations_async import AsyncOperations"),
     (r"client: Operations\b", "client: AsyncOperations"),

@@ -13,6 +13,7 @@ routes.py      where a request may go
 retries.py     which requests may be sent again, and when
 clocks.py      what time it is on the nodes
 requests.py    arguments into messages, replies into results
+watching.py    the state of one watch
 call.py        one request on its way
 links.py       the sockets
 throttle.py    sends less to a node that has too much to do

@@ -29,6 +29,7 @@ from kvnode.protocol import requests as m
 if TYPE_CHECKING:
     from kvctl.client.admin.conversion import Converted
     from kvctl.client.merge import Change, Merge
+    from kvctl.client.watching import KeyWatch
 
 P = ParamSpec("P")
 D = TypeVar("D")
@@ -526,6 +527,7 @@ class Operations:
         self,
         key: Key,
         *,
+        prefix: bool = False,
         every: float = 0.5,
         r: Count = None,
         mode: str | None = None,
@@ -536,22 +538,50 @@ class Operations:
             for item in kv.watch("leader"):
                 print(item.value)    None while the key has no value
 
-        The key is read again after `every` seconds. Of several changes in between only the last one
-        is seen. While the key cannot be read, the iteration waits. The other options are those of `get`.
+        With `prefix=True` it follows all keys that begin with `key`, each in its own mode. A node tells
+        the client when to read again. It always reaches the latest state, and may skip earlier ones.
+        Where nodes cannot tell it, it reads each `every` seconds. While the keys cannot be read, the
+        iteration waits. The other options are those of `get`.
         """
+        from kvctl.client.watching import KeyWatch
+
         if misspelt:
             raise no_such_option(Operations.watch, misspelt)
-        pause = requests.seconds_of(every, "every")
-        seen = None
+        watch = KeyWatch(key, prefix=prefix, every=every, r=r, mode=mode)
         while True:
             try:
-                item = self.fetch(key, r=r, mode=mode)
+                items = self._watch_once(watch)
             except PASSING:
-                item = None
-            if item is not None and item.siblings != seen:
-                seen = item.siblings
+                continue
+            for item in items:  # noqa: UP028 -- `async def` has no `yield from`
                 yield item
-            self._sleep(pause)
+
+    def _watch_once(self, watch: KeyWatch, within_s: float = float("inf")) -> list[Item]:
+        """Wait a while for changes, and return them. Raises the error of a read that fails."""
+        from kvctl.client.watching import WAIT_S
+
+        try:
+            if not watch.notified:
+                call = self._do(watch.node, None, watch.hello)
+                watch.take_welcome(call.outcome)
+            if watch.notified:
+                call = self._do(watch.node, WAIT_S + self._timeout, watch.ask, within_s)
+                watch.take_changes(call.outcome)
+        except (
+            KvError
+        ) as error:  # such as a node that has left. One that matters fails the read, too
+            watch.take_changes(error)
+        if not watch.everything:
+            results = self.get_many(watch.keys, r=watch.r, mode=watch.mode)
+            items = [item for item in results.values() if isinstance(item, Item)]
+            watch.everything = len(items) < len(results)
+        if watch.everything:
+            self._sleep(watch.pause_s(within_s))
+            if watch.prefix:
+                items = list(self.scan(watch.name, r=watch.r))
+            else:
+                items = [self.fetch(watch.name, r=watch.r, mode=watch.mode)]
+        return watch.changed(items)
 
     def scan(
         self,

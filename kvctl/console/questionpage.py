@@ -24,7 +24,7 @@ AGAIN = Key(
     keys="f5,u",
     action="again",
     label="Again",
-    about="ask the cluster again: this page does not refresh by itself",
+    about="ask the cluster again",
     show=True,
 )
 

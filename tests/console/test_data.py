@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import pickle
 import re
+import threading
 import time
 from contextlib import asynccontextmanager
 from random import Random
@@ -48,6 +49,10 @@ class Direct(Asker):
     async def ask(self, question):
         await asyncio.sleep(self.pause_s)
         return question(self.client.database(self.target.db) if self.target.db else self.client)
+
+    def watch(self, db, key, on_item):
+        self.on_item, self.stopped = on_item, threading.Event()
+        return self.stopped
 
 
 @asynccontextmanager
@@ -227,3 +232,17 @@ async def test_markup_and_long_texts_do_no_harm_in_any_prompt(kv):
                 await pilot.press("y")
                 assert app.is_running and screen_text(app).startswith(" kvctl"), line
             await pilot.press("2", "v")
+
+
+@awaited
+async def test_the_page_of_a_key_follows_its_value_but_not_its_replicas(kv):
+    kv.put("followed", b"first value")
+    async with browsing(kv, "key followed") as (app, pilot):
+        asker = app.screen.board.asker
+        kv.put("followed", b"second value")
+        asker.on_item(kv.get("followed"))
+        await settled(pilot)
+        assert "second value" in screen_text(app) and not asker.stopped.is_set()
+
+        await pilot.press("v")
+        assert asker.stopped.is_set()

@@ -143,7 +143,9 @@ def watch(
     prefix: Annotated[
         str | None, typer.Option(metavar="P", help="Watch every key that begins with P.")
     ] = None,
-    every: Annotated[str, typer.Option(metavar="TIME", help="Polling interval.")] = "500ms",
+    every: Annotated[
+        str, typer.Option(metavar="TIME", help="Polling interval, if nodes cannot notify.")
+    ] = "500ms",
     for_: Annotated[
         str | None,
         typer.Option(
@@ -152,52 +154,25 @@ def watch(
     ] = None,
     mode: KeyMode = None,
 ) -> None:
-    """Print values as they change. This polls, so it can miss a value that is quickly replaced."""
+    """Print values as they change. It may skip a value that is quickly replaced."""
+    from kvctl.client.watching import KeyWatch
     from kvctl.render.keys import change_view
 
     if (key is None) == (prefix is None):
         raise Usage("watch takes a KEY, or --prefix P", "kvctl watch KEY")
-    pause, mode = seconds(every), key_mode(mode)
-    end = None if for_ is None else time.monotonic() + seconds(for_)
-    before: dict[bytes, Item] | None = None
-    while True:
-        now = look(ctl, key, prefix, mode, first=before is None)
-        if now is not None:
-            for kind, item in changes(before, now):
-                ctl.show(change_view(kind, item, time.time_ns() // 1_000_000), continued=True)
-            sys.stdout.flush()
-            before = now
-        left = pause if end is None else min(pause, end - time.monotonic())
-        if left <= 0:
-            return
-        time.sleep(left)
-
-
-def look(
-    ctl: Ctl, key: str | None, prefix: str | None, mode: str | None, *, first: bool
-) -> dict[bytes, Item] | None:
-    """What the watched keys hold. None if that cannot be read at the moment."""
-    try:
-        if key is not None:
-            item = ctl.client().fetch(key_bytes(key), mode=mode)
-            return {item.key: item}
-        return {item.key: item for item in ctl.client().scan(key_bytes(prefix or ""))}
-    except PASSING as error:
-        if first:
-            raise
-        ctl.note(f"waiting: {error.message}")
-        return None
-
-
-def changes(before: dict[bytes, Item] | None, now: dict[bytes, Item]) -> Iterator[tuple[str, Item]]:
-    """What has changed since the last look: the kind of each change, and the item after it."""
-    from kvctl.client.items import Item
-
-    old = before or {}
-    for key, item in now.items():
-        if before is None:
-            yield ("is" if item.found else "absent"), item
-        elif key not in old or item.siblings != old[key].siblings:
-            yield ("put" if item.found else "deleted"), item
-    for key in old.keys() - now.keys():
-        yield "deleted", Item(key, b"")
+    name = key_bytes(key or prefix or "")
+    state = KeyWatch(name, prefix=key is None, every=seconds(every) or 0.001, mode=key_mode(mode))
+    end = time.monotonic() + (float("inf") if for_ is None else seconds(for_))
+    while (left := end - time.monotonic()) > 0 or not state.started:
+        absent, present = ("deleted", "put") if state.started else ("absent", "is")
+        try:
+            items = ctl.client()._watch_once(state, left)
+        except PASSING as error:
+            if not state.started:
+                raise
+            ctl.note(f"waiting: {error.message}")
+            continue
+        for item in items:
+            kind = present if item.found else absent
+            ctl.show(change_view(kind, item, time.time_ns() // 1_000_000), continued=True)
+        sys.stdout.flush()

@@ -15,9 +15,13 @@ from typing import TypeVar
 
 from kvctl.client.blocking import Client
 from kvctl.client.errors import KvError
+from kvctl.client.items import Item
+from kvctl.client.watching import KeyWatch
 from kvctl.target import Target
 
 ASK_S = 3.0
+WATCH_PAUSE_S = 0.2
+"""The least time between two reads of a watched key."""
 Answer = TypeVar("Answer")
 
 
@@ -57,6 +61,24 @@ class Asker:
 
         threading.Thread(target=run, name="asker", daemon=True).start()
         return await answered
+
+    def watch(self, db: int, key: bytes, on_item: Callable[[Item], object]) -> threading.Event:
+        """Call `on_item` in this event loop with each new state of a key, until the result is set."""
+        loop, stop = asyncio.get_running_loop(), threading.Event()
+
+        def run(target: Target) -> None:
+            while not stop.is_set():
+                with suppress(KvError), target.client(ASK_S) as connected:
+                    client, state = connected.database(db), KeyWatch(key)
+                    while not stop.wait(WATCH_PAUSE_S):
+                        for item in client._watch_once(state):
+                            with suppress(RuntimeError):  # the console has closed
+                                loop.call_soon_threadsafe(on_item, item)
+                stop.wait(ASK_S)
+
+        if self.target is not None:
+            threading.Thread(target=run, args=(self.target,), name="watch", daemon=True).start()
+        return stop
 
 
 class Mute(Asker):

@@ -25,6 +25,7 @@ class ItemPage(KeyPage):
     """The attributes of an item, and on request its replicas."""
 
     NOUN = "Item"
+    FOLLOWS = False
 
     def __init__(self, board: Board, table: str, *parts: str) -> None:
         super().__init__(board, "/".join((table, *parts)).encode())

@@ -7,6 +7,7 @@ answered before the value was read. Never: overwrites a value that changed after
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections.abc import Iterable
 from typing import ClassVar
@@ -88,6 +89,8 @@ class KeyPage(QuestionPage[KeyDetails]):
     NAME = "key"
     NOUN = "Key"
     FOCUS = "#key, #fields"
+    FOLLOWS = True
+    """Whether the value is read again when it changes."""
     BINDINGS: ClassVar[list[BindingType]] = bindings(ACTS)
 
     def __init__(
@@ -99,10 +102,36 @@ class KeyPage(QuestionPage[KeyDetails]):
         self.db = board.state.db if db is None else db
         self._drawn: object = None
         self.closed = asyncio.Event()
+        self._stop_watch: threading.Event | None = None
+        self._latest: Item | None = None
+        """What the watch has seen, until it is compared with the screen."""
 
     def on_unmount(self) -> None:
         """Let the list that opened this page read the key again."""
         self.closed.set()
+        self._end_watch()
+
+    def _end_watch(self) -> None:
+        if self._stop_watch is not None:
+            self._stop_watch.set()
+        self._stop_watch = self._latest = None
+
+    def _follow(self) -> None:
+        """Keep the value current. Replicas are not followed: each read would repair what they show."""
+        if self.replicas or not (self.FOLLOWS and self.answered_ms):
+            self._end_watch()
+        elif self._stop_watch is None:
+            self._stop_watch = self.board.asker.watch(self.db, self.key, self._on_watched)
+        elif self._latest is not None and not self.waiting:
+            latest, self._latest = self._latest, None
+            shown = None if isinstance(self.answer, str) else self.answer.item
+            if shown is None or shown.siblings != latest.siblings:
+                self.action_again()
+
+    def _on_watched(self, item: Item) -> None:
+        if self._stop_watch is not None:
+            self._latest = item
+            self.renew()
 
     def body(self) -> Iterable[Widget]:
         """What the key is, and a pane or a table for its value."""
@@ -121,7 +150,8 @@ class KeyPage(QuestionPage[KeyDetails]):
         return item if item is not None and item.found else None
 
     def show(self, view: ClusterView, now_ms: int) -> None:
-        """Show what was fetched. Only the time to live changes by itself."""
+        """Show what was fetched."""
+        self._follow()
         where = (
             f" in database {self.db}"
             if self.db != self.board.state.db and self.NOUN == "Key"
