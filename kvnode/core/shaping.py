@@ -287,16 +287,18 @@ class Shaping:
 
     @property
     def wake_at(self) -> Millis:
-        """At once while anything is under way."""
+        """At once while anything is under way. A change that waits is looked at seldom."""
         under_way = (
             self.decree.busy
-            or self.taking.timed
+            or self.taking.working
             or self.leftovers.timed
             or self.gate.waiting
             or self.topology.coming
-            or self.steward.timed
+            or self.steward.working
         )
-        return AT_ONCE if under_way else NO_TIMER
+        if under_way:
+            return AT_ONCE
+        return self._local.now + config.TRANSFER_RETRY_MS if self.steward.timed else NO_TIMER
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """Nothing to do: each mechanism asks again when its time comes."""

@@ -308,6 +308,12 @@ class Steward:
         ring = self._local.routes.ring
         return bool(ring.moves or ring.leaving)
 
+    @property
+    def working(self) -> bool:
+        """Whether the next ring may be due: partitions are ready, or only departures are left."""
+        ring = self._local.routes.ring
+        return any(self._ready.values()) if ring.moves else bool(ring.leaving)
+
     def on_tick(self, now: Millis) -> None:
         """If this node is the steward, propose the next ring when one is due. If another one is, and
         has not done so for some seconds, step in: it may be cut off from some members. Two proposals

@@ -489,3 +489,8 @@ class Taker:
     def timed(self) -> bool:
         """Whether any partition moves here."""
         return bool(self._taken)
+
+    @property
+    def working(self) -> bool:
+        """Whether any of them waits for nothing."""
+        return self.timed and any(not taken.waiting for taken in self._taken.values())

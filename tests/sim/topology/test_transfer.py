@@ -172,6 +172,8 @@ def test_a_receiver_without_room_stores_nothing_and_says_why():
     received = pace.bytes
     world.run(config.TRANSFER_NO_ROOM_MS)
     assert 0 < pace.bytes - received < received / 4, "only one file is asked for again"
+    for node in world.nodes.values():
+        assert node.node.shaping.wake_at == node.local.now + config.TRANSFER_RETRY_MS
     assert not world.disk("n4").keys
 
     world.disk("n4").room *= 2
