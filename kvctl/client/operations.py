@@ -7,6 +7,7 @@ they belong. Change this file only; a test compares the two.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Never, ParamSpec, TypeVar
 
 from kvctl.client import requests
@@ -607,7 +608,7 @@ class Operations:
             raise no_such_option(Operations.scan, misspelt)
         pages = requests.Pages(prefix, limit, r, after)
         while not pages.done:
-            call = self._do(None, timeout, pages.ask)
+            call = self._do(None, timeout, partial(pages.ask, deleted=deleted))
             items = pages.take(call.outcome, deleted=deleted)
             for item in items:  # noqa: UP028 -- `async def` has no `yield from`
                 yield item

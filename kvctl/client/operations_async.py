@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Never, ParamSpec, TypeVar
 
 from kvctl.client import requests
@@ -603,7 +604,7 @@ class AsyncOperations:
             raise no_such_option(AsyncOperations.scan, misspelt)
         pages = requests.Pages(prefix, limit, r, after)
         while not pages.done:
-            call = await self._do(None, timeout, pages.ask)
+            call = await self._do(None, timeout, partial(pages.ask, deleted=deleted))
             items = pages.take(call.outcome, deleted=deleted)
             for item in items:
                 yield item

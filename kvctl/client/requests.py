@@ -482,7 +482,7 @@ class Pages:
         self._db = 0
         self.done = limit is not None and limit <= 0
 
-    def ask(self, session: Session, timeout_ms: int) -> m.Scan:
+    def ask(self, session: Session, timeout_ms: int, *, deleted: bool = False) -> m.Scan:
         """The request for the next page."""
         page = config.SCAN_PAGE_MAX if self._left is None else min(self._left, config.SCAN_PAGE_MAX)
         self._db = session.db
@@ -494,6 +494,7 @@ class Pages:
             r=self._r,
             timeout_ms=timeout_ms,
             db=session.db,
+            live=not deleted,
         )
 
     def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:

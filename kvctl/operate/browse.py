@@ -57,7 +57,8 @@ class KeySearch:
             self._stored = self._stored or find_table(client, self.table)
             db, start = TABLES, items_prefix(self._stored)
         reply = client.admin.ask(
-            Scanned, lambda rid, ms: Scan(rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db)
+            Scanned,
+            lambda rid, ms: Scan(rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db, live=True),
         )
         registers = set(reply.registers)
         items = (

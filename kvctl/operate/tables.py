@@ -69,7 +69,9 @@ def list_tables(client: Client) -> Iterator[StoredTable]:
     page, prefix = Scanned(0, (), b"", more=_has_tables(client)), client_key(NAMES)
 
     def following(rid: int, ms: int) -> Scan:
-        return Scan(rid, page.after, prefix, config.SCAN_PAGE_MAX, DEFAULT, ms, db=TABLES)
+        return Scan(
+            rid, page.after, prefix, config.SCAN_PAGE_MAX, DEFAULT, ms, db=TABLES, live=True
+        )
 
     while page.more:
         page = client.admin.ask(Scanned, following)

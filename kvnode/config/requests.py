@@ -83,5 +83,8 @@ member. Further scans are refused."""
 SCAN_PAGE_MAX = 256
 """Most keys in one page of a scan. One turn reads them all, and other requests wait for it."""
 
+SCAN_ROWS_MAX, SCAN_BATCH_ROWS = 4_096, 1_024
+"""Rows after which a page ends, if tombstones do not count as its keys; and how many are read at once."""
+
 SCAN_PAGE_BYTES_MAX = 1024 * 1024
 """Bytes of records after which a page of a scan ends."""

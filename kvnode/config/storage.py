@@ -200,6 +200,9 @@ ROCKS_TEXT_LOG_BYTES, ROCKS_TEXT_LOGS = 1024 * 1024, 2
 ABSENT_REMEMBERED = 4096
 """Keys that were found absent a moment ago. Their first write need not look again."""
 
+SCAN_ROW_BYTES = 4_096
+"""A larger row is read by itself, so that a page ends at its bytes before it has loaded many."""
+
 SCAN_SORT_MAX = 4_096
 """New keys of the memtable that are sorted at once. A page of a scan never finds more unsorted."""
 

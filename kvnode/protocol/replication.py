@@ -16,7 +16,7 @@ from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ReplicaState, Row
 from kvnode.protocol.rules import Checks, EpochRule, Role, Rules
 from kvnode.protocol.types import NodeId, WireKey
-from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Wire
+from kvnode.protocol.wire import Blob, Count, Digest, Rid, Text, Tombstones, Wire
 
 UNREADABLE = "unreadable"
 """Reason of a refusal: the copy here is damaged."""
@@ -182,6 +182,8 @@ class ScanReplica(Wire, frozen=True, tag=46):
     strays: bool = False
     cursor: Annotated[int, Meta(ge=0)] = 0
     """Ask for no page, but for the key that this cursor names, as `end`."""
+    live: bool = False
+    """Whether tombstones are to be sent apart, and not to count toward `limit`."""
 
 
 class ReplicaScanned(Wire, frozen=True, tag=47):
@@ -204,6 +206,9 @@ class ReplicaScanned(Wire, frozen=True, tag=47):
     """Keys in the page whose registers this node cannot read."""
     strays: Annotated[tuple[WireKey, ...], Meta(max_length=config.SCAN_PAGE_MAX)] = ()
     """The answer to `Scan.strays`."""
+    dead_records: Tombstones = field(default_factory=dict)
+    dead_registers: Tombstones = field(default_factory=dict)
+    """With `live`: the encoded rows that have no value."""
 
 
 class Report(Wire, frozen=True, tag=48):

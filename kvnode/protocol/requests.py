@@ -132,6 +132,8 @@ class Scan(Wire, frozen=True, tag=4):
     db: Database = 0
     cursor: Count = 0
     """In place of `after`: a cursor of Redis' SCAN. If it names no key, the scan begins anew."""
+    live: bool = False
+    """Whether deleted keys may be left out, so that they do not count toward `limit`."""
 
 
 class Explain(Wire, frozen=True, tag=5):

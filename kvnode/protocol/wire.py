@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.rules import Checks, Rules
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import NodeId, WireKey
 
 Rid: TypeAlias = Annotated[int, Meta(ge=0)]
 Blob: TypeAlias = Annotated[bytes, Meta(max_length=config.FRAME_BYTES_MAX)]
@@ -24,6 +24,8 @@ Text: TypeAlias = Annotated[str, Meta(max_length=config.TEXT_CHARS_MAX)]
 Digest: TypeAlias = Annotated[bytes, Meta(max_length=16)]
 """A hash that names the state of a record or of a span of leaves; empty for none."""
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
+Tombstones: TypeAlias = Annotated[dict[WireKey, Blob], Meta(max_length=config.SCAN_ROWS_MAX)]
+"""The rows of a page that have no value, by key."""
 
 
 class Error(IntEnum):

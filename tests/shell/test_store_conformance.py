@@ -401,8 +401,8 @@ def test_a_span_of_registers_is_read_in_either_direction(engine: Engine, reverse
     engine.submit(1, {}, Aside({}, {}, dict.fromkeys(keys[::2], promised)))
     engine.submit(flush(engine, 1) + 1, {}, Aside({}, {}, dict.fromkeys(keys[1::2], promised)))
     for low, high, limit in ((2, 12, 3), (3, 13, 4), (0, 19, 50), (4, 4, 5), (9, 2, 5)):
-        found = engine.register_keys_between(KeySpan(keys[low], keys[high], reverse), limit)
-        assert found == sorted(keys[low:high], reverse=reverse)[:limit]
+        found = engine.rows_between(KeySpan(keys[low], keys[high], reverse), limit, registers=True)
+        assert list(found.rows)[:limit] == sorted(keys[low:high], reverse=reverse)[:limit]
 
 
 def test_a_register_that_has_only_promised_is_found_by_its_leaf(engine: Engine) -> None:

@@ -13,11 +13,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from itertools import compress
+from operator import itemgetter
 from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, own_register, value_in
 from kvnode.core.state.outbox import Turn
+from kvnode.core.state.spans import EXPIRING_KINDS
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.values.consensus import LOCKED
@@ -25,6 +28,8 @@ from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, ItemsCommitted, RangeRead, ReadRange
 from kvnode.protocol.types import Millis, NodeId
+
+_kind = itemgetter(0)
 
 
 class Stamping(NamedTuple):
@@ -126,9 +131,13 @@ class SingleCopies:
         if not self._has_copy(partition):
             return None
         try:
-            rows, end = own_page(self._local, span, limit)
+            page = own_page(self._local, span, limit, live=not self._replaced)
         except Unreadable:
             return None
+        rows, end = page.registers, page.end
+        if unproven := self._unproven_deletions(page.dead_registers):
+            rows = dict(sorted((rows | unproven).items(), reverse=span.reverse)[:limit])
+            end = next(reversed(rows)) if len(rows) == limit else end
         values, reads = {}, {}
         for key, register in rows.items():
             value = self._alone(key, register)
@@ -137,6 +146,13 @@ class SingleCopies:
             values[key] = value or b""
         values.update(zip(reads, unless_failed((yield from gather(reads.values()))), strict=True))
         return ValuePage(values, end)
+
+    def _unproven_deletions(self, dead: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        """The deleted items that still have their receipts, and are not known to be committed."""
+        expiring = compress(
+            dead.items(), map(EXPIRING_KINDS.__contains__, map(_kind, dead.values()))
+        )
+        return {key: kept for key, kept in expiring if not self._is_committed(key, value_in(kept))}
 
     def _alone(self, key: bytes, register: bytes) -> bytes | None:
         """The value that this node can show without asking others, if there is one."""

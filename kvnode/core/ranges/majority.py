@@ -10,7 +10,10 @@ would be with a member of that majority. Where the owners differ, or the key is 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
+from itertools import chain, compress, repeat
+from operator import contains, itemgetter
 from typing import TypeAlias
 
 from msgspec import Struct
@@ -18,10 +21,12 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
+from kvnode.core.state.spans import LIVE_PROTOCOL, TABLE_TOMBSTONES, SpanPage, read_span
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine, Future
-from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, VALUED
+from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, NOT_ACCEPTED, VALUED
 from kvnode.core.values.order import KeySpan, upper_bound
+from kvnode.core.values.rowpages import up_to
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, RangeRead, ReadRange
 from kvnode.protocol.types import Millis, NodeId, decode_record
@@ -34,7 +39,7 @@ class ValuePage(Struct, gc=False):
     """Some keys of a span, in its direction."""
 
     values: dict[bytes, bytes]
-    """Empty for a key without a value."""
+    """A key without a value is left out, or has empty bytes."""
     end: bytes
     """The last key that was looked at; empty if the span has no more."""
     disputed: Collection[bytes] = ()
@@ -60,19 +65,17 @@ def value_in(register: bytes) -> bytes:
     return (decode_record(register[HEAD_BYTES:])[0].value or b"") if register >= VALUED else b""
 
 
-def own_page(local: Local, span: KeySpan, limit: int) -> tuple[dict[bytes, bytes], bytes]:
-    """This node's first registers in a span, `HOLE` for a damaged one; and the page's end.
-    Raises `Unreadable`.
-    """
-    keys = local.store.register_keys_between(span, limit)
-    rows, room = {}, config.SCAN_PAGE_BYTES_MAX
-    for key in keys:
-        if (register := own_register(local, key)) >= VALUED:
-            rows[key] = register
-        room -= len(key) + len(register)
-        if room <= 0:
-            return rows, key
-    return rows, keys[-1] if len(keys) == limit else b""
+def own_page(local: Local, span: KeySpan, limit: int, *, live: bool) -> SpanPage:
+    """This node's first registers in a span. `live`: with the deleted ones apart. Raises `Unreadable`."""
+    dead = TABLE_TOMBSTONES if live else frozenset()
+    page = read_span(local.outbox, span, limit, records=False, dead=dead)
+    # Only the read of one key compares its row with the hash tree, and so notices an old version.
+    page.registers = {
+        key: HOLE if register == HOLE else own_register(local, key)
+        for key, register in page.registers.items()
+        if register >= VALUED
+    }
+    return page
 
 
 def own_register(local: Local, key: bytes) -> bytes:
@@ -95,10 +98,13 @@ class Ranges:
         self._core, self._local = core, core.local
         self._polls: dict[int, RangePoll] = {}
 
-    def question(self, span: KeySpan, partition: int, limit: int, *, alone: bool) -> ReadRange:
+    def question(
+        self, span: KeySpan, partition: int, limit: int, *, alone: bool, live: bool = True
+    ) -> ReadRange:
         """The message that asks for a page."""
         epoch = epoch_of(self._local.routes, partition)
-        return ReadRange(self._core.rids.next(), epoch, partition, *span, limit, alone)
+        live = live and self._local.protocol >= LIVE_PROTOCOL
+        return ReadRange(self._core.rids.next(), epoch, partition, *span, limit, alone, live)
 
     def poll(
         self,
@@ -118,15 +124,24 @@ class Ranges:
         return self._polls.pop(request.rid).pages
 
     def read(
-        self, span: KeySpan, partition: int, limit: int, deadline: Millis, *, everyone: bool = False
+        self,
+        span: KeySpan,
+        partition: int,
+        limit: int,
+        deadline: Millis,
+        *,
+        everyone: bool = False,
+        live: bool = True,
     ) -> Coroutine[ValuePage]:
-        """The first keys of a span. `everyone`: all holders must answer."""
+        """The first keys of a span. `everyone`: all holders must answer. `live`: expiring values,
+        such as the receipts of deleted items, may count as deleted.
+        """
         local, core, patience = self._local, self._core, config.TABLE_HEDGE_MS
         while not local.standing.refusal:
             routes, began = local.routes, local.now
             members = routes.members if partition == EVERY_PARTITION else routes.holders(partition)
             enough = _sufficiency(routes, partition, everyone=everyone)
-            request = self.question(span, partition, limit, alone=False)
+            request = self.question(span, partition, limit, alone=False, live=live)
             wait = min(patience, core.left(deadline))
             pages = yield from self.poll(members, request, enough, wait)
             if enough(pages):
@@ -143,14 +158,18 @@ class Ranges:
         self, routes: Routes, request: ReadRange, pages: Pages, deadline: Millis
     ) -> Coroutine[ValuePage]:
         ends = {page.end for page in pages.values()} - {b""}
-        keys = sorted(ends.union(*[page.rows for page in pages.values()]), reverse=request.reverse)
+        listed = ends.union(*[page.rows for page in pages.values()])
+        keys = sorted(
+            listed | _disputed_tombstones(routes, request, pages), reverse=request.reverse
+        )
         values, end, unsure, disputed = {}, b"", [], set()
         for key in keys:
             partition = routes.partition(key)
             votes: dict[bytes, list[NodeId]] = {}
             for member in _counted(routes, partition, pages):
                 if (register := pages[member].rows.get(key, b"")) < HOLE:
-                    votes.setdefault(register[ACCEPTED], []).append(member)
+                    ballot = register[ACCEPTED] or pages[member].dead.get(key, NOT_ACCEPTED)
+                    votes.setdefault(ballot, []).append(member)
             agreed = next(filter(routes.poll(partition).suffice, votes.values()), ())
             register = pages[agreed[0]].rows.get(key, b"") if agreed else b""
             values[key] = value_in(register)
@@ -179,11 +198,14 @@ class Ranges:
             return local.outbox.send(sender, RangeRead(request.rid, {}, problem=standing.refusal))
         try:
             span = KeySpan(request.low, request.high, request.reverse)
-            rows, end = own_page(local, span, request.limit)
+            page = own_page(local, span, request.limit, live=request.live)
         except Unreadable:
             return local.outbox.send(sender, RangeRead(request.rid, {}, problem="it is damaged"))
         lost = tuple(sorted(standing.recovering | standing.voteless))
-        return local.outbox.ack(sender, RangeRead(request.rid, rows, end, lost))
+        ballots = map(itemgetter(ACCEPTED), page.dead_registers.values())
+        dead = dict(zip(page.dead_registers, ballots, strict=True))
+        reply = RangeRead(request.rid, page.registers, page.end, lost, dead=dead)
+        return local.outbox.ack(sender, reply)
 
     def on_range_read(self, sender: NodeId, page: RangeRead) -> None:
         """A member's page."""
@@ -211,6 +233,24 @@ def _counted(routes: Routes, partition: int, pages: Pages) -> list[NodeId]:
         for member in routes.holders(partition)
         if (page := pages.get(member)) and not page.problem and partition not in page.lost
     ]
+
+
+def _disputed_tombstones(routes: Routes, request: ReadRange, pages: Pages) -> set[bytes]:
+    """The deleted keys for which not all owners that count have sent the same ballot."""
+    span = KeySpan(request.low, request.high, request.reverse)
+    end = span.nearest(*[page.end for page in pages.values()])
+    dead = {m: up_to(page.dead, end, span) for m, page in pages.items() if not page.problem}
+    first, *others = dead.values()
+    if all(ballots == first for ballots in others):
+        return set()
+    counted = [_counted(routes, partition, pages) for partition in range(len(routes.owners))]
+    keys = list(set(chain.from_iterable(dead.values())))
+    owners = dict(zip(keys, map(counted.__getitem__, routes.partitions(keys)), strict=True))
+    votes = Counter[tuple[bytes, bytes]]()
+    for member, ballots in dead.items():
+        counts = map(contains, map(owners.__getitem__, ballots), repeat(member))
+        votes.update(compress(ballots.items(), counts))
+    return {key for (key, _), count in votes.items() if count < len(owners[key])}
 
 
 def _sufficiency(routes: Routes, partition: int, *, everyone: bool) -> Callable[[Pages], bool]:

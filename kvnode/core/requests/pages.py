@@ -5,19 +5,21 @@ Promises: whatever is held up to the end of the page is in it. Never: merges the
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Collection
+from itertools import starmap
 
-from kvnode import config
+from msgspec.structs import replace
+
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
-from kvnode.core.state.outbox import Outbox
-from kvnode.core.values.consensus import decode_register
+from kvnode.core.state.spans import TOMBSTONES, read_span
+from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, VALUED, unpack_ballot
 from kvnode.core.values.cursors import key_at
-from kvnode.core.values.store import is_hole
+from kvnode.core.values.order import span_after
+from kvnode.core.values.store import HOLE
 from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.replication import ReplicaScanned, ScanReplica
 from kvnode.protocol.requests import Row
-from kvnode.protocol.types import NO_BALLOT
 
 
 def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | None:
@@ -36,87 +38,58 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
         return None
     if ask.strays:
         return _strays(local, ask), False
-    page = page_of(local.outbox, ask.after, ask.prefix, ask.limit)
-    rows, registers = page.rows, page.registers
+    span, dead = span_after(ask.after, ask.prefix), TOMBSTONES if ask.live else frozenset()
+    page = read_span(local.outbox, span, ask.limit, records=True, dead=dead)
+    volatile = bool(page.registers or page.dead_registers) or local.outbox.changes_records(span)
     if lost:
-        partition = local.routes.partition
-        rows = tuple(row for row in rows if partition(row.key) not in lost)
-        registers = tuple(row for row in registers if partition(row.key) not in lost)
+        for rows in page.parts:
+            for key in [key for key in rows if local.routes.partition(key) in lost]:
+                del rows[key]
     told = ReplicaScanned(
         rid=ask.rid,
-        rows=rows,
+        rows=tuple(starmap(Row, page.records.items())),
         more=bool(page.end),
-        registers=registers,
+        registers=_accepted(page.registers),
         end=page.end,
         lost=tuple(sorted(lost)),
-        damaged=page.damaged,
+        damaged=tuple(key for key, register in page.registers.items() if register == HOLE),
+        dead_records=page.dead_records,
+        dead_registers=page.dead_registers,
     )
-    return told, page.volatile
+    return told, volatile
+
+
+def with_tombstones(parts: Collection[ReplicaScanned]) -> Collection[ReplicaScanned]:
+    """The members' pages, in which the tombstones of keys that may have a value are rows again."""
+    if not any(part.dead_records or part.dead_registers for part in parts):
+        return parts
+    shown = {row.key for part in parts for row in part.rows}
+    shown.update(row.key for part in parts for row in part.registers)
+    completed = []
+    for part in parts:
+        rows = [Row(key, part.dead_records[key]) for key in part.dead_records.keys() & shown]
+        registers = {key: part.dead_registers[key] for key in part.dead_registers.keys() & shown}
+        completed.append(
+            replace(part, rows=(*part.rows, *rows), registers=part.registers + _accepted(registers))
+        )
+    return completed
+
+
+def _accepted(registers: dict[bytes, bytes]) -> tuple[RegisterRow, ...]:
+    """Those of these encoded registers that have accepted something."""
+    return tuple(
+        RegisterRow(key, unpack_ballot(register[ACCEPTED]), register[HEAD_BYTES:])
+        for key, register in registers.items()
+        if VALUED <= register < HOLE and len(register) > HEAD_BYTES
+    )
 
 
 def _strays(local: Local, ask: ScanReplica) -> ReplicaScanned:
     """The strong keys with strays, among one page of registers. Raises `Unreadable`."""
-    outbox = local.outbox
-    rows = outbox.scan(ask.after, ask.prefix, 1)[0] if outbox.any_registers else ()
+    outbox, span = local.outbox, span_after(ask.after, ask.prefix)
+    records = outbox.rows_between(span, 1, registers=False)
     # Registers before the next record have none beside them. Mostly that skips nearly all.
-    page = (
-        outbox.scan_registers(max(ask.after, rows[0].key[:-1]), ask.prefix, ask.limit)
-        if rows
-        else ()
-    )
-    keys, size, end = [], 0, b""
-    for key, register in page:
-        keys.append(key)
-        size += len(register or b"")
-        if len(keys) == ask.limit or size > config.SCAN_PAGE_BYTES_MAX:
-            end = key
-            break
-    strays = tuple(key for key in keys if has_stray(local, key))
-    return ReplicaScanned(rid=ask.rid, rows=(), more=bool(end), end=end, strays=strays)
-
-
-class Page(NamedTuple):
-    """What is held of some keys in a row."""
-
-    rows: tuple[Row, ...]
-    registers: tuple[RegisterRow, ...]
-    """Those that accepted something."""
-    end: bytes
-    """Its last key, shown or not; empty where there is nothing after it."""
-    volatile: bool
-    """Whether it shows what is not durable yet."""
-    damaged: tuple[bytes, ...] = ()
-    """Keys whose registers cannot be read."""
-
-
-def page_of(outbox: Outbox, after: bytes, prefix: bytes, limit: int) -> Page:
-    """A page. Raises `Unreadable` where a damaged record would come."""
-    rows, more = outbox.scan(after, prefix, limit)
-    volatile = outbox.volatile
-    if not outbox.any_registers:
-        return Page(rows, (), rows[-1].key if more else b"", volatile)
-    kept: list[tuple[bytes, RegisterRow | None]] = []
-    damaged: list[bytes] = []
-    size, cut = 0, False
-    for key, register in outbox.scan_registers(after, prefix, limit):
-        if register is None or is_hole(register):
-            damaged.append(key)
-            kept.append((key, None))
-            continue
-        known = decode_register(register)
-        size += len(known.value)
-        if cut := bool(kept) and size > config.SCAN_PAGE_BYTES_MAX:
-            break
-        row = RegisterRow(key, known.accepted, known.value)
-        kept.append((key, row if known.accepted != NO_BALLOT else None))
-    more_registers = cut or len(kept) == limit
-    ends = [rows[-1].key] if more else []
-    ends += [kept[-1][0]] if more_registers else []
-    end = min(ends, default=b"")
-    return Page(
-        rows=tuple(row for row in rows if not end or row.key <= end),
-        registers=tuple(row for key, row in kept if row is not None and (not end or key <= end)),
-        end=end,
-        volatile=volatile or bool(kept),
-        damaged=tuple(key for key in damaged if not end or key <= end),
-    )
+    low = next(iter(records.rows), records.end) or span.high
+    page = read_span(outbox, span._replace(low=low), ask.limit, records=False)
+    strays = tuple(key for key in page.registers if has_stray(local, key))
+    return ReplicaScanned(rid=ask.rid, rows=(), more=bool(page.end), end=page.end, strays=strays)

@@ -22,11 +22,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.requests.pages import part_of
+from kvnode.core.requests.pages import part_of, with_tombstones
 from kvnode.core.requests.rules import with_time_left
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.spans import LIVE_PROTOCOL
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
 from kvnode.protocol.consensus import RegisterRow
@@ -101,6 +102,7 @@ class Scanner:
             limit=ask.limit,
             strays=ask.strays,
             cursor=ask.cursor,
+            live=ask.live and local.protocol >= LIVE_PROTOCOL,
         )
         self._read_own(question, page)
         if ask.cursor and page.told[local.me].end:
@@ -266,7 +268,7 @@ class Scanner:
         return ""
 
     def _merge(self, page: ScanPage) -> tuple[Scanned, dict[bytes, Record]]:
-        told = page.told.values()
+        told = with_tombstones(page.told.values())
         bound, beyond = _bound(page), scan_range(page.ask.db, b"", b"")[2]
         records: dict[bytes, Held] = {}
         for part in told:

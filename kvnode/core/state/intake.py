@@ -21,6 +21,7 @@ from kvnode import config
 from kvnode.core.state.budget import Background, Budget
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
+from kvnode.core.values.order import span_after
 from kvnode.core.values.rowfile import NO_ROWS, FileRows
 from kvnode.core.values.store import OVERFULL, Store, Unreadable
 from kvnode.protocol.types import Time
@@ -95,9 +96,8 @@ class FileIntake:
             self._job, self._given = None, []
             self.finished += 1
             with suppress(Unreadable):
-                self._outbox.any_registers = self._had_registers or bool(
-                    self._outbox.registers(b"", b"", 1)
-                )
+                rows, more = self._outbox.rows_between(span_after(b"", b""), 1, registers=True)
+                self._outbox.any_registers = self._had_registers or bool(rows or more)
         if self._merging and not self._merges:
             self._merge_some()
 

@@ -19,8 +19,8 @@ otherwise a client could see a value that no disk has (docs/internals/requests.m
                                             │ 2. writes and aside: one durable group commit
                                             └ 3. acks leave once that commit has returned
 
-Two turns can be in the disk's hands at once, and a third one begins. `read` and `scan` look through
-all of their writes, newest first, and say in `volatile` whether they showed one.
+Two turns can be in the disk's hands at once, and a third one begins. `read` and `rows_between` look
+through all of their writes, newest first. `read` says in `volatile` whether it showed one.
 
 A mechanism that waits for the node's own commit calls `when_durable`. A message to the node itself
 (a proposer is one of the acceptors that it asks) is heard in the next turn, and never leaves the core.
@@ -32,18 +32,18 @@ been an ack is a lost write that shows up only after a power cut.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from heapq import merge
-from itertools import islice
-from operator import attrgetter, itemgetter
+from collections.abc import Callable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, TypeVar
 
 from msgspec import Struct
 
 from kvnode import config
-from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Stored, Unreadable, is_hole
+from kvnode.core.values.order import KeySpan
+from kvnode.core.values.rowpages import RowPage, overlaid
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Unreadable, is_hole
 from kvnode.core.values.versions import Held, merge_held
-from kvnode.protocol.messages import Message, ReplicaWritten, Row
+from kvnode.protocol.messages import Message, ReplicaWritten
 from kvnode.protocol.types import Address, NodeId
 
 Sends = dict[Address, list[Message]]
@@ -96,7 +96,7 @@ class Outbox:
         self.highest_floor = b""
         """A cache of `floors.py`; empty while it is not known."""
         self.volatile = False
-        """Whether the last `read` or `scan` showed something not yet durable."""
+        """Whether the last `read` showed something not yet durable."""
         self._holes: dict[bytes, None] = {}
         """Keys whose registers were met here and cannot be read, until `take_holes`."""
         self.durable = 0
@@ -288,36 +288,6 @@ class Outbox:
         holes, self._holes = list(self._holes), {}
         return holes
 
-    def registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> list[tuple[bytes, bytes | None]]:
-        """A page of registers in byte order, what this turn made of them included; None where one
-        is damaged.
-
-        Raises `Unreadable` where not even the keys can be told.
-        """
-        return list(self.scan_registers(after, prefix, limit))
-
-    def scan_registers(
-        self, after: bytes, prefix: bytes, limit: int
-    ) -> Iterable[tuple[bytes, bytes | None]]:
-        """The same, read as the caller takes them."""
-        fresh: dict[bytes, bytes] = {}
-        for _, _, registers in self._committing:
-            fresh |= registers
-        if self._aside is not None:
-            fresh |= self._aside.registers
-        fresh = {k: r for k, r in fresh.items() if k > after and k.startswith(prefix)}
-        gone = sum(not register for register in fresh.values())
-        rows = self._store.scan_registers(after, prefix, limit + gone)
-        if fresh:
-            newer = sorted(row for row in fresh.items() if row[1])
-            rows = merge((row for row in rows if row[0] not in fresh), newer)
-        for row in islice(rows, limit):
-            if is_hole(row[1]):
-                self.on_hole(row[0])
-            yield row
-
     def _set_aside(self) -> Aside:
         if self._aside is None:
             self._aside = Aside({}, {})
@@ -349,32 +319,23 @@ class Outbox:
         self.volatile = False
         return self._store.get(key)
 
-    def scan(self, after: bytes, prefix: bytes, limit: int) -> tuple[tuple[Row, ...], bool]:
-        """A page of rows in byte order, writes not yet durable included; and whether there may be
-        more.
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """`Store.rows_between`, with the writes that are not durable yet."""
+        fresh: dict[bytes, bytes] = {}
+        if registers:
+            for _, _, written in self._committing:
+                fresh |= written
+            if self._aside is not None:
+                fresh |= self._aside.registers
+        else:
+            fresh = {key: held.blob for writes in self._layers() for key, held in writes.items()}
+        keys = sorted([key for key in fresh if span.low <= key < span.high], reverse=span.reverse)
+        newer = RowPage({key: fresh[key] for key in keys})
+        return overlaid(self._store.rows_between(span, limit, registers=registers), newer, span)
 
-        Sets `volatile`. The page ends early at `SCAN_PAGE_BYTES_MAX`, but never before its first
-        row.
-        """
-        fresh = {
-            key: held
-            for writes in self._layers()
-            for key, held in writes.items()
-            if key > after and key.startswith(prefix)
-        }
-        self.volatile = bool(fresh)
-        gone = sum(held is GONE for held in fresh.values())
-        stored = self._store.scan(after, prefix, limit + gone)
-        rows: list[Row] = []
-        size = 0
-        for row in _with_fresh(stored, fresh) if fresh else stored:
-            size += len(row.held.blob)
-            if rows and size > config.SCAN_PAGE_BYTES_MAX:
-                return tuple(rows), True
-            rows.append(Row(row.key, row.held.blob))
-            if len(rows) == limit:
-                return tuple(rows), True
-        return tuple(rows), False
+    def changes_records(self, span: KeySpan) -> bool:
+        """Whether a record in a span has a change that is not durable yet."""
+        return any(span.low <= key < span.high for writes in self._layers() for key in writes)
 
     # ---- what the shell calls --------------------------------------------------------------
 
@@ -453,13 +414,6 @@ class Outbox:
         for _, writes, _ in self._committing:
             yield writes
         yield self._writes
-
-
-def _with_fresh(stored: Iterable[Stored], fresh: dict[bytes, Held]) -> Iterator[Stored]:
-    """The rows of a store, and over them what is newer, both in byte order."""
-    older = (row for row in stored if row.key not in fresh)
-    newer = [Stored(key, fresh[key]) for key in sorted(fresh)]
-    return (row for row in merge(older, newer, key=attrgetter("key")) if row.held is not GONE)
 
 
 def _any(store: Store) -> bool:

@@ -17,6 +17,7 @@ message, no time.
     contents.py    a store in dicts: what the memory engine and the simulated disk have in common
     cursors.py     numbers that name a key, for the SCAN of Redis
     order.py       the keys of a dict in byte order, for scans
+    rowpages.py    pages of encoded rows, and how the layers of a store merge them
 
 Laws (merge is commutative, associative, idempotent, and loses nothing) are tested with hypothesis.
 """

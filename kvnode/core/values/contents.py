@@ -25,8 +25,9 @@ from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.marks import counted, counted_in, terms_of, weigh
 from kvnode.core.values.order import KeyOrder, KeySpan
 from kvnode.core.values.rowfile import SpanRow, build_file, check_file
+from kvnode.core.values.rowpages import RowPage, record_page, register_page
 from kvnode.core.values.scratch import MemoryScratch
-from kvnode.core.values.store import GONE, ROOMY, Aside, Stored, Unreadable
+from kvnode.core.values.store import GONE, HOLE, ROOMY, Aside, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import WallMillis
 
@@ -133,9 +134,15 @@ class Contents:
         """The same: nothing has to be read."""
         return self.registers(after, prefix, limit)
 
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` keys of registers in a span."""
-        return self._register_order.between(span, limit)
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """The first `limit` records or registers of a span."""
+        if registers:
+            page = register_page(self._register_order, self.kept_registers, span, limit)
+        else:
+            page = record_page(self._order, self.records, span, limit)
+        damaged = self.damaged_registers if registers else self.damaged
+        page.rows.update(dict.fromkeys(page.rows.keys() & damaged, HOLE))
+        return page
 
     def due_keys(
         self, wall: WallMillis, grace_ms: int, *, registers: bool

@@ -14,6 +14,10 @@ from bisect import bisect_left, bisect_right
 from heapq import nsmallest
 from typing import NamedTuple
 
+from kvnode import config
+
+ABOVE_ALL = b"\xff" * (config.STORED_KEY_BYTES_MAX + 1)
+
 
 class KeySpan(NamedTuple):
     """The keys from `low` up to but without `high`, and the direction in which they are read."""
@@ -27,6 +31,15 @@ class KeySpan(NamedTuple):
         if self.reverse:
             return KeySpan(self.low, min(self.high, key), reverse=True)
         return KeySpan(max(self.low, key + b"\0"), self.high)
+
+    def nearest(self, *ends: bytes) -> bytes:
+        """Of the ends of some pages the one that comes first. An empty one is the end of the span."""
+        return (max if self.reverse else min)(filter(None, ends), default=b"")
+
+
+def span_after(after: bytes, prefix: bytes) -> KeySpan:
+    """The keys above `after` that start with `prefix`."""
+    return KeySpan(prefix, upper_bound(prefix) or ABOVE_ALL).beyond(after)
 
 
 class KeyOrder:

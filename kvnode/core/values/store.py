@@ -21,6 +21,7 @@ from kvnode.core.values.bulk import (
 from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.hashtree import HashTree
 from kvnode.core.values.order import KeySpan
+from kvnode.core.values.rowpages import RowPage
 from kvnode.core.values.scratch import Scratch
 from kvnode.core.values.versions import ABSENT, Held
 from kvnode.protocol.types import NodeId, WallMillis
@@ -186,9 +187,10 @@ class Store(Protocol):
         """
         ...
 
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` keys of registers in a span; fewer only at its end. Some may have been
-        dropped lately. Raises `Unreadable`.
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """The first records or registers of a span: about `limit`, or fewer if they are large.
+
+        Raises `Unreadable` if not even the keys can be read.
         """
         ...
 

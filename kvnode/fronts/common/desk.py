@@ -278,6 +278,7 @@ class Desk:
                     timeout_ms=config.FRONT_TIMEOUT_MS,
                     db=db,
                     cursor=cursor,
+                    live=True,
                 )
             case Ask(b"KV.SIBLINGS", (key,)):
                 message = m.Get(

@@ -64,7 +64,8 @@ class TableJobs:
         local, rows, end = self._local, dict[bytes, bytes](), b""
         if local.outbox.any_registers and not local.standing.refusal:
             with suppress(Unreadable):
-                rows, end = own_page(local, self._unseen, config.SURVEY_TABLES)
+                page = own_page(local, self._unseen, config.SURVEY_TABLES, live=False)
+                rows, end = page.registers, page.end
         idle = not rows and self._unseen.low == NAMES
         self.survey_at = local.now + (config.SURVEY_IDLE_MS if idle else config.SURVEY_MS)
         self._unseen = self._unseen.beyond(end) if end else span_under(NAMES)
@@ -121,7 +122,12 @@ class TableJobs:
         )
 
     def _each_page(
-        self, prefix: bytes, step: Callable[[ValuePage], Coroutine[int]], *, everyone: bool = False
+        self,
+        prefix: bytes,
+        step: Callable[[ValuePage], Coroutine[int]],
+        *,
+        everyone: bool = False,
+        live: bool = True,
     ) -> Coroutine[Millis]:
         """Take a step for each page under a prefix. Returns the time of those that wrote nothing."""
         local, span, failures, idle = self._local, span_under(prefix), 0, 0.0
@@ -132,7 +138,7 @@ class TableJobs:
             try:
                 began, deadline = local.now, local.now + config.TABLE_REQUEST_MS
                 page = yield from self._ranges.read(
-                    span, EVERY_PARTITION, config.JOB_ROWS, deadline, everyone=everyone
+                    span, EVERY_PARTITION, config.JOB_ROWS, deadline, everyone=everyone, live=live
                 )
                 idle += 0 if (yield from step(page)) else local.now - began
             except ApiError as error:
@@ -172,7 +178,7 @@ class TableJobs:
 
         yield from self._outwait_requests()
         for prefix in table.garbage:
-            yield from self._each_page(prefix, delete)
+            yield from self._each_page(prefix, delete, live=False)
         yield from self._catalog.change(self._call(), table.name, swept)
         return 0
 

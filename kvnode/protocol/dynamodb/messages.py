@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 
 from kvnode import config
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.types import WireKey
-from kvnode.protocol.wire import Blob, Count, Rid, Text, Wire
+from kvnode.protocol.wire import Blob, Count, Rid, Text, Tombstones, Wire
 
 WRITE_ID_BYTES = 10
 EVERY_PARTITION = -1
@@ -62,6 +62,8 @@ class ReadRange(Wire, frozen=True, tag=170):
     limit: Annotated[int, Meta(ge=1, le=config.SCAN_PAGE_MAX)]
     alone: bool = False
     """Whether no other member is asked. The rows then have committed values in place of registers."""
+    live: bool = False
+    """Whether tombstones are to be sent apart, and not to count toward `limit`."""
 
 
 class RangeRead(Wire, frozen=True, tag=171):
@@ -77,6 +79,8 @@ class RangeRead(Wire, frozen=True, tag=171):
     """The partitions for which it does not count."""
     problem: Text = ""
     """Why it tells nothing."""
+    dead: Tombstones = field(default_factory=dict)
+    """With `live`: the accepted ballot of each deleted key."""
 
 
 class ItemsCommitted(Wire, frozen=True, tag=172):

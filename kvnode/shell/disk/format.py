@@ -25,9 +25,9 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import repeat
-from operator import add
+from operator import add, itemgetter
 from struct import Struct
 
 import msgspec
@@ -189,6 +189,29 @@ def decode_register_row(key: bytes, row: bytes) -> bytes:
     ):
         raise Damaged("the row fails its checksum")
     return _with_head(register)
+
+
+def registers_in_rows(keys: Iterable[bytes], rows: Collection[bytes]) -> list[bytes]:
+    """`decode_register_row` for many rows. Raises `Damaged` if any of them is."""
+    registers = list(map(itemgetter(slice(_CRC.size, None)), rows))
+    _check_sums(rows, 0, map(zlib.crc32, registers, map(zlib.crc32, keys, repeat(_REGISTER_CRC))))
+    return registers if max(registers, default=b"") < _MSGPACK else list(map(_with_head, registers))
+
+
+def records_in_rows(keys: Collection[bytes], rows: Collection[bytes]) -> list[bytes]:
+    """`record_in` for many rows. Raises `Damaged` if any of them is."""
+    heads = list(map(itemgetter(slice(_HEAD.size)), rows))
+    if max(heads, default=b"") >= bytes([ZLIB]):
+        return list(map(record_in, keys, rows))
+    records = list(map(itemgetter(slice(_HEAD.size + _CRC.size, None)), rows))
+    _check_sums(rows, _HEAD.size, map(zlib.crc32, records, map(zlib.crc32, map(add, keys, heads))))
+    return records
+
+
+def _check_sums(rows: Collection[bytes], offset: int, sums: Iterable[int]) -> None:
+    stored = b"".join(map(itemgetter(slice(offset, offset + _CRC.size)), rows))
+    if stored != struct.pack(f">{len(rows)}I", *sums):
+        raise Damaged("a row fails its checksum")
 
 
 def _with_head(kept: bytes) -> bytes:

@@ -19,6 +19,7 @@ import rocksdict
 
 from kvnode import config
 from kvnode.core.values.order import KeySpan, upper_bound
+from kvnode.core.values.rowpages import RowPage
 from kvnode.shell.disk.directory import WAY_OUT, make_durably
 from kvnode.shell.disk.format import Damaged
 from kvnode.shell.store import StoreFailed
@@ -79,26 +80,38 @@ class Database:
         finally:
             del cursor  # in a traceback it would keep the files open and locked
 
-    def names(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` names of a span. Raises `Damaged`."""
+    def page(self, prefix: bytes, span: KeySpan, limit: int) -> RowPage:
+        """The first rows whose names are `prefix` and a key of the span, by those keys: up to `limit`,
+        or to the bytes of a page. Raises `Damaged`.
+        """
+        rows: dict[bytes, bytes] = {}
         if span.low >= span.high:
-            return []
+            return RowPage(rows)
         reading = rocksdict.ReadOptions()  # without bounds a step walks over all deleted neighbours
-        reading.set_iterate_lower_bound(span.low)
-        reading.set_iterate_upper_bound(span.high)
-        cursor, found = self._db.iter(reading), list[bytes]()
+        reading.set_iterate_lower_bound(prefix + span.low)
+        reading.set_iterate_upper_bound(prefix + span.high)
+        cursor = self._db.iter(reading)
+        low, high, reverse = prefix + span.low, prefix + span.high, span.reverse
+        room, start = config.SCAN_PAGE_BYTES_MAX, len(prefix)
         try:
-            cursor.seek_for_prev(span.high) if span.reverse else cursor.seek(span.low)
-            while len(found) < limit and cursor.valid() and span.low <= cursor.key() <= span.high:
-                if cursor.key() != span.high:
-                    found.append(cursor.key())
-                cursor.prev() if span.reverse else cursor.next()
+            if reverse:
+                cursor.seek_for_prev(high)
+            else:
+                cursor.seek(low)
+            # rocksdict does not stop at the lower bound.
+            while cursor.valid() and (name := cursor.key()) >= low:
+                key = name[start:]
+                rows[key] = row = cursor.value()
+                room -= len(row)
+                if room < 0 or len(rows) == limit:
+                    return RowPage(rows, key)
+                cursor.prev() if reverse else cursor.next()
             cursor.status()
         except Exception as error:
             raise Damaged(str(error)) from error
         finally:
             del cursor  # as in `under`
-        return found
+        return RowPage(rows)
 
     def write(self, changes: Iterable[Change]) -> bool:
         """Apply a batch in memory. False if RocksDB takes none for now. Raises `StoreFailed`."""

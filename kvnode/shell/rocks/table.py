@@ -15,13 +15,14 @@ checksum of a block covers the names in it.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby, islice
 
 from kvnode import config
 from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.order import KeySpan
+from kvnode.core.values.rowpages import RowPage
 from kvnode.core.values.store import Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import NodeId, WallMillis
@@ -89,12 +90,8 @@ class RocksTable(Table):
         except Damaged as error:
             raise self._unreadable(key) from error
 
-    def _rows_from(
-        self, after: bytes, prefix: bytes, registers: bool
-    ) -> Generator[tuple[bytes, bytes]]:
-        kind = REGISTER if registers else RECORD
-        for name, row in self._database.under(kind + prefix, kind + after + b"\0"):
-            yield name[1:], row
+    def _stored_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
+        return self._database.page(REGISTER if registers else RECORD, span, limit)
 
     def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
         for slot in slots:
@@ -129,13 +126,6 @@ class RocksTable(Table):
         last = due_name(REGISTER if registers else RECORD, dead, *after)
         page = self._range(last[:3], last + b"\0", config.SWEEP_PAGE)
         return [(int.from_bytes(name[2:10]), name[10:]) for name, _ in page]
-
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        names = KeySpan(REGISTER + span.low, REGISTER + span.high, span.reverse)
-        try:
-            return [name[1:] for name in self._database.names(names, limit)]
-        except Damaged as error:
-            raise self._unreadable() from error
 
     def keys_in(self, leaf: int) -> list[bytes]:
         return list({name[NUMBER_BYTES + 1 :] for name, _ in self._range(numbered(PLACE, leaf))})

@@ -41,6 +41,7 @@ from kvnode.core.values.damage import (
 )
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.order import KeySpan
+from kvnode.core.values.rowpages import RowPage
 from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
@@ -369,9 +370,9 @@ class SqliteEngine:
         """The same, read as the caller takes them."""
         return self._layers.scan_registers(after, prefix, limit)
 
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` keys of registers in a span."""
-        return self._layers.register_keys_between(span, limit)
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """The first records or registers of a span. Raises `Unreadable`."""
+        return self._layers.rows_between(span, limit, registers=registers)
 
     def due_keys(
         self, wall: WallMillis, grace_ms: int, *, registers: bool

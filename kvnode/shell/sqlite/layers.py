@@ -74,7 +74,8 @@ from kvnode.core.values.marks import (
     weigh,
 )
 from kvnode.core.values.order import KeySpan
-from kvnode.core.values.store import GONE, Aside, Hint, HintKey, Stored, Unreadable
+from kvnode.core.values.rowpages import RowPage, overlaid, record_page, register_page
+from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Stored, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.disk.format import Damaged
@@ -383,12 +384,19 @@ class Layers:
         pages = self._pages(after, prefix, limit, registers=True) if self._registers_kept else ()
         return islice((row for page in pages for row in self._newest_registers(*page)), limit)
 
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` keys of registers in a span, of any layer."""
-        keys = set(self.table.register_keys_between(span, limit))
+    def rows_between(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """`Store.rows_between`."""
+        page = self.table.checked_rows(span, limit, registers=registers)
+        if registers and HOLE in page.rows.values():
+            for key in [key for key, row in page.rows.items() if row == HOLE]:
+                self.cache.take_register(key)  # as in `_read_leaf`
         for layer in (self.frozen, self.memtable):
-            keys.update(layer.register_order.between(span, limit))
-        return sorted(keys, reverse=span.reverse)[:limit]
+            if registers:
+                newer = register_page(layer.register_order, layer.registers, span, limit)
+            else:
+                newer = record_page(layer.order, layer.records, span, limit)
+            page = overlaid(page, newer, span)
+        return page
 
     def _newest_registers(
         self, keys: list[bytes], rows: dict[bytes, bytes]

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from abc import ABC, abstractmethod
-from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
@@ -19,8 +19,9 @@ from typing import Any, TypeVar
 from kvnode import config
 from kvnode.core.values.damage import TableHealth
 from kvnode.core.values.hashtree import leaf_of, leaves_of
-from kvnode.core.values.order import KeySpan
-from kvnode.core.values.store import Hint, HintKey, Unreadable
+from kvnode.core.values.order import KeySpan, span_after
+from kvnode.core.values.rowpages import RowPage
+from kvnode.core.values.store import HOLE, Hint, HintKey, Unreadable
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import NodeId, WallMillis
 from kvnode.shell.disk.directory import open_to_read
@@ -35,6 +36,8 @@ from kvnode.shell.disk.format import (
     decode_page,
     decode_register_row,
     decode_row,
+    records_in_rows,
+    registers_in_rows,
 )
 from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, RECORDS, REGISTERS, KeyFilter
 from kvnode.shell.disk.worker import NO_TEMP_FILES, is_damage
@@ -58,6 +61,10 @@ ANY_ROW = (
     "SELECT 1 FROM kv WHERE key BETWEEN ?1 AND ?2"
     " UNION ALL SELECT 1 FROM registers WHERE key BETWEEN ?1 AND ?2 LIMIT 1"
 )
+ROWS_FROM = (
+    "SELECT key, CASE WHEN length(value) <= ? THEN value END FROM {} WHERE key {} ? ORDER BY key {}"
+)
+"""It has no second bound: a key that damage has moved beyond that must not end the range."""
 PIECES = 16
 """In place of a large row stands a number. The row is in `pieces`, under up to so many ids from there on."""
 StoredRow = tuple[int, bytes, bytes | None, bytes | None]
@@ -131,18 +138,33 @@ class Table(ABC):
         """The next rows above `after` whose key starts with `prefix`, not decoded: up to `limit`, or to
         the bytes of a page. And the key after which more may come; empty at the end. Raises `Unreadable`.
         """
-        page, room = {}, config.SCAN_PAGE_BYTES_MAX
+        return self._visible_rows(span_after(after, prefix), limit, registers)
+
+    def checked_rows(self, span: KeySpan, limit: int, *, registers: bool) -> RowPage:
+        """`Store.rows_between` for the table alone."""
+        rows, end = self._visible_rows(span, limit, registers)
         try:
-            with contextlib.closing(self._rows_from(after, prefix, registers)) as rows:
-                for key, row in rows:
-                    if key not in self.hidden:
-                        page[key] = row
-                        room -= len(row)
-                        if room < 0 or len(page) == limit:
-                            return page, key
+            opened = (registers_in_rows if registers else records_in_rows)(rows, rows.values())
+        except Damaged:
+            opened = [self._checked_row(key, row, registers) for key, row in rows.items()]
+        return RowPage(dict(zip(rows, opened, strict=True)), end)
+
+    def _checked_row(self, key: bytes, row: bytes, register: bool) -> bytes:
+        if register:
+            return self.decode_register(key, row) or HOLE
+        try:
+            return self.decode(key, row).blob
+        except Unreadable:
+            return HOLE
+
+    def _visible_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
+        try:
+            rows, end = self._stored_rows(span, limit, registers)
         except (*READ_ERRORS, Damaged) as error:
             raise self.broken(error) from error
-        return page, b""
+        if hidden := self.hidden:
+            rows = {key: row for key, row in rows.items() if key not in hidden}
+        return RowPage(rows, end)
 
     def sound_pages(self, slots: Sequence[int]) -> dict[int, bytes]:
         """The saved leaves of these slots: empty if there are none, left out if they are damaged."""
@@ -173,10 +195,8 @@ class Table(ABC):
         return keys
 
     @abstractmethod
-    def _rows_from(
-        self, after: bytes, prefix: bytes, registers: bool
-    ) -> Generator[tuple[bytes, bytes]]:
-        """The rows for `rows`, read one by one."""
+    def _stored_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
+        """The first rows of a span, not decoded: up to `limit`, or to about the bytes of a page."""
 
     @abstractmethod
     def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
@@ -205,10 +225,6 @@ class Table(ABC):
     @abstractmethod
     def register_keys(self) -> Iterator[bytes]:
         """Every key with a register. Raises `Unreadable` or `sqlite3.Error`."""
-
-    @abstractmethod
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        """The first `limit` keys of registers in a span. Raises `Unreadable`."""
 
     @abstractmethod
     def keys_in(self, leaf: int) -> list[bytes]:
@@ -301,26 +317,52 @@ class TableReader(Table):
             return None
         return self.decode(key, row[0] if type(row[0]) is bytes else self._whole(row[0]))
 
-    def _rows_from(
-        self, after: bytes, prefix: bytes, registers: bool
-    ) -> Generator[tuple[bytes, bytes]]:
+    def _stored_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
         self._refuse_ranges()
-        bound = "key > ?" if after >= prefix else "key >= ?"
-        args = [max(after, prefix)]
-        table = "registers" if registers else "kv"
-        sql = f"SELECT key, value FROM {table} WHERE {bound} ORDER BY key"  # noqa: S608 -- fixed words only
-        with contextlib.closing(self._connection.execute(sql, args)) as rows:
-            for key, row in rows:
-                if type(key) is not bytes or key <= after:
-                    raise Damaged("keys are out of order")
-                after = key
-                if not key.startswith(prefix):
-                    # A key that damage has made larger must not end the range.
-                    following = next(rows, (key,))[0]
-                    if key < prefix or type(following) is not bytes or following < key:
-                        raise Damaged("keys are out of order")
-                    return
-                yield key, row if type(row) is bytes else self._whole(row)
+        # One state of the table, so that a large row is still there when it is read.
+        self._connection.execute("SAVEPOINT page")
+        try:
+            return self._whole_rows("registers" if registers else "kv", span, limit)
+        finally:
+            if self._connection.in_transaction:
+                self._connection.execute("RELEASE page")
+
+    def _whole_rows(self, table: str, span: KeySpan, limit: int) -> RowPage:
+        rows, end = self._small_rows(table, span, limit)
+        if set(map(type, rows.values())) <= {bytes}:
+            return RowPage(rows, end)
+        sql = f"SELECT value FROM {table} WHERE key=?"  # noqa: S608 -- one of two names
+        whole, room = {}, config.SCAN_PAGE_BYTES_MAX
+        for key, row in rows.items():
+            stored = (row,) if row is not None else self._connection.execute(sql, (key,)).fetchone()
+            whole[key] = self._whole(stored[0] if stored else None)
+            room -= len(whole[key])
+            if room < 0:
+                return RowPage(whole, key)
+        return RowPage(whole, end)
+
+    def _small_rows(self, table: str, span: KeySpan, limit: int) -> tuple[dict[bytes, Any], bytes]:
+        """A page in which a large row is a number or None. Raises `Damaged`."""
+        if span.reverse:
+            sql, start, within = ROWS_FROM.format(table, "<", "DESC"), span.high, span.low.__le__
+        else:
+            sql, start, within = ROWS_FROM.format(table, ">=", "ASC"), span.low, span.high.__gt__
+        pairs: list[tuple[bytes, Any]] = []
+        cursor = self._connection.execute(sql, (config.SCAN_ROW_BYTES, start))
+        with contextlib.closing(cursor):
+            # One row more than is used: only its successor shows that a key is too large.
+            while len(pairs) <= limit and (len(pairs) < 2 or within(pairs[-2][0]) is True):
+                more = cursor.fetchmany(min(len(pairs) + 4, limit + 1 - len(pairs)))
+                if not more:
+                    break
+                pairs += more
+        rows = dict(pairs)
+        keys = list(rows)
+        if len(keys) < len(pairs) or not _in_order(keys, span):
+            raise Damaged("keys are out of order")
+        while rows and (len(rows) > limit or not within(keys[len(rows) - 1])):
+            rows.popitem()
+        return rows, keys[limit - 1] if len(rows) == limit else b""
 
     def _saved(self, slots: Sequence[int]) -> Iterator[tuple[int, bytes]]:
         for some in in_chunks(slots):
@@ -398,15 +440,6 @@ class TableReader(Table):
             if type(key) is not bytes:
                 raise Damaged("a key is no bytes")
             yield key
-
-    def register_keys_between(self, span: KeySpan, limit: int) -> list[bytes]:
-        self._refuse_ranges()
-        sql = "SELECT key FROM registers WHERE key >= ? AND key < ? ORDER BY key "
-        sql += "DESC LIMIT ?" if span.reverse else "LIMIT ?"
-        keys = [key for (key,) in self._select(sql, (span.low, span.high, limit))]
-        if set(map(type, keys)) - {bytes} or keys != sorted(keys, reverse=span.reverse):
-            raise self.broken(Damaged("keys are out of order"))
-        return keys
 
     def keys_in(self, leaf: int) -> list[bytes]:
         keys = [key for (key,) in self._select("SELECT key FROM places WHERE leaf=?", (leaf,))]
@@ -489,6 +522,13 @@ class TableReader(Table):
 
     def close(self) -> None:
         self._connection.close()
+
+
+def _in_order(keys: list[bytes], span: KeySpan) -> bool:
+    """Whether keys run in the direction of a span, from its start on."""
+    if set(map(type, keys)) - {bytes} or keys != sorted(keys, reverse=span.reverse):
+        return False
+    return not keys or (keys[0] < span.high if span.reverse else keys[0] >= span.low)
 
 
 def _indexed(keys: Sequence[bytes], leaves: Iterable[int]) -> tuple[str, list[object]]:

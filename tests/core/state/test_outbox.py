@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
-from kvnode.core.values.store import Stored
+from kvnode.core.state.spans import read_span
+from kvnode.core.values.order import span_after
 from kvnode.core.values.versions import Held, held_of
 from kvnode.protocol.messages import ReplicaSame
 from tests.harness.cases import many
@@ -115,7 +113,8 @@ def test_a_scan_sees_one_store_whatever_is_durable(
     for key in layers[2]:
         outbox.write(key, held(3))
 
-    rows, more = outbox.scan(after, prefix, limit)
+    span = span_after(after, prefix)
+    page = read_span(outbox, span, limit, records=True)
 
     truth = (
         {k: held(1) for k in layers[0]}
@@ -123,9 +122,11 @@ def test_a_scan_sees_one_store_whatever_is_durable(
         | {k: held(3) for k in layers[2]}
     )
     wanted = [(k, truth[k].blob) for k in sorted(truth) if k > after and k.startswith(prefix)]
-    assert [(row.key, row.record) for row in rows] == wanted[:limit]
-    assert more or len(wanted) == len(rows)
-    assert outbox.volatile == any(k > after and k.startswith(prefix) for k in layers[1] | layers[2])
+    assert list(page.records.items()) == wanted[:limit]
+    assert page.end or len(wanted) == len(page.records)
+    assert outbox.changes_records(span) == any(
+        k > after and k.startswith(prefix) for k in layers[1] | layers[2]
+    )
 
 
 def test_a_page_is_cut_at_its_bytes_and_says_that_there_is_more() -> None:
@@ -137,34 +138,9 @@ def test_a_page_is_cut_at_its_bytes_and_says_that_there_is_more() -> None:
     pages = []
     after = b""
     while True:
-        rows, more = outbox.scan(after, b"", 100)
-        pages.append([row.key for row in rows])
-        if not more:
+        page = read_span(outbox, span_after(after, b""), 100, records=True)
+        pages.append(list(page.records))
+        if not page.end:
             break
-        after = rows[-1].key
+        after = page.end
     assert pages == [[b"a"], [b"b"], [b"c"], [b"d"]]
-
-
-@pytest.mark.parametrize("fresh", [(), (b"0", b"k003x"), (b"k000",)])
-def test_a_page_reads_little_more_than_it_shows(fresh: tuple[bytes, ...]) -> None:
-    """A page of large values is full long before `limit` keys are in it: reading them all would
-    hold the turn.
-    """
-    taken: list[bytes] = []
-
-    class Counting(DictStore):
-        def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
-            for row in super().scan(after, prefix, limit):
-                taken.append(row.key)
-                yield row
-
-    store = Counting()
-    store.apply({b"k%03d" % i: held(1, config.SCAN_PAGE_BYTES_MAX // 10) for i in range(200)})
-    outbox = Outbox(store, N1)
-    for key in fresh:
-        outbox.write(key, held(2))
-
-    rows, more = outbox.scan(b"", b"", 200)
-
-    assert more and len(rows) in (9, 10, 11)
-    assert len(taken) <= len(rows) + 2

@@ -11,9 +11,10 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
-from kvnode.core.requests.pages import page_of
 from kvnode.core.state.outbox import Outbox
+from kvnode.core.state.spans import read_span
 from kvnode.core.values.hashtree import HashTree
+from kvnode.core.values.order import span_after
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.types import Version
@@ -81,11 +82,11 @@ def test_a_page_is_cut_by_bytes_before_it_is_loaded(name, tmp_path):
         )
         tracemalloc.start()
         try:
-            page = page_of(Outbox(engine, "n1"), b"", b"", 256)
+            page = read_span(Outbox(engine, "n1"), span_after(b"", b""), 256, records=True)
             peak = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
-    assert (len(page.rows), len(page.registers), page.end) == (2, 2, KEYS[1])
+    assert (len(page.records), len(page.registers), page.end) == (2, 2, KEYS[1])
     assert peak < 8 * config.SCAN_PAGE_BYTES_MAX
 
 
