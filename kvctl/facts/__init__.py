@@ -19,6 +19,7 @@ schemes.py       the same keys placed by modulo, by points on a ring, and by par
 faults.py        the faults that nodes tell of
 blast.py         what a fault would cost, before it is set
 damage.py        damaged rows and tables
+tombstones.py    how many deleted keys nodes still keep
 repair.py        the progress of one `repair run`
 activity.py      the nodes' samples of traffic, added up
 differences.py   why two owners differ, and what ends it

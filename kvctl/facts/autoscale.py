@@ -22,6 +22,7 @@ from kvctl.client.space import disk_room
 from kvctl.facts.health import UP, reports_of, size, states
 from kvctl.facts.racks import busiest
 from kvctl.facts.shape import leave_space_problems, progress
+from kvctl.facts.tombstones import tombstone_bytes
 from kvnode.protocol.requests import Change, ClusterReport
 from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId
@@ -81,7 +82,7 @@ class Observation(Struct, frozen=True, kw_only=True):
     staged: int = 0
     """How many changes are staged, by anybody."""
     bytes: int
-    """The bytes of values on all members together."""
+    """The bytes of values and tombstones on all members together."""
     ops_per_s: float | None = None
     """The requests a second on all members together. None until that is known."""
     sharing: dict[int, float] = {}
@@ -258,7 +259,7 @@ class LoadMeter:
             agreed=len({r.epoch for r in reports_of(cluster)}) <= 1,
             moving=_moving(cluster),
             staged=len(staged),
-            bytes=sum(r.value_bytes for r in reports_of(cluster)),
+            bytes=sum(r.value_bytes + tombstone_bytes(r) for r in reports_of(cluster)),
             ops_per_s=ops,
             sharing={len(some): busiest(some, ring.n)[1] for some in sizes},
             rack=busiest(members, ring.n)[0] if racked else "",

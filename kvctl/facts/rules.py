@@ -51,6 +51,7 @@ from kvctl.facts.thresholds import (
     key_problems,
     oversized_text,
 )
+from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
 from kvnode.protocol.requests import ClusterReport
@@ -405,6 +406,10 @@ def _disk(cluster: ClusterReport) -> Finding:
         text = f"full, so no new data is taken: {', '.join(r.id for r in full)}; {text}"
     elif short and least.disk_headroom_bytes:
         text += f"; below {size(least.disk_headroom_bytes)} it takes no new data"
+    if tombstones := tombstones_text([least]):
+        text += f"; {least.id} keeps {tombstones}"
+    if (full or short) and has_many_tombstones(least):
+        text += ": a lower grace_ms on all nodes frees them sooner"
     return Finding("disk", FAIL if full else WARN if short else OK, text)
 
 

@@ -26,6 +26,7 @@ from kvctl.facts.quorums import Quorums, of_cluster
 from kvctl.facts.racks import actual_ring, rack_losses, racks_json, racks_text
 from kvctl.facts.rules import FAIL, OK, WARN, Finding, verdict, worst_first
 from kvctl.facts.shape import known, progress, progress_text
+from kvctl.facts.tombstones import tombstones_text
 from kvctl.local.faultlog import Fault
 from kvctl.output import Object, Table, View, show, suggest, tally, utc
 from kvctl.render.shape import progress_json
@@ -43,7 +44,7 @@ LEGEND = (
 STATUS_COLUMNS = (
     "--", "Node", "Address", "Owns", "Keys", "Load", "Hints", "For it", "P99", "Faults",
     "Uptime", "Phi", "Primaries", "Disk", "Free", "Memory", "Durability", "Version", "Pid",
-    "Side", "Clients", "Commands/s",
+    "Side", "Clients", "Commands/s", "Tombstones",
 )  # fmt: skip
 LETTERS = {NORMAL: "N", JOINING: "J", LEAVING: "L", OUTSIDE: "O"}
 
@@ -104,6 +105,7 @@ def status_view(
             ),
             *((progress_text(way),) if way.partitions else ()),
             *_guests(cluster),
+            *_tombstones(cluster),
             *_dropped(cluster),
         ),
     )
@@ -196,6 +198,8 @@ def nodes_json(cluster: ClusterReport, faults: Faults) -> list[Object]:
                 "rack": member.rack,
                 "version": report and report.version,
                 "protocol": report and report.protocol,
+                "tombstones": report and report.counters.get("tombstones"),
+                "tombstone_bytes": report and report.counters.get("tombstone_bytes"),
             }
         )
     return found
@@ -222,6 +226,12 @@ def _guests(cluster: ClusterReport) -> tuple[str, ...]:
     return (text,) if clients else ()
 
 
+def _tombstones(cluster: ClusterReport) -> tuple[str, ...]:
+    """A line about the tombstones of all nodes, if there are any."""
+    text = tombstones_text(reports_of(cluster))
+    return (f"deleted keys: {text} on all nodes",) if text else ()
+
+
 def _status_row(cluster: ClusterReport, node: Object, report: NodeReport | None) -> tuple[str, ...]:
     return (
         node["state"][0].upper() + LETTERS[node["member"]],
@@ -246,6 +256,7 @@ def _status_row(cluster: ClusterReport, node: Object, report: NodeReport | None)
         str(node["side"] or "-"),
         "-" if report is None else str(sum(door.connections for door in report.doors)),
         "-" if report is None else f"{sum(door.per_s for door in report.doors):.0f}",
+        "-" if node["tombstones"] is None else str(node["tombstones"]),
     )
 
 

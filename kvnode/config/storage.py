@@ -123,8 +123,20 @@ RECLAIM_S = 1.0
 """How often a node with a full disk flushes, because only that frees the space of deleted keys."""
 
 RECLAIM_BYTES_MIN, RECLAIM_SHARE = 4 * 1024 * 1024, 0.25
-"""Other nodes flush when so many live bytes have gone, and give free pages back to the file system when
-they are so many: the first number, and this share of all."""
+"""A table is repacked when so much of its data has gone, and gives free pages back to the file system
+when they are so many: the first number, and this share of all."""
+
+RECLAIM_FLUSH_SHARE = 0.1
+"""A flush begins when this share of the data, and `RECLAIM_BYTES_MIN`, have gone since the last one."""
+
+REPACK_ROWS = 512
+"""Rows that one transaction of a repack rewrites."""
+
+LIVE_ROW_BYTES = 200
+"""About what a row takes in a table beside its key and value."""
+
+TOMBSTONE_BYTES, TOMBSTONE_KEY_COPIES = 210, 4
+"""About what a tombstone takes in a table beside its key, which three indexes repeat."""
 
 VACUUM_PAGES = 32
 """Pages that one transaction gives back. They have to fit SQLite's cache with all that they touch."""
@@ -184,8 +196,8 @@ ROCKS_COMPACTION_BYTES = 1024 * 1024 * 1024
 """Room that is kept free for a compaction, beside the headroom; or the size of the table, if that is
 less."""
 
-ROCKS_DELETIONS = 4_096, 2_048
-"""A file is compacted if any run of so many entries has so many deletions."""
+ROCKS_DELETIONS = 4_096, 2_048, 0.3
+"""A file is compacted if any run of so many entries has so many deletions, or if they are this share of it."""
 
 ROCKS_ARENA_BYTES = 1024 * 1024
 """The pieces in which that buffer takes memory."""

@@ -42,7 +42,10 @@ def disk_problem(local: Local, ask: Put) -> str:
     if not full or not _grows(local, ask):
         return ""
     whose = f"disk of {full[0]} is" if len(full) == 1 else f"disks of {', '.join(full)} are"
-    return f"the {whose} full: keys can be read and deleted, but not added or made larger"
+    return (
+        f"the {whose} full: keys can be read and deleted, but not added or made larger. "
+        "Deleted and expired keys take space until grace_ms has passed"
+    )
 
 
 def has_other_owner(local: Local, ask: Put) -> bool:

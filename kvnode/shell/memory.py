@@ -68,7 +68,7 @@ class MemoryEngine(Contents):
             value_bytes=self.live_bytes,
             disk_bytes=0,
             disk_free_bytes=0,
-            counters={},
+            counters=self.tombstones.counters(),
         )
 
     def close(self) -> None:

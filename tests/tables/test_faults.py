@@ -276,3 +276,39 @@ def test_a_query_of_an_index_counts_as_one_request_however_many_items_it_reads(v
     before = sum(latency.total for latency in latencies)
     assert table.ok("Query", via, **query)["Count"] == 20
     assert sum(latency.total for latency in latencies) == before + 1
+
+
+@pytest.mark.parametrize("nodes", [1, 5])
+def test_ranges_find_the_items_between_many_deleted_ones(nodes, monkeypatch):
+    monkeypatch.setattr(config, "SCAN_ROWS_MAX", 8)
+    table = SimTable("pk:S sk:N", nodes=nodes)
+    table.put(*({"pk": "a", "sk": number} for number in range(40)))
+    for number in sorted({*range(40)} - {17, 30}):
+        table.ok("DeleteItem", Key=typed(pk="a", sk=number))
+    query = {"KeyConditionExpression": "pk = :p", "Limit": 1} | values(p="a")
+    for strong in (True, False):
+        assert [item["sk"] for item in table.all(ConsistentRead=strong)] == [17, 30]
+        for forward, first in ((True, 17), (False, 30)):
+            page = table.ok("Query", ConsistentRead=strong, ScanIndexForward=forward, **query)
+            assert page["Items"] == [typed(pk="a", sk=first)]
+
+
+@pytest.mark.parametrize("strong", [True, False])
+def test_a_range_that_shows_a_half_done_deletion_completes_it(strong):
+    """Only n1 has the deletion, only n3 still has the value, and n2 has missed both."""
+    table = SimTable()
+    world = table.world
+    table.put({"pk": "a"})
+    world.run(100)
+    (key,) = table.stored()
+    value = world.disk("n3").register(key)
+    table.ok("DeleteItem", Key=typed(pk="a"))
+    world.crash("n1")  # it forgets that the deletion is committed
+    world.restart("n1")
+    world.run(4_000)
+    world.partition(["n1", "n2"], ["n3"])
+    world.disk("n3").write_registers({key: value})
+    world.disk("n2").write_registers({key: b""})
+
+    assert table.all(ConsistentRead=strong) == []
+    assert table.stored(node="n2") == [key]

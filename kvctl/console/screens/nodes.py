@@ -26,6 +26,7 @@ from kvctl.console.widgets import table
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable
 from kvctl.console.widgets.tones import Cell, spark
+from kvctl.facts.tombstones import tombstones_text
 
 SPARK = 8
 FRAME = 2
@@ -180,12 +181,13 @@ def row_of(view: ClusterView, index: int, name: Cell, now_ms: int) -> table.Row:
 def total_text(view: ClusterView) -> str:
     """Sum up the figures of all nodes."""
     reports = [row.current for row in view.rows if row.current is not None]
-    return (
+    total = (
         f"{sum(report.keys for report in reports):,} copies of keys, "
         f"{size(sum(report.value_bytes for report in reports))}, "
         f"memory {size(sum(report.rss_bytes for report in reports))}, "
         f"disk {size(sum(report.disk_bytes for report in reports))}"
     )
+    return ", ".join(filter(None, (total, tombstones_text(reports))))
 
 
 def _throughput(view: ClusterView, index: int) -> list[float | None]:

@@ -14,6 +14,7 @@ from kvctl.console.model.troubles import end_text
 from kvctl.console.model.view import ClusterView, NodePoint, NodeRow, Point
 from kvctl.console.text.figures import age, count, rate, size, span, took
 from kvctl.console.widgets.tones import Cell, Line, spark
+from kvctl.facts.tombstones import tombstones_text
 from kvctl.output import show, tally
 from kvnode.protocol.reports import NodeReport
 
@@ -74,6 +75,7 @@ def _report_facts(row: NodeRow, report: NodeReport, width: int) -> list[Line]:
         ),
         ("owns", f"{row.partitions} partitions, {row.primaries} as first owner", "plain"),
         ("holds", f"{report.keys:,} keys, {size(report.value_bytes)}", "plain"),
+        *[("deleted", text, "plain") for text in [tombstones_text([report])] if text],
         ("disk", f"{size(report.disk_bytes)} used, {size(report.disk_free_bytes)} free", "plain"),
         ("engine", f"{report.engine}, durability {report.durability}", "plain"),
         ("memory", size(report.rss_bytes), "plain"),

@@ -13,23 +13,18 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from itertools import compress
-from operator import itemgetter
 from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, own_register, value_in
 from kvnode.core.state.outbox import Turn
-from kvnode.core.state.spans import EXPIRING_KINDS
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine
-from kvnode.core.values.consensus import LOCKED
+from kvnode.core.values.consensus import EXPIRING, LOCKED
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import HOLE, Unreadable
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, ItemsCommitted, RangeRead, ReadRange
 from kvnode.protocol.types import Millis, NodeId
-
-_kind = itemgetter(0)
 
 
 class Stamping(NamedTuple):
@@ -149,10 +144,11 @@ class SingleCopies:
 
     def _unproven_deletions(self, dead: dict[bytes, bytes]) -> dict[bytes, bytes]:
         """The deleted items that still have their receipts, and are not known to be committed."""
-        expiring = compress(
-            dead.items(), map(EXPIRING_KINDS.__contains__, map(_kind, dead.values()))
-        )
-        return {key: kept for key, kept in expiring if not self._is_committed(key, value_in(kept))}
+        return {
+            key: kept
+            for key, kept in dead.items()
+            if kept[0] & EXPIRING and not self._is_committed(key, value_in(kept))
+        }
 
     def _alone(self, key: bytes, register: bytes) -> bytes | None:
         """The value that this node can show without asking others, if there is one."""

@@ -202,8 +202,10 @@ class Ranges:
         except Unreadable:
             return local.outbox.send(sender, RangeRead(request.rid, {}, problem="it is damaged"))
         lost = tuple(sorted(standing.recovering | standing.voteless))
-        ballots = map(itemgetter(ACCEPTED), page.dead_registers.values())
-        dead = dict(zip(page.dead_registers, ballots, strict=True))
+        dead = {}
+        if local.routes.others:  # else there is nobody to differ from
+            ballots = map(itemgetter(ACCEPTED), page.dead_registers.values())
+            dead = dict(zip(page.dead_registers, ballots, strict=True))
         reply = RangeRead(request.rid, page.registers, page.end, lost, dead=dead)
         return local.outbox.ack(sender, reply)
 

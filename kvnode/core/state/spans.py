@@ -7,7 +7,7 @@ that has a row. Never: takes a locked or damaged row for a tombstone. See docs/i
 from __future__ import annotations
 
 from itertools import compress
-from operator import itemgetter, not_
+from operator import not_
 
 from msgspec import Struct
 
@@ -23,8 +23,7 @@ LIVE_PROTOCOL = 4
 """The member protocol from which a page may have its tombstones apart."""
 TOMBSTONES = frozenset({BARE, PLAIN | DELETED, PLAIN | DELETED | AHEAD})
 """The kinds of registers without a value or a lock."""
-EXPIRING_KINDS = frozenset({PLAIN | EXPIRING, PLAIN | EXPIRING | AHEAD})
-TABLE_TOMBSTONES = TOMBSTONES | EXPIRING_KINDS
+TABLE_TOMBSTONES = TOMBSTONES | {PLAIN | EXPIRING, PLAIN | EXPIRING | AHEAD}
 """In the ranges of tables, an expiring value only keeps the receipts of something deleted."""
 Rows = dict[bytes, bytes]
 
@@ -97,7 +96,7 @@ def _read_batch(
     if dead:
         flags = list(map(_is_dead_record, batch.records.values()))
         batch.records, batch.dead_records = _split(batch.records, flags)
-        flags = list(map(dead.__contains__, map(itemgetter(0), batch.registers.values())))
+        flags = [register[0] in dead for register in batch.registers.values()]
         batch.registers, batch.dead_registers = _split(batch.registers, flags)
     return batch, max(weak_bytes, strong_bytes)
 
@@ -120,6 +119,8 @@ def _split(rows: Rows, flags: list[bool]) -> tuple[Rows, Rows]:
     """The rows whose flag is not set, and the others. It changes `rows`."""
     if not any(flags):
         return rows, {}
+    if all(flags):
+        return {}, rows
     unset = list(compress(rows, map(not_, flags)))
     return dict(zip(unset, map(rows.pop, unset), strict=True)), rows
 

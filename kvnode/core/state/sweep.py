@@ -9,6 +9,7 @@ or anything while none is.
     the last pass ────────┘
 
 Each written row that has a due time pays for two rows of a pass, so passes outrun the writes.
+Beyond that a pass takes its time from the budget for background work.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
 from kvnode import config
+from kvnode.core.state.budget import Background
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.types import Millis, WallMillis
@@ -83,6 +85,9 @@ class Sweep(Generic[Row]):
             wall, grace_ms = max(local.wall, local.cluster_wall), local.settings.grace_ms
             self._pass = local.store.due_keys(wall, grace_ms, registers=self._registers)
             self._due, self._next_pass = NOT_DUE, now + config.SWEEP_MS_MIN
+        task = Background.MOVE if local.store.fullness else Background.CLEANUP
+        if self._pass is not None and not local.budget.admits(task):
+            passed = 0
         self._credit += max(self._earned, passed * config.SWEEP_ROWS_PER_S / 1_000)
         self._earned = 0
         while self._pass is not None and self._credit > 0 and self._step(self._pass):

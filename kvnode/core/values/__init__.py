@@ -14,6 +14,7 @@ message, no time.
     damage.py      what a store reports about damage
     rowfile.py     rows in bulk, as they travel; `bulk.py` has what core and engine exchange for that
     due.py         from when a row needs a reaper
+    tombstones.py  how a store counts its tombstones
     contents.py    a store in dicts: what the memory engine and the simulated disk have in common
     cursors.py     numbers that name a key, for the SCAN of Redis
     order.py       the keys of a dict in byte order, for scans

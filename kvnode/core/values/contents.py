@@ -28,6 +28,7 @@ from kvnode.core.values.rowfile import SpanRow, build_file, check_file
 from kvnode.core.values.rowpages import RowPage, record_page, register_page
 from kvnode.core.values.scratch import MemoryScratch
 from kvnode.core.values.store import GONE, HOLE, ROOMY, Aside, Stored, Unreadable
+from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
 from kvnode.protocol.types import WallMillis
 
@@ -59,6 +60,7 @@ class Contents:
         """Keys with a value, in a record or a register."""
         self.live_bytes = 0
         """Bytes of those keys and their values."""
+        self.tombstones = TombstoneCount()
         self._order = KeyOrder(SORT_ALL)
         self._register_order = KeyOrder(SORT_ALL)
         self._leaves: dict[int, set[bytes]] = {}
@@ -214,6 +216,7 @@ class Contents:
             old = records.get(key, GONE)
             self.tree.change(key, old.digest, held.digest)
             self._count(counted(key, old), counted(key, held))
+            self.tombstones.replace(key, old, held)
             if held is not GONE:
                 records[key] = held
                 if old is GONE:
@@ -232,6 +235,7 @@ class Contents:
             if was != now:
                 self.tree.flip([(leaf_of(key), was[0] ^ now[0], was[1] ^ now[1])])
             self._count(counted_in(key, old), counted_in(key, register))
+            self.tombstones.replace(key, old, register)
             keys = self._register_leaves.setdefault(leaf_of(key), set())
             if register:
                 self.kept_registers[key] = register

@@ -15,15 +15,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
-from itertools import repeat
-from operator import attrgetter
+from itertools import chain, compress, repeat
+from operator import attrgetter, not_
 from typing import TypeVar
 
 from kvnode.core.values.bulk import CheckedRows, EngineJob, HandedBack, IncomingFile
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree, leaves_of
 from kvnode.core.values.marks import counted, counted_in, terms_of
 from kvnode.core.values.rowfile import check_file
-from kvnode.core.values.versions import ABSENT
+from kvnode.core.values.tombstones import TombstoneCount, is_tombstone
+from kvnode.core.values.versions import ABSENT, Held
 from kvnode.shell.bulk.resting import Resting
 from kvnode.shell.disk.directory import COUNTERS
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS
@@ -63,6 +64,7 @@ class Ingest:
         self._chunks: dict[int, bytearray] = {}
         """The chunks of the key filter that the new rows change."""
         self._keys = self._value_bytes = 0
+        self._tombstones = TombstoneCount()
         self.begun = self.done = False
         self.job: EngineJob[HandedBack] = EngineJob(share=share)
 
@@ -127,7 +129,13 @@ class Ingest:
         self._layers.table.hidden = self._leaves = new.leaves
         self._chunks = new.key_filter.changed_since(live)
         new.pages.update({slot: self._added.page(slot) for slot in sorted(self._saved)})
-        added_counts = self._keys, self._value_bytes, len(new.rows.registers)
+        added_counts = (
+            self._keys,
+            self._value_bytes,
+            len(new.rows.registers),
+            self._tombstones.count,
+            self._tombstones.key_bytes,
+        )
         for name, more in zip(COUNTERS, added_counts, strict=True):
             new.counters[name] = table.meta(name) + more
         return new
@@ -147,6 +155,13 @@ class Ingest:
             sizes += map(counted_in, keys, registers)
         self._keys += sign * (len(sizes) - sizes.count(0))
         self._value_bytes += sign * sum(sizes)
+        if not all(sizes):
+            every: Iterator[tuple[bytes, Held | bytes]] = chain(
+                rows.records.items(), rows.registers.items()
+            )
+            for some in slices(compress(every, map(not_, sizes)), rest):
+                for key, row in some:
+                    self._tombstones.add(key, sign * is_tombstone(row))
 
     # ---- the loop's thread -----------------------------------------------------------------
 
@@ -169,6 +184,8 @@ class Ingest:
         if self._new:
             layers.keys += self._keys
             layers.value_bytes += self._value_bytes
+            layers.tombstones.count += self._tombstones.count
+            layers.tombstones.key_bytes += self._tombstones.key_bytes
             layers.tree.add(self._added, self._saved)
             layers.key_filter.merge(self._chunks)
         layers.table.hidden = {}

@@ -140,6 +140,8 @@ METRICS = (
     Declared("sibling_reads_total", "Gets answered with concurrent versions.", lambda s: s.sibling_reads),
     Declared("keys", "Live keys on this node.", lambda s: s.report.keys),
     Declared("data_bytes", "Bytes of those keys and their values.", lambda s: s.report.value_bytes),
+    Declared("tombstones", "Deleted and expired keys that are still stored.", _counter("tombstones")),
+    Declared("tombstone_bytes", "Estimated space of those tombstones.", _counter("tombstone_bytes")),
     Declared("hints", "Hints kept for other nodes.", lambda s: sum(h.count for h in s.report.hints)),
     Declared("hints_bytes", "Bytes of those hints.", lambda s: sum(h.bytes for h in s.report.hints)),
     Declared("hints_age_seconds", "Age of the oldest hint.", _hint_age),

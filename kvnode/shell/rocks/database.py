@@ -178,7 +178,7 @@ def _options() -> rocksdict.Options:
     options.set_arena_block_size(config.ROCKS_ARENA_BYTES)
     options.set_avoid_unnecessary_blocking_io(True)  # or the end of a scan may delete files
     # The index of due rows is a queue: each pass would walk over all entries that were removed.
-    options.add_compact_on_deletion_collector_factory(*config.ROCKS_DELETIONS, 0.0)
+    options.add_compact_on_deletion_collector_factory(*config.ROCKS_DELETIONS)
     options.set_max_log_file_size(config.ROCKS_TEXT_LOG_BYTES)
     options.set_keep_log_file_num(config.ROCKS_TEXT_LOGS)
     return options

@@ -9,5 +9,6 @@ writeback.py   sends the pages of an intake to the disk in steps
 table.py       reads the table
 duekeys.py     finds the keys that are due to expire or to be reaped
 migration.py   gives a table of an older format its index of due rows
+repack.py      fills half-empty pages again, so that the file can shrink
 recount.py     corrects the counters while the store serves
 """

@@ -170,7 +170,7 @@ class SqliteEngine:
                 raise FileDamaged(f"{path} cannot be read ({error}). {WAY_OUT}") from error
             self._exporter = Exporter(self._open_table, self._layers.key_filter)
             self._recount = Recount(self._layers)
-            self._frozen_value_bytes = self._layers.value_bytes
+            self._frozen_data_bytes = self._peak_data_bytes = self._layers.data_bytes
             self._look_at_disk()
             self._flusher.start()
             undo.pop_all()
@@ -423,7 +423,10 @@ class SqliteEngine:
     def _tend_ingest(self, ingest: Ingest) -> None:
         """Begin an intake or end it, between two flushes."""
         if ingest.done:
+            before = self._layers.data_bytes
             ingest.publish()
+            self._frozen_data_bytes += self._layers.data_bytes - before
+            self._peak_data_bytes = max(self._peak_data_bytes, self._frozen_data_bytes)
             self._ingest = None
             self._freeze_wanted |= self._flusher.fill > 1
             self._wake.ring()
@@ -449,6 +452,7 @@ class SqliteEngine:
         stored = self._directory.disk_bytes() if table.is_dir() else table.stat().st_size
         # The files may be mostly free pages, and the live bytes may compress well.
         live = layers.value_bytes * 5 // 4 + layers.keys * config.ENTRY_OVERHEAD_BYTES
+        live += layers.tombstones.size
         room = (
             self._space.free + self._space.reusable - self._space.headroom - self._bytes_to_come()
         )
@@ -502,7 +506,7 @@ class SqliteEngine:
         self._flusher.late, self._flusher.fill = max(0.0, self._flusher.fill - 1), 0
         self._frozen_mark = self._log.last_batch
         self._frozen_bytes = self._log.appended_bytes
-        self._frozen_value_bytes, self._frozen_at = self._layers.value_bytes, time.monotonic()
+        self._frozen_data_bytes, self._frozen_at = self._layers.data_bytes, time.monotonic()
         self._flush_waits = True
 
     def _bytes_to_come(self) -> int:
@@ -520,8 +524,8 @@ class SqliteEngine:
         self._log_bytes_max = min(config.REPLAY_BYTES_MAX, room)
         self._next_look = now + config.DISK_LOOK_S
         self._next_look_bytes = self._log.appended_bytes + space.free // 32
-        gone = self._frozen_value_bytes - layers.value_bytes
-        many = max(config.RECLAIM_BYTES_MIN, config.RECLAIM_SHARE * self._frozen_value_bytes)
+        gone = self._frozen_data_bytes - layers.data_bytes
+        many = max(config.RECLAIM_BYTES_MIN, config.RECLAIM_FLUSH_SHARE * self._frozen_data_bytes)
         due = (self.fullness or gone > many) and now >= self._frozen_at + config.RECLAIM_S
         if due and not self._table_busy and (layers.memtable.leaves or layers.memtable.hints):
             self._freeze()
@@ -596,7 +600,17 @@ class SqliteEngine:
             return
         self._log.trim(SavedFacts(done.mark, done.summary.facts))
         self._flushed_bytes = self._frozen_bytes
+        self._repack_if_sparse()
         self._flusher.forget(self._layers.thaw())
+
+    def _repack_if_sparse(self) -> None:
+        """After a flush: have the table repacked if it holds much less than it once did."""
+        peak = max(self._peak_data_bytes, self._frozen_data_bytes)
+        gone = peak - self._frozen_data_bytes
+        if gone > max(config.RECLAIM_BYTES_MIN, config.RECLAIM_SHARE * peak):
+            self._flusher.sparse = True
+            peak = self._frozen_data_bytes
+        self._peak_data_bytes = peak
 
     @property
     def behind(self) -> bool:
@@ -635,6 +649,7 @@ class SqliteEngine:
             "flushing": int(self._freeze_wanted or layers.frozen is not EMPTY),
             "recounting": int(bool(layers.count_doubts)),
             "registers": max(0, layers.register_rows),
+            **layers.tombstones.counters(),
             "memtable_bytes": layers.memtable.bytes,
         }
         disk, free = directory.disk_bytes(), self._space.free_bytes()

@@ -29,6 +29,7 @@ from kvnode.shell.disk.directory import PAGE_BYTES, TABLE
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, Worker
 from kvnode.shell.sqlite.flushthread import Flush, FlusherJob, FlushThread, NewRows
+from kvnode.shell.sqlite.repack import repack
 from kvnode.shell.sqlite.steps import (
     DueEntries,
     Statement,
@@ -87,7 +88,8 @@ class Flusher(FlushThread):
         """False for a table that was made without `auto_vacuum`: it only reuses its free pages."""
         self._keeps_wal = False
         self._vacuuming = False
-        """Whether another job has interrupted `_reclaim`."""
+        """Whether all free pages are to go: after a repack, or if another job has interrupted `_reclaim`."""
+        self._repacking: Iterator[Iterator[Statement]] | None = None
         self._note_free_pages()
 
     def _on_failure(self, error: StoreFailed) -> None:
@@ -223,6 +225,7 @@ class Flusher(FlushThread):
 
     def _reclaim(self) -> None:
         """Give free pages back to the file system, if they are many or the disk is full."""
+        self._repack()
         free, page_bytes = self._pragma("freelist_count"), PAGE_BYTES[TABLE]
         many = max(
             config.RECLAIM_BYTES_MIN / page_bytes, config.RECLAIM_SHARE * self._pragma("page_count")
@@ -236,6 +239,21 @@ class Flusher(FlushThread):
             self._vacuuming = bool(free)
             self._checkpoint()
         self._note_free_pages()
+
+    def _repack(self) -> None:
+        """Go on repacking a sparse table until the next job comes. It leaves the last room to the log."""
+        while self._jobs.empty() and self._space.free > config.RECLAIM_BYTES_MIN:
+            if self._repacking is None:
+                if not self.sparse:
+                    return
+                self.sparse = False
+                self._repacking = repack(self._worker)
+            steps = next(self._repacking, None)
+            if steps is None:
+                self._repacking = None
+                self._vacuuming = True
+            elif self._commit(steps) or self._checkpoint():
+                return
 
     def _note_free_pages(self) -> None:
         if not self._shrinks:

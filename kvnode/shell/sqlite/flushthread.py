@@ -109,6 +109,8 @@ class FlushThread(Thread, ABC):
         """Whether the loop has read or written a key since the last rest. The loop sets it."""
         self.slow_commits = 0
         """How many commits of the log were slower than usual. The loop keeps this current."""
+        self.sparse = False
+        """Whether many rows have gone since the table was last repacked. The loop sets it."""
         self._saved_filter: KeyFilter | None = None
         self._flushing = False
         self._rested = 0.0

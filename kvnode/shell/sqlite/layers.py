@@ -76,6 +76,7 @@ from kvnode.core.values.marks import (
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage, overlaid, record_page, register_page
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Stored, Unreadable
+from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.disk.format import Damaged
@@ -129,8 +130,16 @@ class Layers:
         self.value_bytes = self.table.meta("value_bytes")
         self.register_rows = self.table.meta("registers")
         """How many registers there are, tombstones and bare promises included."""
+        self.tombstones = TombstoneCount(
+            self.table.meta("tombstones"), self.table.meta("tombstone_key_bytes")
+        )
         self.count_doubts = 1 - self.table.meta("counted")
         """How often the counters came into doubt since they were exact (`recount.py`)."""
+
+    @property
+    def data_bytes(self) -> int:
+        """About what all rows take in a table with full pages, without compression."""
+        return self.value_bytes + self.keys * config.LIVE_ROW_BYTES + self.tombstones.size
 
     def note_facts(self, facts: dict[str, bytes]) -> None:
         """Show these facts from now on."""
@@ -275,18 +284,18 @@ class Layers:
             if held is not GONE:
                 yield Stored(key, held)
 
-    def sizes(self, after: bytes, *, registers: bool) -> tuple[list[int], bytes]:
-        """What each readable row of the next page adds to the counters, and the last key of that page;
-        none at the end. Raises `Unreadable`.
-        """
+    def readable_rows(
+        self, after: bytes, *, registers: bool
+    ) -> tuple[dict[bytes, Held | bytes], bytes]:
+        """The readable rows of the next page, and its last key; none at the end. Raises `Unreadable`."""
         keys, rows, end = self._page(after, b"", config.RECOUNT_ROWS, registers=registers)
         if registers:
-            return [counted_in(k, row) for k, row in self._newest_registers(keys, rows) if row], end
-        sizes = []
+            return {key: row for key, row in self._newest_registers(keys, rows) if row}, end
+        records: dict[bytes, Held | bytes] = {}
         for key in keys:
             with contextlib.suppress(Unreadable):
-                sizes += [counted(key, row.held) for row in self._newest([key], rows)]
-        return sizes, end
+                records.update((key, row.held) for row in self._newest([key], rows))
+        return records, end
 
     def rows_in(self, leaf: int) -> LeafRows:
         """The rows of a leaf, read past the cache. Raises `Unreadable` if they may not be all."""
@@ -447,10 +456,15 @@ class Layers:
             if size != was:
                 if was == NOT_LIVE:
                     self.keys, grown = self.keys + 1, grown + len(key) + from_bytes(size)
+                    if was_first:  # `is_tombstone`, by what is at hand
+                        self.tombstones.add(key, -1)
                 elif size == NOT_LIVE:
                     self.keys, grown = self.keys - 1, grown - len(key) - from_bytes(was)
+                    self.tombstones.add(key, bool(first))
                 else:
                     grown += from_bytes(size) - from_bytes(was)
+            elif size == NOT_LIVE:
+                self.tombstones.add(key, bool(first) - bool(was_first))
         self.value_bytes += grown
         self.tree.flip(flips)
 
@@ -526,6 +540,10 @@ class Layers:
                 more = (not old.live_bytes) - (not live)
                 keys += more
                 value_bytes += more * len(key) + live - old.live_bytes
+                if more and old is not GONE:
+                    self.tombstones.replace(key, old, held)
+            elif not live:
+                self.tombstones.replace(key, old, held)
         self.tree.change_all(changes)
         self.memtable.order.seal()
         self.memtable.bytes += grown
@@ -615,6 +633,8 @@ class Layers:
             "keys": self.keys,
             "value_bytes": self.value_bytes,
             "registers": self.register_rows,
+            "tombstones": self.tombstones.count,
+            "tombstone_key_bytes": self.tombstones.key_bytes,
             "counted": int(not self.count_doubts),
         }
         self.facts = {name: fact for name, fact in self.facts.items() if fact}

@@ -1,4 +1,4 @@
-"""The recount: corrects a store's counters of keys, bytes and registers while it serves.
+"""The recount: corrects a store's counters of keys, bytes, tombstones and registers while it serves.
 
 Promises: when it ends, the counters are those of all rows that can be read. Never: reads more than a
 page of rows in one step.
@@ -14,6 +14,7 @@ from contextlib import suppress
 
 from kvnode.core.values.marks import counted, counted_in
 from kvnode.core.values.store import GONE, Aside, Unreadable
+from kvnode.core.values.tombstones import TombstoneCount, is_tombstone
 from kvnode.core.values.versions import Held
 from kvnode.shell.sqlite.layers import Layers
 
@@ -30,6 +31,7 @@ class Recount:
         self._cursor = False, b""
         """Whether the registers are being counted, and the last key that was."""
         self._keys = self._value_bytes = self._registers = 0
+        self._tombstones = TombstoneCount()
 
     def step(self) -> None:
         """Count the next page. After the last one, `Layers.count_doubts` is 0."""
@@ -38,13 +40,11 @@ class Recount:
             self._begin()
         registers, after = self._cursor
         try:
-            sizes, last = layers.sizes(after, registers=registers)
+            rows, last = layers.readable_rows(after, registers=registers)
         except Unreadable:
             return
-        self._keys += len(sizes) - sizes.count(0)
-        self._value_bytes += sum(sizes)
-        if registers:
-            self._registers += len(sizes)
+        for key, row in rows.items():
+            self._count(key, row, 1)
         if last:
             self._cursor = registers, last
         elif not registers:
@@ -54,6 +54,7 @@ class Recount:
             layers.keys = self._keys
             layers.value_bytes = self._value_bytes
             layers.register_rows = self._registers
+            layers.tombstones = self._tombstones
             layers.count_doubts = 0
             self._begin()
 
@@ -62,16 +63,26 @@ class Recount:
         for key, held in writes.items():
             if (False, key) <= self._cursor:
                 with suppress(Unreadable):
-                    self._change(counted(key, self._layers.get(key) or GONE), counted(key, held))
+                    self._change(key, self._layers.get(key) or GONE, held)
         if aside is None:
             return
         for key, register in aside.registers.items():
             if (True, key) <= self._cursor:
                 with suppress(Unreadable):
-                    old = self._layers.register(key)
-                    self._change(counted_in(key, old), counted_in(key, register))
-                    self._registers += bool(register) - bool(old)
+                    self._change(key, self._layers.register(key), register)
 
-    def _change(self, old: int, new: int) -> None:
-        self._keys += bool(new) - bool(old)
-        self._value_bytes += new - old
+    def _change(self, key: bytes, old: Held | bytes, new: Held | bytes) -> None:
+        self._count(key, old, -1)
+        self._count(key, new, 1)
+
+    def _count(self, key: bytes, row: Held | bytes, sign: int) -> None:
+        if isinstance(row, bytes):
+            size = counted_in(key, row)
+            self._registers += sign * bool(row)
+        else:
+            size = counted(key, row)
+        if size:
+            self._keys += sign
+            self._value_bytes += sign * size
+        elif is_tombstone(row):
+            self._tombstones.add(key, sign)

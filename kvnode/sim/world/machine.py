@@ -358,5 +358,5 @@ class SimNode:
             rss_bytes=0,
             disk_free_bytes=0,
             version="sim",
-            counters={},
+            counters=self.disk.tombstones.counters(),
         )

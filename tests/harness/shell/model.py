@@ -97,6 +97,7 @@ def compare(engine, state):
     stats = engine.stats()
     counted = stats.keys, stats.value_bytes, stats.counters["registers"]
     assert counted == (model.live_keys, model.live_bytes, len(model.kept_registers)), "counters"
+    assert model.tombstones.counters().items() <= stats.counters.items(), "tombstones"
     for name in ("unreadable_rows", "index_damaged", "table_rebuilds"):
         assert not stats.counters.get(name), f"a crash is taken for damage: {name}"
 

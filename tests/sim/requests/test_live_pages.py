@@ -29,7 +29,9 @@ def scanned(world, limit, *, live):
     """The rows that have a value, and the number of pages."""
     rows, after, pages = [], b"", 0
     while True:
-        page = world.ask("n1", Scan(world.clients.next_number(), after, b"", limit, ALL, 0, live=live))
+        page = world.ask(
+            "n1", Scan(world.clients.next_number(), after, b"", limit, ALL, 0, live=live)
+        )
         rows += [row for row in page.rows if any(v.value for v in decode_record(row.record))]
         after, pages = page.after, pages + 1
         if not page.more:
@@ -78,7 +80,12 @@ def test_a_tombstone_hides_the_value_of_an_owner_that_missed_it(seed, monkeypatc
 def test_a_deletion_is_skipped_only_if_all_owners_that_answered_have_its_ballot():
     world = started(nodes=5)
     pages = {name: RangeRead(1, {}) for name in world.names}
-    for key, ballots in {b"agreed": "111", b"differs": "112", b"lacking": "11", b"moved": "11"}.items():
+    for key, ballots in {
+        b"agreed": "111",
+        b"differs": "112",
+        b"lacking": "11",
+        b"moved": "11",
+    }.items():
         for owner, ballot in zip(world.owners(key), ballots, strict=False):
             pages[owner].dead[key] = ballot.encode()
     pages[world.stranger("moved")].dead[b"moved"] = b"1"
