@@ -27,7 +27,8 @@ GROUPS = {
     },
     "Data": {
         "partitions": "partitions it owns", "primaries": "of these as first owner", "keys": "keys",
-        "bytes": "keys and values", "disk_bytes": "on disk", "disk_free_bytes": "free on disk",
+        "bytes": "keys and values", "tombstones": "tombstones", "tombstone_bytes": "their size, about",
+        "disk_bytes": "on disk", "disk_free_bytes": "free on disk",
         "durability": "durability", "engine": "engine", "writable": "takes writes",
         "problem": "because",
     },

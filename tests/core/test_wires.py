@@ -146,7 +146,7 @@ def test_nothing_is_reaped_before_all_members_are_known_to_hold_the_ring() -> No
     for number, epoch in enumerate((hand.ring.epoch - 1, hand.ring.epoch), 1):
         for member in (N2, N3):
             alive = replace(beat(member, epoch).alive, heartbeat=number, wall_ms=hand.wall)
-            hand.hear(member, m.Beat(alive))
+            hand.hear(member, m.Beat(replace(alive, steady_ms=hand.wall)))
         hand.trust()
         hand.node._registering.reaper.visit(b"k", register)
         sent = hand.wait(config.BALLOTS_DEAD_MS) + hand.commit()

@@ -2,7 +2,7 @@
 
 import sqlite3
 from contextlib import closing
-from itertools import count
+from itertools import chain, count
 from random import Random
 
 import pytest
@@ -16,7 +16,10 @@ from kvnode.core.values.order import KeySpan
 from kvnode.core.values.store import GONE, HOLE, Aside, Unreadable
 from kvnode.core.values.versions import held_of
 from kvnode.protocol.types import Ballot, Version
+from kvnode.shell.disk.worker import Worker
 from kvnode.shell.engines import open_engine
+from kvnode.shell.sqlite.repack import repack
+from kvnode.shell.store import FileDamaged
 from tests.harness.shell.engines import ENGINE_CASES
 from tests.harness.shell.model import until
 from tests.harness.shell.rowfiles import file_of, taken_in
@@ -141,3 +144,30 @@ def test_the_table_shrinks_when_every_other_row_has_gone(name, size, keys, tmp_p
         for key, value in list(values.items())[1::2]:
             assert value in engine.get(key).blob and value in engine.register(key)
         assert not engine.health.damage and not engine.health.rebuilds
+
+
+@ON_DISK
+def test_a_table_that_only_intakes_have_filled_is_not_counted_again(name, tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "RECOUNT_ROWS", 1)
+    with opening(tmp_path, name) as engine:
+        for values in ({b"a": b"v", b"b": None}, {b"c": b"v"}):
+            taken_in(engine, file_of(*rows_of(values)))
+    with opening(tmp_path, name) as engine:
+        stats = engine.stats()
+        assert (stats.keys, stats.counters["tombstones"], stats.counters["recounting"]) == (4, 2, 0)
+
+
+def test_a_repack_reports_a_key_that_is_out_of_order(tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "REPACK_ROWS", 8)
+    with opening(tmp_path) as engine:
+        write(engine, {b"key%02d" % number: b"v" for number in range(30)})
+        flush(engine)
+    table = tmp_path / "table.db"
+    table.write_bytes(table.read_bytes().replace(b"key12", b"key1/"))
+    worker = Worker(table, "OFF", autocommit=True)
+    try:
+        with pytest.raises(FileDamaged, match="out of order"):
+            for step in chain.from_iterable(repack(worker)):
+                worker.ask(step.sql, step.args)
+    finally:
+        worker.close(config.STOP_S_MAX)

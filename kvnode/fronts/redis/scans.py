@@ -49,7 +49,7 @@ def scan(args: Args, db: int) -> Request:
 def _first_found(walk: Walk) -> Request:
     """A page of SCAN.
 
-    Deleted keys stay for a while, and may be far more than the others. So while nothing is found, the node
+    Keys that are deleted or do not match may be far more than the others. So while nothing is found, the node
     looks at ever more keys before the client has to ask again.
     """
 

@@ -138,6 +138,8 @@ class Ingest:
         )
         for name, more in zip(COUNTERS, added_counts, strict=True):
             new.counters[name] = table.meta(name) + more
+        if _is_new(table):
+            new.counters["counted"] = 1
         return new
 
     def _count(
@@ -202,6 +204,13 @@ class Ingest:
         )
         self._layers.register_rows -= len(registers)
         self._count(CheckedRows(records, registers), self._leaves, -1, lambda: None)
+
+
+def _is_new(table: Table) -> bool:
+    """Whether a table has no rows and has counted none, so that its counters are exact."""
+    if any(map(table.meta, COUNTERS)):
+        return False
+    return not any(table.rows(b"", b"", 1, registers=kind)[0] for kind in (False, True))
 
 
 def _columns(

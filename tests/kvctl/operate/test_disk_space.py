@@ -13,6 +13,7 @@ from kvctl.client.space import space_problems
 from kvctl.facts.autoscale import Limits, LoadMeter, decide
 from kvctl.facts.rules import findings
 from kvctl.facts.shape import cost
+from kvctl.render.cluster import status_view
 from kvnode.core.placement.plan import plan_of
 from kvnode.protocol.requests import Change, ChangeKind
 from tests.harness.kvctl.reports import report
@@ -86,3 +87,17 @@ def test_check_does_not_advise_waiting_for_a_move_without_space(waiting, full, a
 def test_the_autoscaler_keeps_twice_the_headroom_free(free_mb, cause):
     limits = Limits(least=3, most=9, high_bytes=1000 * MB, low_bytes=500 * MB)
     assert decide(LoadMeter().read(status(free_mb), [], 1000.0), limits, 0.0).cause == cause
+
+
+def test_tombstones_are_shown_count_as_load_and_lead_to_the_grace():
+    counters = {"tombstones": 100_000, "tombstone_bytes": 37 * MB}
+    full, roomy = status(1, disk_full=True, counters=counters), status(900, counters=counters)
+    details = [f.detail for cluster in (full, roomy) for f in findings(cluster) if f.rule == "disk"]
+    assert all("n1 keeps 100,000 tombstones (about 37.0 MB)" in detail for detail in details)
+    assert ["grace_ms" in detail for detail in details] == [True, False]
+    loads = [LoadMeter().read(cluster, [], 0).bytes for cluster in (full, status(1))]
+    assert loads[0] - loads[1] == 37 * MB
+    assert [node["tombstones"] for node in status_view(full, {}).data["nodes"][:2]] == [
+        100_000,
+        None,
+    ]

@@ -336,7 +336,7 @@ def test_status_tells_who_uses_the_front_doors() -> None:
     )
     view = render_cluster.status_view(cluster(report(N1, doors=doors), report(N2), report(N3)), {})
     assert "front doors: 2 clients of redis, 40 commands/s" in view.table.below
-    assert view.table.rows[0][-2:] == ("2", "40")
+    assert view.table.rows[0][-3:-1] == ("2", "40")
     assert view.data["nodes"][0]["doors"][0]["connections"] == 2  # type: ignore[index,call-overload]
     quiet = render_cluster.status_view(cluster(), {})
     assert quiet.table.below == ()

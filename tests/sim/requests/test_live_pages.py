@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from kvnode import config
+from kvnode.config import Settings
 from kvnode.core.ranges.majority import _disputed_tombstones
 from kvnode.core.values.order import span_after
 from kvnode.protocol.dynamodb.messages import EVERY_PARTITION, RangeRead, ReadRange
@@ -92,3 +93,41 @@ def test_a_deletion_is_skipped_only_if_all_owners_that_answered_have_its_ballot(
     request = ReadRange(1, 1, EVERY_PARTITION, *span_after(b"", b""), 10, live=True)
     disputed = _disputed_tombstones(world.node("n1").local.routes, request, pages)
     assert disputed == {b"differs", b"lacking", b"moved"}
+
+
+def test_a_key_with_a_value_in_one_mode_and_a_tombstone_in_the_other_is_shown_whole():
+    world = started()
+    write(world, "a", None, "eventual")
+    write(world, "a", "v")
+    write(world, "b", "v")
+    write(world, "b", None)
+    write(world, "c", "v", "eventual")
+    disk = world.disk("n2")
+    disk.write({b"b": disk.get(b"c")})
+    rows, _ = scanned(world, 1, live=True)
+    assert [len(decode_record(row.record)) for row in rows] == [2, 2, 1]
+    assert rows == scanned(world, 100, live=False)[0]
+
+
+@pytest.mark.parametrize("db", [0, 3])
+def test_redis_commands_go_on_after_a_page_of_only_tombstones(db, monkeypatch):
+    monkeypatch.setattr(config, "SCAN_ROWS_MAX", 2)
+    monkeypatch.setattr(config, "SCAN_PAGE_MAX", 2)
+    world = started(settings=Settings(allow_flush=True))
+
+    def redis(line):
+        return ask(world, "n1", f"SELECT {db}", line)[1]
+
+    for number in range(40):
+        redis(f"SET k{number:02} v")
+    redis("DEL " + " ".join(f"k{number:02}" for number in range(40) if number != 25))
+    assert (redis("DBSIZE"), redis("RANDOMKEY"), list(redis("KEYS *"))) == (1, b"k25", [b"k25"])
+    cursor, found = b"0", []
+    for _ in range(20):
+        cursor, keys = redis(f"SCAN {int(cursor)}")
+        found += keys
+        if cursor == b"0":
+            break
+    assert (cursor, found) == (b"0", [b"k25"])
+    redis("FLUSHDB")
+    assert redis("GET k25") is None
