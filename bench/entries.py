@@ -24,6 +24,7 @@ class Entry(NamedTuple):
 # fmt: off
 ENTRIES = {
     "peers": Entry("bench.peers", "requests", "Compared with Redis and etcd", default=True),
+    "notifications": Entry("bench.notifications", "requests", "Pub/sub and blocking pops", default=True),
     "commands": Entry("bench.rates redis", "requests", "Pipelines, locks, rate limiters and transactions"),
     "pipelines": Entry("bench.pipelines", "requests", "Command order in a pipeline, and a hot counter"),
     "dynamodb": Entry(f"bench.dynamodb {EMULATORS}", "requests", "The DynamoDB API", make="bench-dynamodb"),
