@@ -1,8 +1,8 @@
-// Libraries of npm as their docs show them: node apps.js NAME DOOR PORT KEY
+// Libraries of npm as their docs show them: node apps.js NAME DOOR PORT KEY OTHER_PORT
 const { deepStrictEqual: equal, rejects } = require("node:assert");
 const { once } = require("node:events");
 
-const [name, , port, key] = process.argv.slice(2);
+const [name, , port, key, otherPort] = process.argv.slice(2);
 const host = "127.0.0.1";
 const PAGE = "x".repeat(20000);
 const DAY_S = 86400;
@@ -130,6 +130,29 @@ const programs = {
     await middle();
     equal(await client.eval("return redis.call('incrby', KEYS[1], ARGV[1])", { keys: [key], arguments: ["2"] }), 3);
     equal(await client.zRangeWithScores(board, 0, -1), [{ value: "ann", score: 1.5 }]);
+  },
+
+  async socketIo() {
+    const { createAdapter } = require("@socket.io/redis-adapter");
+    const [sender, receiver] = await Promise.all([port, otherPort].map(async (at) => {
+      const redis = new (require("ioredis"))(Number(at), host);
+      const http = require("node:http").createServer().listen(0, host);
+      await once(http, "listening");
+      return new (require("socket.io").Server)(http, { adapter: createAdapter(redis, redis.duplicate(), { key }) });
+    }));
+    const browser = require("socket.io-client").io(`http://${host}:${receiver.httpServer.address().port}`);
+    await once(browser, "connect");
+    for (const text of ["before", "after"]) {
+      const { adapter } = sender.of("/");
+      while ((await adapter.serverCount()) < 2) await require("node:timers/promises").setTimeout(20);
+      // A reply on these connections follows the confirmations of all their subscriptions.
+      for (const server of [sender, receiver]) await server.of("/").adapter.subClient.ping();
+      const heard = once(browser, "news");
+      sender.emit("news", text);
+      equal(await heard, [text]);
+      equal((await sender.fetchSockets()).map((socket) => socket.id), [browser.id]);
+      if (text === "before") await middle();
+    }
   },
 
   async memjs() {

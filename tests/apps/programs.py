@@ -41,7 +41,7 @@ class Program(NamedTuple):
 TABLE = """
 lock     py  redis_lock       redis     redis                 `Lock`: acquire, extend, reacquire, release
 lock     py  redlock          redis     pottery               `Redlock`
-lock     py  list_lock        redis     python-redis-lock     only `acquire(blocking=False)`: it waits by `BLPOP`
+lock     py  list_lock        redis     python-redis-lock     `Lock`, with a waiter at another node
 lock     js  redlock          redis     redlock               lock, extend, unlock
 lock     js  semaphore        redis     redis-semaphore       `Mutex`, `Semaphore`
 limiter  py  limits           redis     limits                fixed, moving and sliding window
@@ -76,6 +76,10 @@ client   php client           redis     phpredis              `multi`, `eval`, s
 client   rb  client           redis     redis-rb              `multi`, `eval`, sorted sets
 client   rb  client           memcached Dalli                 binary protocol, with `get_multi` and `cas`
 client   php allKeys          memcached php-memcached         `getAllKeys`
+queue    py  celery_broker    redis     celery                broker and results: countdown, chord, `ping`
+queue    py  huey             redis     huey                  `RedisHuey`, with results
+pub/sub  py  channels         redis     channels-redis        `RedisPubSubChannelLayer`, with a group
+pub/sub  js  socketIo         redis     socket.io+@socket.io/redis-adapter `emit` and `fetchSockets`, two servers
 results  py  celery_results   memcached celery                the result backend on memcached, with a chord
 metrics  py  exporter         redis     redis_exporter        hits, misses and the keys of a database
 """

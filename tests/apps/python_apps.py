@@ -5,11 +5,13 @@ Limits are for a day or longer and locks for minutes, so that no stall of the ma
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import subprocess
 import time
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -36,6 +38,12 @@ class Site(NamedTuple):
     key: str
     """A name that no other run uses."""
     middle: Callable[[], None]
+    other_port: int = 0
+    """That of another node, which is not killed either."""
+
+    @property
+    def other(self) -> Site:
+        return self._replace(port=self.other_port)
 
     @property
     def address(self) -> str:
@@ -45,8 +53,8 @@ class Site(NamedTuple):
     def url(self) -> str:
         return f"{self.door}://{self.address}"
 
-    def redis(self) -> redis.Redis:
-        return redis.Redis(self.host, self.port)
+    def redis(self, **options) -> redis.Redis:
+        return redis.Redis(self.host, self.port, **options)
 
 
 def allows_three(site: Site, limiters: dict[str, Callable[[], bool]]) -> None:
@@ -92,13 +100,18 @@ def redlock(site: Site) -> None:
 def list_lock(site: Site) -> None:
     from redis_lock import Lock
 
-    first, second = (Lock(site.redis(), site.key, expire=300) for _ in "ab")
-    assert first.acquire(blocking=False)
-    site.middle()
-    assert not second.acquire(blocking=False)
-    first.extend(600)
-    first.release()
-    assert second.acquire(blocking=False)
+    first, second = (
+        Lock(at.redis(socket_timeout=None), site.key, expire=300) for at in (site, site.other)
+    )
+    assert first.acquire(blocking=False) and not second.acquire(blocking=False)
+    with ThreadPoolExecutor() as pool:
+        acquired = pool.submit(second.acquire, timeout=60)
+        assert eventually(lambda: site.other.redis().info("clients")["blocked_clients"])
+        site.middle()
+        first.extend(600)
+        assert not acquired.done()
+        first.release()
+        assert acquired.result(30)
 
 
 # ---- limiters ----------------------------------------------------------------------------------
@@ -307,6 +320,82 @@ def text_client(site: Site) -> None:
     import memcache
 
     memcached_client(site, memcache.Client([site.address], socket_timeout=60))
+
+
+# ---- queues and pub/sub: the consumer is at another node ----------------------------------------
+
+
+def celery_broker(site: Site) -> None:
+    """The worker is a thread. Its mailbox and the results use pub/sub."""
+    from celery import Celery, chord
+    from celery.contrib.testing.worker import start_worker
+
+    def application(url: str) -> Celery:
+        app = Celery(site.key, broker=url, backend=url, set_as_current=False)
+        app.conf.task_default_queue = app.conf.control_exchange = site.key
+        app.conf.worker_prefetch_multiplier = 0
+
+        @app.task(name="total", shared=False)
+        def total(numbers: list[int]) -> int:
+            return sum(numbers)
+
+        return app
+
+    producer, worker = application(f"{site.url}/9"), application(f"{site.other.url}/9")
+    total = producer.tasks["total"]
+    with start_worker(worker, perform_ping_check=False, shutdown_timeout=60):
+        assert total.delay([1, 2]).get(60) == 3
+        delayed = total.apply_async(([3, 4],), countdown=1)
+        site.middle()
+        assert delayed.get(60) == 7
+        assert chord([total.s([n, n]) for n in range(4)], app=producer)(total.s()).get(60) == 12
+        assert producer.control.ping(timeout=60, limit=1)
+
+
+def huey(site: Site) -> None:
+    from huey import RedisHuey
+
+    producer, consumer = (RedisHuey(site.key, url=at.url) for at in (site, site.other))
+    double, _ = (each.task(name="double")(lambda n: 2 * n) for each in (producer, consumer))
+
+    def work() -> None:
+        for _ in range(60):
+            if task := consumer.dequeue():  # waits in BRPOP for a second
+                consumer.execute(task)
+                return
+
+    with ThreadPoolExecutor() as pool:
+        pool.submit(work)
+        assert double(1).get(blocking=True, timeout=60) == 2
+        worker = pool.submit(work)
+        site.middle()
+        result = double(2)
+        worker.result()
+        assert result.get() == 4
+
+
+def channels(site: Site) -> None:
+    from channels_redis.pubsub import RedisPubSubChannelLayer
+
+    def subscribed() -> bool:
+        return bool(site.redis().pubsub_channels(f"{site.key}*room"))
+
+    async def run() -> None:
+        sender, receiver = (
+            RedisPubSubChannelLayer([at.url], site.key) for at in (site, site.other)
+        )
+        channel = await receiver.new_channel()
+        await receiver.group_add("room", channel)
+        for text in ("before", "after"):
+            assert await asyncio.to_thread(eventually, subscribed)
+            await sender.group_send("room", {"type": "chat", "text": text})
+            assert (await asyncio.wait_for(receiver.receive(channel), 60))["text"] == text
+            if text == "before":
+                await asyncio.to_thread(site.middle)
+        await sender.flush()
+        await receiver.flush()
+
+    asyncio.run(run())
 
 
 # ---- results and metrics -----------------------------------------------------------------------

@@ -1,18 +1,24 @@
-"""Each program runs against n1 on a whole cluster, and again with n2 killed in the middle."""
+"""Each program runs against n1 on a whole cluster, and again with n2 killed in the middle.
+Consumers of queues and messages use n3.
+"""
 
 from __future__ import annotations
 
 import re
 import secrets
 import shutil
+import socket
 import subprocess
 import tempfile
+from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
+import redis
 
 from tests.apps import python_apps
 from tests.apps.programs import HEAD, HERE, PROGRAMS, Program, table
+from tests.conftest import eventually
 from tests.suites.servers import HOST, three_nodes
 
 RUNNERS = {"js": "node", "php": "php", "rb": "ruby"}
@@ -34,6 +40,7 @@ def run(program: Program, site: python_apps.Site) -> None:
         site.door,
         str(site.port),
         site.key,
+        str(site.other_port),
     ]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with (
@@ -50,19 +57,51 @@ def run(program: Program, site: python_apps.Site) -> None:
         assert said == b"done\n", (said + errors.read()).decode()
 
 
+@contextmanager
+def subscribers(ports: list[int], channel: str):
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_connection((HOST, p), 60)) for p in ports]
+        for each in sockets:
+            each.sendall(f"SUBSCRIBE {channel}\r\n".encode())
+            each.recv(1_000)
+        yield sockets
+
+
+def reaches_subscribers(publisher: redis.Redis, ports: list[int]) -> bool:
+    channel = secrets.token_hex(4)
+    with subscribers(ports, channel) as sockets:
+        counted = publisher.pubsub_numsub(channel)[0][1] == len(ports)
+        return counted and publisher.publish(channel, "") and all(s.recv(1_000) for s in sockets)
+
+
+@contextmanager
+def subscribers_disconnected(ports: list[int]):
+    """Ends once these nodes have sent their subscribers away. A program must work on after that."""
+    with subscribers(ports, "gap") as sockets:
+        yield
+        assert [each.recv(1_000) for each in sockets] == [b""] * len(ports)
+    with subscribers(ports, "gap"):
+        pass  # confirmed, so the nodes no longer count each other's old subscriptions
+
+
 @pytest.mark.parametrize("kills", [False, True], ids=["whole", "killed"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda p: f"{p.language}-{p.name}-{p.door}")
 def test_a_program_runs_as_its_docs_show(nodes, program, kills) -> None:
     reached = []
+    ports = nodes.ports(program.door)[::2]
+    listens = program.kind in ("queue", "pub/sub")
+    if listens:
+        # The return of n2 after the last test disconnects subscribers, too.
+        with redis.Redis(HOST, nodes.ports("redis")[1]) as n2:
+            assert eventually(lambda: reaches_subscribers(n2, ports))
 
     def middle() -> None:
         if kills:
-            nodes.do("fault kill n2 --yes")
+            with subscribers_disconnected(ports) if listens else nullcontext():
+                nodes.do("fault kill n2 --yes")
         reached.append(True)
 
-    site = python_apps.Site(
-        program.door, HOST, nodes.ports(program.door)[0], secrets.token_hex(4), middle
-    )
+    site = python_apps.Site(program.door, HOST, ports[0], secrets.token_hex(4), middle, ports[1])
     try:
         run(program, site)
     finally:

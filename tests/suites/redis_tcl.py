@@ -25,17 +25,19 @@ UNITS = (
     *("unit/type/zset", "unit/type/set", "unit/type/hash", "unit/type/list", "unit/scripting"),
     *("unit/multi", "unit/type/string", "unit/type/incr", "unit/keyspace", "unit/expire"),
     *("unit/scan", "unit/protocol", "unit/quit", "unit/info-command", "unit/other"),
+    *("unit/pubsub", "unit/pubsubshard"),
 )
 AT_ONCE, UNIT_S = 3, int(os.environ.get("UNIT_S", "1800"))
 FLAGS = ("--singledb", "--ignore-encoding", "--ignore-digest", "--durable")
 OUTCOME = re.compile(r"^\[(ok|err|exception)\]: (.*)\n(?=(.*))", re.MULTILINE)
 
 LEFT_OUT = (
-    "B[LR]POP|BLMPOP|BLMOVE|BZPOP|BZMPOP|[Bb]locking|[Bb]locked|[Uu]nblock|NON-BLOCK|Linked LMOVEs",
+    "unsubscribe inside multi",
     "Timedout|script timeout",
     "OOM|oom|use-memory|queueing commands #2|MULTI with (SAVE|SHUTDOWN|config error)",
 )
-"""Tests of blocking commands, of BUSY, and of `maxmemory` and the like. They wait in vain, or leave their
+"""Tests of subscriptions in a transaction, of BUSY,
+and of `maxmemory` and the like. They wait in vain, or leave their
 connection in a state in which all later tests fail."""
 LONG = "[Ff]uzz|[Ss]tress|ziplist implementation|skiplist implementation|histogram|does not leak|issue #4906"
 """Random and repeated tests that send thousands of commands, one at a time. They are run with `TEST_ALL=1`."""
@@ -44,12 +46,29 @@ DECLARED = {
         r"n (sub)?command '|n Redis command called|\"dump\": no such|does not track"
     ),
     "a setting that cannot be set": r"SET failed|for CONFIG SET",
-    "a figure that INFO does not have": r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat",
+    "a figure that INFO does not have": (
+        r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat|increase dirty"
+    ),
     "what a script cannot use": r"not allowed from script|undeclared key",
     "the time of a script": r"cmsgpack pack/unpack smoke.*processor time",
+    "a count before an unsubscription is confirmed": r"UNSUBSCRIBE without arguments.*equal to '1'",
+    "a blocking pop that is not part of its push": "(PUSH resulting from|Linked LMOVEs|Circular).*Expected",
     "the size of a pair": r"max_pair_bytes",
 }
 """The kinds of failures that docs/redis.md declares -> what their names and messages match."""
+CLOSE_WAITERS = rb"""
+rename test plain_test
+proc test {args} {
+    set failed $::num_failed
+    uplevel 1 [list plain_test {*}$args]
+    if {$::num_failed > $failed} {
+        foreach {_ id} [regexp -all -inline -line {^id=(\d+) .* flags=b } [r client list]] {
+            r client kill id $id
+        }
+    }
+}
+"""
+"""A test that fails leaves its blocked clients behind, and later tests count them."""
 
 
 def run_unit(suite: Path, port: int, unit: str) -> dict[str, str]:
@@ -65,6 +84,12 @@ def run_unit(suite: Path, port: int, unit: str) -> dict[str, str]:
         scripting = Path(folder) / "tests/unit/scripting.tcl"
         # It runs most tests twice: by FCALL, which does not exist here, and by EVAL.
         scripting.write_bytes(scripting.read_bytes().replace(b"is_eval {0 1}", b"is_eval {1}"))
+        shards = Path(folder) / "tests/unit/pubsubshard.tcl"
+        # Its first part needs no replica, so an external server can take it.
+        shards.write_bytes(shards.read_bytes().replace(b" external:skip", b"", 1))
+        if unit in ("unit/type/list", "unit/type/zset"):
+            source = Path(folder) / f"tests/{unit}.tcl"
+            source.write_bytes(CLOSE_WAITERS + source.read_bytes())
         _, output = run(command, Path(folder), UNIT_S, TERM="dumb")
     outcomes = {
         f"{unit} {number} {name.partition(' in tests/')[0]}": "" if word == "ok" else why or word

@@ -130,22 +130,32 @@ class BlockingPop:
         if woken != 1:
             self._listener.blocked = False
             return Known(woken if isinstance(woken, Problem) else NO_ARRAY)
-        # Each key by itself: a read of several at one moment may take locks, which are writes.
-        lengths = Fan(tuple(Run(key, self._pop.length) for key in self._stored), tuple)
+        return self._read_before(len(self._stored))
+
+    def _read_before(self, place: int) -> Request:
+        """Read the keys before this one, each by itself: a read at one moment may take locks."""
+        if not place:
+            return self._choose(())
+        lengths = Fan(tuple(Run(key, self._pop.length) for key in self._stored[:place]), tuple)
         return Then(lengths, self._choose)
 
     def _choose(self, lengths: Reply) -> Request:
+        """Go on after a read of all keys, or of those before one that has elements."""
         assert isinstance(lengths, tuple)
         if self._listener.abandoned:
             return self.request()
-        for key, length in zip(self._pop.keys, lengths, strict=True):
+        for place, length in enumerate(lengths):
             if length == WRONG_TYPE and self._waited:
                 continue
             if isinstance(length, Problem):
                 return self._finish(length)
             if length:
-                self._listener.blocked = False
-                return Then(in_database(self._pop.take(key), self._db), self._popped)
+                # Earlier keys go first, and may have been read before a push that came before this one.
+                return self._read_before(place)
+        if len(lengths) < len(self._stored):
+            self._listener.blocked = False
+            pop = self._pop.take(self._pop.keys[len(lengths)])
+            return Then(in_database(pop, self._db), self._popped)
         self._listener.blocked = self._waited = True
         return self.request()
 

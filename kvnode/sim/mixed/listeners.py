@@ -37,7 +37,7 @@ from kvnode.sim.world.world import World
 DATABASE = config.DATABASES - 1
 CHANNEL, COUNTER = b"news", b"published"
 PUBLISHES = b"redis.call('incr', KEYS[1]) return redis.call('publish', ARGV[1], ARGV[2])"
-MESSAGE_EACH_MS, QUEUE_EACH_MS = 250, 1_300
+MESSAGE_EACH_MS, QUEUE_EACH_MS = 250, 2_000
 AGAIN_MS = 400
 """The pause of a client that was sent away."""
 SETTLES_MS, STEP_MS = 6_000, 200
@@ -80,7 +80,7 @@ class Listeners:
         for at_ms in range(0, case.lasts_ms, MESSAGE_EACH_MS):
             self._after(at_ms + rng.randrange(MESSAGE_EACH_MS), self._publish)
         for _ in range(max(1, case.lasts_ms // QUEUE_EACH_MS)):
-            self._plan_queue(rng.randrange(case.lasts_ms))
+            self._plan_queue(rng.randrange(case.lasts_ms), case.lasts_ms)
 
     def _place(self) -> int:
         """Listeners keep to few nodes, because the leases of each cost time."""
@@ -166,13 +166,13 @@ class Listeners:
 
     # ---- queues ----------------------------------------------------------------------------
 
-    def _plan_queue(self, at_ms: int) -> None:
+    def _plan_queue(self, at_ms: int, until_ms: int) -> None:
         rng = self._rng
         queue = QueueHistory(key=b"q%d" % len(self._queues), ranked=not rng.randrange(4))
         self._queues.append(queue)
         for _ in range(rng.randint(1, 3)):
             self._after(at_ms + rng.uniform(5, 12), self._wait, queue, self._place())
-        pushed_ms = rng.choice((at_ms, at_ms, rng.randint(at_ms, self._case.lasts_ms)))
+        pushed_ms = rng.choice((at_ms, rng.randint(at_ms, until_ms)))
         self._after(pushed_ms + rng.uniform(0, 12), self._push, queue)
 
     def _push(self, queue: QueueHistory) -> None:
@@ -220,6 +220,8 @@ class Listeners:
         """All is mended. Returns what stays wrong after notices have had their time."""
         world = self._world
         self._publish()
+        self._plan_queue(0, STEP_MS // 2)  # no gap will wake its waiters
+        world.run(STEP_MS)
         self._ended = True
         for _ in range(SETTLES_MS // STEP_MS):
             if not (violations := self._violations()):

@@ -48,7 +48,7 @@ class GuestWire:
     def __init__(self, timeline: Timeline, rng: Random, arrive: Callable[[bytes], None]) -> None:
         self.open = True
         """False once the client has learned that the connection is gone."""
-        self.on_message: Callable[[Told], None] | None = None
+        self.on_message: Callable[[list[bytes] | ErrorReply], None] | None = None
         """Of a subscriber: gets each message, and `NO_REPLY` when the connection ends."""
         self._timeline = timeline
         self._rng = rng

@@ -331,6 +331,30 @@ def test_a_waiter_that_took_another_key_wakes_the_next_one(world):
     assert first + second == [[b"p", b"a"], [b"q", b"b"]]
 
 
+def test_a_push_during_the_read_of_a_waiter_wakes_it(world):
+    """Its read of the second key is slow, because a transaction has locked that."""
+    ask(world, "n1", "BLPOP q locked 0.1")
+    Client(world, "n3").send("MULTI", "DEL locked", "SET other 1", "EXEC")
+    world.run_until(lambda: b"locked" in world.disk("n1").kept_registers)
+    world.run(3)
+    world.pause("n3")
+    replies = blocked(world, "n1", "BLPOP q locked 0")
+    ask(world, "n2", "RPUSH q x")
+    world.run(1_000)
+
+    assert replies == [[b"q", b"x"]]
+
+
+def test_of_two_keys_that_one_transaction_fills_a_waiter_takes_its_first(world):
+    """The second is locked first, and the lock of the first is slow."""
+    replies = blocked(world, "n1", "BLPOP urgent later 0")
+    world.network.weather = {(node, "n2"): Weather(delay=500) for node in ("n1", "n3")}
+    ask(world, "n2", "MULTI", "RPUSH urgent a", "RPUSH later b", "EXEC")
+    world.run(1_000)
+
+    assert replies == [[b"urgent", b"a"]]
+
+
 def test_waiting_writes_nothing(world):
     ask(world, "n1", "RPUSH a x", "LPOP a")
     world.run(100)

@@ -28,6 +28,16 @@ def test_every_pair_of_features_that_can_meet_does_and_nothing_is_lost() -> None
     assert not missing
 
 
+def test_without_faults_changes_of_the_ring_disconnect_no_subscriber() -> None:
+    wanted = Wanted(mode="strong", clients="mixed", profile="calm", seconds=4, rate=4, reshape=True)
+    for verdict in run_all((2, 4), wanted, 1):
+        assert verdict.passed, verdict.explain()
+        outcomes = verdict.report.outcomes
+        assert (
+            verdict.report.changes and outcomes["messages_received"] and outcomes["elements_popped"]
+        )
+
+
 def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:
     assert kvctl(["simulate", "--clients", "mixed", "--profile", "calm", "--seconds", "1"]) == 0
 
