@@ -20,6 +20,9 @@ EXPIRIES_AT_ONCE = 16
 """Expired registers whose deletion a node has proposed and not yet accepted. This is no rate, because
 a busy cluster would start more rounds than end by their deadline. The sweep waits for a place."""
 
+EXPIRIES_AT_ONCE_IDLE = 64
+"""The same while the budget does not limit background work."""
+
 EXPIRIES_PER_WRITE, EXPIRIES_SAVED = 2, 128
 """Beyond that, the owners together may propose so many for each value with a time to live that is
 written; and a node saves up no more than the second number."""

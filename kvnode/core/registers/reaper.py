@@ -245,7 +245,9 @@ class RegisterReaper:
     def _begin_expiry(self, key: bytes) -> bool:
         """Have the deletion of an expired value chosen. False if too many are under way."""
         if key not in self._expiring:
-            if len(self._expiring) >= config.EXPIRIES_AT_ONCE:
+            limited = self._local.budget.limited
+            places = config.EXPIRIES_AT_ONCE if limited else config.EXPIRIES_AT_ONCE_IDLE
+            if len(self._expiring) >= places:
                 if self._earned < 1:
                     return False
                 self._earned -= 1

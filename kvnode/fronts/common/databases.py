@@ -70,7 +70,7 @@ def _flush_from(walk: Walk) -> Request:
             case (bytes(after), tuple(found)):
                 keys = {key: stored_key(walk.db, key) for key in found if isinstance(key, bytes)}
                 rest = _flush_from(walk._replace(after=after)) if after else Known(OK)
-                again = Then(walk, lambda page: _delete_strays(page, keys, rest))
+                again = _delete_strays(walk, keys, rest)
                 return (
                     _delete_all([Run(key, b"DEL") for key in keys.values()], again)
                     if keys
@@ -84,15 +84,22 @@ def _flush_from(walk: Walk) -> Request:
     return Then(walk, delete)
 
 
-def _delete_strays(page: Reply, deleted: Mapping[bytes, bytes], rest: Request) -> Request:
-    """Deletes the versions of those keys that a page still shows. deleted: key -> its stored key."""
-    match page:
-        case (bytes(), tuple(found)):
-            left = [deleted[key] for key in found if isinstance(key, bytes) and key in deleted]
-            runs = [Run(key, b"DEL", mode=EVENTUAL, force=True) for key in left]
-            return _delete_all(runs, rest) if runs else rest
-        case _:
-            return Known(in_part(page) if isinstance(page, Problem) else page)
+def _delete_strays(walk: Walk, deleted: Mapping[bytes, bytes], rest: Request) -> Request:
+    """Deletes the versions of those keys that a walk still shows. deleted: key -> its stored key."""
+
+    def delete(page: Reply) -> Request:
+        match page:
+            case (bytes(after), tuple(found)):
+                then = rest
+                if after and after < max(deleted):  # the new tombstones have ended the page sooner
+                    then = _delete_strays(walk._replace(after=after), deleted, rest)
+                left = [deleted[key] for key in found if isinstance(key, bytes) and key in deleted]
+                runs = [Run(key, b"DEL", mode=EVENTUAL, force=True) for key in left]
+                return _delete_all(runs, then) if runs else then
+            case _:
+                return Known(in_part(page) if isinstance(page, Problem) else page)
+
+    return Then(walk, delete)
 
 
 def _delete_all(runs: Sequence[Run], rest: Request) -> Request:

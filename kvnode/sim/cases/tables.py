@@ -54,6 +54,7 @@ SHORT_LIMITS = {
     "SURVEY_MS": 100,
     "JOB_REST_MS": 200,
     "JOB_ROWS": 4,
+    "SCAN_ROWS_MAX": 6,
     "RECEIPT_PAGE_BYTES": 60,
     "RECEIPT_MS": 20_000,
     "TOKEN_MS": 20_000,

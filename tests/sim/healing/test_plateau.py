@@ -55,13 +55,17 @@ def test_the_sweep_keeps_up_with_writes_far_beyond_its_own_pace(
     monkeypatch.setattr(config, "SWEEP_ROWS_PER_S", 2)
     monkeypatch.setattr(config, "DUE_SOON_BYTES_MAX", 2_000)
     monkeypatch.setattr(config, "EXPIRIES_AT_ONCE", 0)
+    monkeypatch.setattr(config, "EXPIRIES_AT_ONCE_IDLE", 0)
     monkeypatch.setattr(config, "SWEEP_PAGE", 4)
     rows = registers_under(started(), command, rate=20, seconds=100)
     assert max(rows) <= 2 * 20 * 27
 
 
-def test_many_keys_that_expire_at_once_leave_room_for_clients() -> None:
+def test_many_keys_that_expire_at_once_leave_room_for_clients(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The disks are slow. Rounds that are begun faster than they end would all miss their deadline."""
+    monkeypatch.setattr(config, "CLIENTS_REQUESTS", 0)  # each node counts as busy
     world = started()
     for number in range(150):
         world.wait(world.put(f"k{number}", "v", "n1", mode="strong", ttl_ms=3_000))

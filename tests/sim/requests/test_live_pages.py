@@ -131,3 +131,15 @@ def test_redis_commands_go_on_after_a_page_of_only_tombstones(db, monkeypatch):
     assert (cursor, found) == (b"0", [b"k25"])
     redis("FLUSHDB")
     assert redis("GET k25") is None
+
+
+def test_a_flush_finds_the_eventual_value_behind_its_own_tombstones(monkeypatch):
+    monkeypatch.setattr(config, "SCAN_ROWS_MAX", 2)
+    world = started(settings=Settings(allow_flush=True))
+    write(world, "a", "stray", "eventual")
+    ask(world, "n1", "MSET b 1 c 1 d 1 e 1 f 1")
+    world.run(100)
+    for disk in map(world.disk, world.names):
+        disk.write({b"f": disk.get(b"a")})
+    ask(world, "n1", "FLUSHDB")
+    assert ask(world, "n1", "DBSIZE") == [0]
