@@ -33,7 +33,7 @@ ROUTINE = {
 }
 """Role -> the messages that it may send and that are not logged: those of nearly every request."""
 REVOKED = "this key is not in the node's list of identities"
-ASK_OPERATOR = "kvctl auth ls, where the cluster's keys are kept"
+ASK_OPERATOR = "kvctl auth ls, on the machine that has the credentials directory, shows the roles"
 OTHERS = "others, which are not told one by one"
 
 

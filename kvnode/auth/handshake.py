@@ -43,7 +43,7 @@ class Refusals(dict[str, str]):
             self[address] = (
                 "uses no keys, and a key was given"
                 if self._keyed
-                else "needs a key, and none was given"
+                else "needs a key file for authentication, and none was given"
             )
         elif self._keyed and self._failures[address] >= HANGUPS:
             self.setdefault(address, "hangs up on this key: it may be a key for another cluster")

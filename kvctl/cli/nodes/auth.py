@@ -244,7 +244,7 @@ def keys_of(ctl: Ctl, directory: str | None) -> tuple[KeyDirectory, Cluster | No
             return cluster.keys, cluster
     elif not directory:
         raise Usage(
-            "this needs the directory of the keys, since no cluster of `kvctl up --secure` is in use",
+            "no credentials directory was given, and no cluster of `kvctl up --secure` is in use",
             "add --dir DIR",
         )
     return KeyDirectory(Path(directory)), None
@@ -267,6 +267,6 @@ def described(identity: Principal) -> Object:
 def put_in_force(ctl: Ctl, keys: KeyDirectory, cluster: Cluster | None) -> None:
     """Have the nodes of a local cluster read the list, or say that others must."""
     if cluster is None:
-        ctl.note(f"next: copy {keys.list_file} to each node, and send SIGHUP to those that run")
+        ctl.note(f"next: copy {keys.list_file} to each node, and send SIGHUP to the running ones")
     elif late := cluster.reload_keys():
         ctl.note(f"{', '.join(late)} did not confirm the new list: kvctl node logs NODE")

@@ -467,9 +467,9 @@ def advise(ctl: Ctl, cluster: Cluster) -> None:
         )
     door = cluster.spec.doors(cluster.spec.nodes[0]).get("redis")
     if door and cluster.running():
-        ctl.note("Redis clients can come in, too: " + redis_cli(cluster, door.rpartition(":")[2]))
+        ctl.note("For Redis clients: " + redis_cli(cluster, door.rpartition(":")[2]))
     if (endpoint := dynamodb_endpoint(cluster.spec)) and cluster.running():
-        ctl.note(f"DynamoDB clients, too: export AWS_ENDPOINT_URL_DYNAMODB={endpoint}")
+        ctl.note(f"For DynamoDB clients: export AWS_ENDPOINT_URL_DYNAMODB={endpoint}")
     if metrics := cluster.spec.doors(cluster.spec.nodes[0]).get("metrics"):
         ctl.note(f"metrics of {cluster.spec.nodes[0].name}: http://{metrics}/metrics")
     with suppress(KvError):
