@@ -26,7 +26,7 @@ from bench.page import publish, table
 from bench.results import ROOT, in_turn, ratios, spread
 from kvctl import Client
 
-RATE, ALONE_S = 100, 5
+RATE, WARM_S, ALONE_S = 100, 2, 5
 SHAPES = ("100000x5000", "500000x100")
 BASELINE, IDLE, BESIDE = "baseline", "idle", "beside"
 
@@ -39,59 +39,84 @@ class Transfer(NamedTuple):
     p99_beside_ms: float = 0.0
 
 
-def p99_ms(connect: str, stop: Path, requests: int = sys.maxsize) -> float:
-    """Read and write until `stop` exists. A latency counts from when its request was due."""
-    latencies: list[float] = []
+class Period(NamedTuple):
+    """When something ran, by the monotonic clock, and how many keys it moved."""
+
+    began: float
+    ended: float
+    keys: int = 0
+
+    @property
+    def keys_per_s(self) -> float:
+        """Its rate."""
+        return self.keys / (self.ended - self.began)
+
+    def p99_ms(self, latencies: dict[float, float]) -> float:
+        """Of the requests that were due in it."""
+        within = [took for due, took in latencies.items() if self.began <= due < self.ended]
+        return 1_000 * quantiles(within, n=100, method="inclusive")[-1]
+
+
+def send_requests(connect: str, stop: Path) -> dict[float, float]:
+    """Read and write until `stop` exists. Returns when each request was due, and its latency from then."""
+    latencies: dict[float, float] = {}
     with Client(connect, 10) as client:
-        client.put("client:0", b"", mode="strong")
         due = time.monotonic()
-        while len(latencies) < requests and not stop.exists():
+        while not stop.exists():
             time.sleep(max(0, due - time.monotonic()))
             key = f"client:{len(latencies) // 2 % 1_000}"
             if len(latencies) % 2 == 0:
                 client.put(key, bytes(100), mode="strong")
             else:
                 client.get(key, mode="strong")
-            latencies.append(time.monotonic() - due)
+            latencies[due] = time.monotonic() - due
             due += 1 / RATE
-    return 1_000 * quantiles(latencies, n=100, method="inclusive")[-1]
+    return latencies
 
 
-def beside_a_client(site: Site, transfer: Callable[[], float]) -> Transfer:
+def beside_a_client(site: Site, transfer: Callable[[], Period]) -> Transfer:
     """Run a transfer while another process sends requests."""
     connect = site.ctl("node", "ls")["nodes"][0]["address"]
     stop = site.home / "stop"
     stop.unlink(missing_ok=True)
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        alone = pool.submit(p99_ms, connect, stop, RATE * ALONE_S).result()
-        beside = pool.submit(p99_ms, connect, stop)
+        client = pool.submit(send_requests, connect, stop)
         try:
-            keys_per_s = transfer()
+            time.sleep(WARM_S + ALONE_S)
+            alone = Period(time.monotonic() - ALONE_S, time.monotonic())
+            period = transfer()
         finally:
             stop.touch()
-    return Transfer(keys_per_s, alone, beside.result())
+    latencies = client.result()
+    return Transfer(period.keys_per_s, alone.p99_ms(latencies), period.p99_ms(latencies))
 
 
-def commit(site: Site) -> float:
-    """Carry out the staged join. Returns its keys a second."""
+def commit(site: Site) -> Period:
+    """Carry out the staged join."""
     began = time.monotonic()
     site.ctl("cluster", "commit", "--yes")
     site.wait("ring-ready")
-    seconds = time.monotonic() - began
-    return site.until("n4", bool).keys / seconds
+    return Period(began, time.monotonic(), site.until("n4", bool).keys)
+
+
+def replace_disk(site: Site, keys: int) -> Period:
+    """Wipe a node. The period begins with its start."""
+    # To delete its files now would stall the disk, which the other nodes share here.
+    seconds = site.refill_s(keys, lambda data: data.rename(site.home / "cluster" / "removed"))
+    return Period(time.monotonic() - seconds, time.monotonic(), keys)
 
 
 def run(site: Site, keys: int, *, refill: bool, with_client: bool) -> dict[str, Transfer]:
     """On a copy of the filled cluster, replace a disk and then add a fourth node."""
 
-    def timed(transfer: Callable[[], float]) -> Transfer:
-        return beside_a_client(site, transfer) if with_client else Transfer(transfer())
+    def timed(transfer: Callable[[], Period]) -> Transfer:
+        return beside_a_client(site, transfer) if with_client else Transfer(transfer().keys_per_s)
 
     shutil.copytree(site.home / "filled", site.home / "cluster")
     os.sync()
     try:
         site.up()
-        found = {"refill": timed(lambda: keys / site.refill_s(keys))} if refill else {}
+        found = {"refill": timed(lambda: replace_disk(site, keys))} if refill else {}
         site.ctl("node", "add", "n4")
         site.ctl("cluster", "join", "n4")
         site.ctl("cluster", "plan")

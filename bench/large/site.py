@@ -108,13 +108,13 @@ class Site:
         self.ctl("fault", "kill", "n3", "--yes")
         return self.timed("node", "start", "n3")
 
-    def refill_s(self, keys: int) -> float:
+    def refill_s(self, keys: int, remove: Callable[[Path], object] = shutil.rmtree) -> float:
         """Wipe the disk of n3. The seconds from its start until it has converged, and votes."""
         self.ctl("fault", "kill", "n3", "--yes")
         (log,) = (
             path for path in (self.home / "cluster").rglob("log.db") if "n3" in path.parts[-3:]
         )
-        shutil.rmtree(log.parent)
+        remove(log.parent)
         began = time.monotonic()
         self.ctl("node", "start", "n3")
         self.until("n3", lambda r: r.keys >= keys and not (r.recovering or r.voteless))

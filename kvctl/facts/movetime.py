@@ -19,7 +19,7 @@ from kvnode.protocol.reports import NodeReport
 PARTITION_S, ROW_S, BYTE_S = 0.007, 6e-5, 4.5e-8
 """What a receiver needs for each partition, row and byte on the machine of docs/performance.md. They
 weigh the three against each other, and stand in until a move has been measured."""
-GENTLE_TIMES = 2.5
+GENTLE_TIMES = 3.0
 """How many times as long the same takes beside clients that leave most of the time."""
 LEAVING_TIMES = 4
 """How many times as long a member takes to compare the same with its new owners, and to drop it. Only

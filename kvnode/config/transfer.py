@@ -34,9 +34,12 @@ the processor's makes each read slower."""
 BULK_ROWS = 32
 """Rows after which a thread looks whether it should rest; and rows that a turn merges beside clients."""
 
-INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 8 * 1024 * 1024
+INTAKE_BYTES, INTAKE_GENTLE_BYTES = 36 * 1024 * 1024, 16 * 1024 * 1024
 """Bytes of files in one transaction: without clients, and beside them. As many again may wait. The
 keys of a span lie all over the table, so a large transaction writes far fewer pages for each."""
+
+INTAKE_GENTLE_ROWS = 24_000
+"""Rows in one transaction beside clients. Sorting and publishing them holds up the loop."""
 
 INTAKE_STATEMENT_ROWS = 499
 """Rows in one statement of an intake. Each statement makes two threads wait for each other."""

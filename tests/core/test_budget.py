@@ -23,7 +23,7 @@ def shares(tasks, *, load=0.0, percent=20, requests=100):
 
 @pytest.mark.parametrize(
     ("load", "percent", "share"),
-    [(0, 20, 2 / 3), (0.4, 20, 0.4), (1, 20, 0.2), (1, 80, 0.8), (1, 100, 1)],
+    [(0, 20, 0.5), (0.4, 20, 0.3), (1, 20, 0.2), (1, 80, 0.8), (1, 100, 1)],
 )
 @pytest.mark.parametrize("tasks", [[Background.CLEANUP], list(Background)], ids=["one", "all"])
 def test_all_tasks_together_get_what_clients_leave_or_the_minimum(tasks, load, percent, share):
@@ -49,7 +49,7 @@ def test_without_clients_nothing_waits():
 def test_a_thread_gets_the_share_of_a_task_that_has_ended():
     budget = Budget(20)
     budget.on_tick(20, 100)
-    assert budget.admits(Background.REFILL)
+    assert budget.share(Background.REFILL) == budget.total
     seen = []
     for now in range(40, 240, SLICE_MS):
         budget.on_tick(now, 100)
@@ -65,3 +65,14 @@ def test_it_is_limited_while_this_node_or_a_source_has_clients():
         budget.on_tick(second * 1_000, requests)
         seen.append(budget.limited)
     assert seen == [False, False, True, True, False, True, True, False]
+
+
+@pytest.mark.parametrize(("used", "share"), [(0, 0.5), (0.5, 0.35), (1, 0.2)])
+def test_a_thread_gets_what_a_task_in_the_loop_leaves_of_its_slices(used, share):
+    budget, seen = Budget(20), []
+    for number in range(1, SLICES + 1):
+        budget.on_tick(number * SLICE_MS, number * 100)
+        seen.append(budget.share(Background.MOVE))
+        if budget.admits(Background.REPAIR):
+            budget.busy_us += round(1_000 * SLICE_MS * used)
+    assert sum(seen) / SLICES == pytest.approx(share, abs=0.02)

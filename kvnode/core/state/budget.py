@@ -37,6 +37,7 @@ class Demand(Struct, gc=False):
     """The slices that it has earned. It begins with one, so that occasional work never waits."""
     running: bool = False
     """Whether it has the present slice."""
+    on_thread: bool = False
     silent_slices: int = 0
 
 
@@ -52,6 +53,8 @@ class Budget:
         self.limited = False
         """Whether background work has less than all of the time."""
         self._load = 0.0
+        self._busy = 0.0
+        """The shares of the time that the loop spends on clients, and on anything."""
         self._demands: dict[Background, Demand] = {}
         self._slice_began: Millis = 0.0
         self._window_began: Millis = 0.0
@@ -80,11 +83,16 @@ class Budget:
         return demand.running
 
     def share(self, task: Background) -> float:
-        """The share of the time for a task on a thread. Ask at each tick while it has work."""
+        """The share of the time for a task on a thread. Ask at each tick while it has work.
+
+        Tasks in the loop mostly wait for answers during their slices. Threads get what they leave.
+        """
         if not self.limited:
             return 1.0
-        self._demand(task)
-        return self.total * task / sum(self._demands)
+        self._demand(task).on_thread = True
+        threads = sum(other for other, demand in self._demands.items() if demand.on_thread)
+        unused = self.total - max(0.0, self._busy - self._load)
+        return task * max(self.total / sum(self._demands), unused / threads)
 
     def _demand(self, task: Background) -> Demand:
         demand = self._demands.setdefault(task, Demand())
@@ -112,8 +120,9 @@ class Budget:
 
     def _measure_load(self, lasted: Millis) -> None:
         """Only a slice in which no task ran in the loop shows what the clients need."""
+        window = config.BUDGET_LOAD_WINDOW_MS
+        self._busy = (self._busy * window + self.busy_us / 1_000) / (window + lasted)
         if not any(demand.running for demand in self._demands.values()):
-            window = config.BUDGET_LOAD_WINDOW_MS
             self._load = (self._load * window + self.busy_us / 1_000) / (window + lasted)
 
     def _give_credit(self) -> None:

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Container
 from contextlib import suppress
 from itertools import islice
+from math import inf
 
 from msgspec import Struct
 
@@ -43,6 +44,8 @@ class Delivery(Struct, frozen=True, kw_only=True, eq=False):
     then: Callable[[bool], object]
     """Told whether the file is stored."""
     task: Background = Background.REFILL
+    rows: int = 0
+    """How many its sender has counted, if it has."""
 
 
 class FileIntake:
@@ -75,6 +78,9 @@ class FileIntake:
     @property
     def full(self) -> bool:
         """Whether as many files wait as one transaction takes."""
+        rows = (delivery.rows for delivery in self._queued)
+        if self._budget.limited and sum(rows) >= config.INTAKE_GENTLE_ROWS:
+            return True
         return self._queued_bytes >= self._bytes_max
 
     @property
@@ -108,9 +114,11 @@ class FileIntake:
 
     def _begin(self, latest: Time, *, direct: bool) -> None:
         files, size = [], 0
-        while self._queued and size < self._bytes_max:
+        rows_left = config.INTAKE_GENTLE_ROWS if self._budget.limited else inf
+        while self._queued and size < self._bytes_max and rows_left > 0:
             delivery = self._queued.popleft()
             size += len(delivery.data)
+            rows_left -= delivery.rows
             self._given.append(delivery)
             files.append(
                 IncomingFile(delivery.data if delivery.wanted() else b"", delivery.slots, latest)

@@ -227,6 +227,7 @@ class Receiver:
             wanted=lambda: not stream.void,
             then=partial(self._on_stored, stream, request, file),
             task=task_of(local, request),
+            rows=file.rows,
         )
         local.intake.add(delivery)
         if file.leaf == start + size:

@@ -298,3 +298,19 @@ def test_beside_clients_few_rows_are_merged_for_each_commit(clients, value_bytes
     assert merged == by_commit
     assert told == [True] and not intake.active
     assert store.take_in.call_args.kwargs["direct"]
+
+
+@pytest.mark.parametrize(("clients", "files"), [(False, 5), (True, 3)])
+def test_beside_clients_a_transaction_has_a_bounded_number_of_rows(clients, files):
+    store, budget = Mock(**{"take_in.return_value": EngineJob()}), Budget(20)
+    budget.limited = clients
+    intake = FileIntake(store, Mock(), budget)
+    for _ in range(5):
+        intake.add(
+            Delivery(
+                data=b"rows", slots=(), merge=bool, wanted=lambda: True, then=bool, rows=10_000
+            )
+        )
+    assert intake.full == clients
+    intake.on_tick(0, snapshot_open=False)
+    assert len(store.take_in.call_args.args[0]) == files
