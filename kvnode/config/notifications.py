@@ -51,8 +51,9 @@ names. Further ones are refused."""
 SUBSCRIPTIONS_MAX = 262_144
 """Subscriptions of all connections of a node. Further ones are refused."""
 
-SUBSCRIBED_PATTERNS_MAX = 1_024
-"""Different patterns of one node's clients. Each message is compared with all. More are refused."""
+SUBSCRIBED_PATTERNS_MAX, SUBSCRIBED_PATTERNS_BYTES_MAX = 1_024, 32 * 1024
+"""Different patterns of one node's clients, and their bytes. Every member compiles them, and compares
+each message with all. More are refused."""
 
 CHANNEL_BYTES_MAX, CHANNEL_PATTERN_BYTES_MAX = 1_024, 256
 """The longest channel and the longest pattern. Longer ones are refused."""

@@ -140,7 +140,9 @@ def test_the_random_commands_have_all_that_give_one_answer() -> None:
     declared = {
         name.upper() for name, spec in TOP.items() if spec.group in ("list", "set", "sorted-set")
     }
-    assert declared - {form[0] for form in FORMS} == {"ZRANDMEMBER"}
+    # These need a node to wait at, so tests/peers compares them.
+    blocking = {name.upper() for name, spec in TOP.items() if "blocking" in spec.flags}
+    assert declared - {form[0] for form in FORMS} == {"ZRANDMEMBER", *blocking}
 
 
 @needs_redis

@@ -46,6 +46,7 @@ POOLS = {
     "bit": _words("0 0 1 7 13 #0 #1 #3 -1 #x"),
     "amount": _words("0 1 -1 7 200 -200 70000 4611686018427387904 x"),
     "over": _words("WRAP SAT sat FAIL FAIL x"),
+    "wait": _words("0.002 0.002 2e-3 -1 x"),
     "end": _words("LEFT RIGHT left right up"),
 }
 GRAMMAR = """
@@ -66,6 +67,7 @@ EXPIRE k s [NX|xx] [XX]; PEXPIRE k s [NX|XX]; EXPIREAT k at [NX|XX|GT] [LT]; PEX
 TTL k; PTTL k; EXPIRETIME k; PEXPIRETIME k; PERSIST k; OBJECT (REFCOUNT|FREQ) nokey
 PING [text]; ECHO text; CLIENT SETNAME text; CLIENT GETNAME; WAIT (x|0) (x|-1); CLIENT KILL ID (0|x)
 FUNCTION LIST [WITHCODE] [LIBRARYNAME glob]; FUNCTION FLUSH [ASYNC]
+(PUBLISH|SPUBLISH) k text; PUBSUB (NUMPAT|NUMSUB k|CHANNELS glob|SHARDNUMSUB k k)
 
 HSET k f short [f short]; HSET k f short f short f short; HMSET k f short; HSETNX k f short; HGET k f
 HMGET k f [f]; HGETALL k; HKEYS k; HVALS k; HLEN k; HEXISTS k f; HSTRLEN k f; HDEL k f [f]
@@ -75,6 +77,7 @@ HRANDFIELD k all [WITHVALUES]
 LPUSH k m [m] [m]; RPUSH k m m m; LPUSHX k m [m]; RPUSHX k m; LPOP k [n]; RPOP k [n]; LLEN k; LINDEX k n
 LRANGE k n n; LRANGE k 0 -1; LPOS k m [RANK n] [COUNT n] [MAXLEN n]; LSET k n m; LTRIM k n n; LREM k n m
 LINSERT k (BEFORE|after) m m; LMOVE k k end end; RPOPLPUSH k k; LMPOP (1 k|2 k k|0) end [COUNT n]
+(BLPOP|BRPOP) k [k] wait; (BLMOVE k k end end|BRPOPLPUSH k k) wait; BLMPOP wait (1 k|2 k k) end [COUNT n]
 
 SADD k m [m] [m]; SADD k m m m; SREM k m [m]; SCARD k; SMEMBERS k; SISMEMBER k m; SMISMEMBER k m [m]
 SSCAN k 0 COUNT 100 [MATCH glob]; SPOP k (all|-1); SRANDMEMBER k all; SMOVE k k m; SUNION k [k]
@@ -92,6 +95,7 @@ ZUNION (1 k|2 k k|2 k k WEIGHTS score score) [AGGREGATE MIN|AGGREGATE MAX] [WITH
 ZINTER (1 k|2 k k|2 k k WEIGHTS score score) [AGGREGATE SUM|AGGREGATE MAX] [WITHSCORES]
 ZDIFF (1 k|2 k k|0) [WITHSCORES]; ZINTERCARD (1 k|2 k k) [LIMIT n]; ZDIFFSTORE k (1 k|2 k k)
 ZUNIONSTORE k (1 k|2 k k|2 k k WEIGHTS score score); ZINTERSTORE k (1 k|2 k k) [AGGREGATE MIN]
+(BZPOPMIN|BZPOPMAX) k [k] wait; BZMPOP wait (1 k|2 k k) (MIN|MAX) [COUNT n]
 
 ZADD level 0 m 0 m; ZLEXCOUNT level lex lex; ZRANGEBYLEX level lex lex [LIMIT n n]
 ZREVRANGEBYLEX level lex lex [LIMIT n n]; ZREMRANGEBYLEX level lex lex; ZRANGE level lex lex BYLEX [REV]
@@ -144,6 +148,8 @@ def random_command(draw: Random, lines: list[str]) -> Command:
         return command
     spoilt = draw.choice(((*command, junk), command[:-1], (*command[:-1], junk)))
     spec = SPECS[command[0].decode().lower()]
+    if spec.name == "object":  # its subcommands have the keys
+        spec = SPECS[f"object|{command[1].decode().lower()}"]
     keyless = spoilt[:1] != command[:1] or (spec.counts(spoilt) and b"" in spec.keys(spoilt))
     return command if keyless else spoilt
 
@@ -168,8 +174,9 @@ def random_commands(draw: Random, lines: list[str]) -> list[Command]:
             return [*watch, (b"MULTI",), *queued, draw.choice([(b"EXEC",)] * 5 + [(b"DISCARD",)])]
         case 2 | 3:
             command = on_keys(draw, lines)
-            keys = SPECS[command[0].decode().lower()].keys(command)
-            if command[0] in (b"MOVE", b"COPY", b"OBJECT"):
+            spec = SPECS[command[0].decode().lower()]
+            keys = spec.keys(command)
+            if command[0] in (b"MOVE", b"COPY", b"OBJECT") or "blocking" in spec.flags:
                 return [command]
             name = draw.choice((b"EVAL", b"EVAL", b"EVAL", b"EVAL_RO"))
             script = CALL % draw.choice((b"call", b"pcall", b"pcall"))

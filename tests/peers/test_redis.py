@@ -157,4 +157,4 @@ def test_every_command_on_keys_is_compared() -> None:
     lines = [line for group in GROUPS for line in group]
     sent = {c[0].decode().lower() for _ in range(5_000) for c in random_commands(draw, lines)}
     keyed = {name for name, spec in TOP.items() if spec.keys([b"1"] * 9) and spec.group != "kv"}
-    assert keyed - sent == set()
+    assert keyed - sent == {"ssubscribe", "sunsubscribe"}, "only these have several replies"

@@ -80,7 +80,7 @@ class Leases:
         self._lingering: dict[Topic, int] = {}
         """Keys and prefixes without clients -> the period in which they go."""
         self._name_bytes = 0
-        self._patterns = 0
+        self._patterns: set[Topic] = set()
         self._version = 1
         self._confirmations: deque[tuple[int, Callable[[], object]]] = deque()
         self._period = 0
@@ -92,12 +92,16 @@ class Leases:
     def no_room(self, topics: Iterable[Topic]) -> Refusal | None:
         """Why these interests cannot be added; None if they can."""
         new = {topic for topic in topics if topic not in self._clients}
-        patterns = self._patterns + sum(topic.kind == TopicKind.PATTERN for topic in new)
+        patterns = [topic for topic in new if topic.kind == TopicKind.PATTERN]
+        if patterns:
+            patterns += self._patterns
+        pattern_bytes = sum(len(topic.name) for topic in patterns)
         size = self._name_bytes + sum(len(topic.name) for topic in new)
         for what, count, limit in (
             ("channels, patterns and keys", len(self._clients) + len(new), config.INTERESTS_MAX),
             ("bytes of channels, patterns and keys", size, config.INTERESTS_BYTES_MAX),
-            ("patterns", patterns, config.SUBSCRIBED_PATTERNS_MAX),
+            ("patterns", len(patterns), config.SUBSCRIBED_PATTERNS_MAX),
+            ("bytes of patterns", pattern_bytes, config.SUBSCRIBED_PATTERNS_BYTES_MAX),
         ):
             if count > limit:
                 text = f"{self._local.me} would listen to {count} {what}; the limit is {limit}"
@@ -112,7 +116,8 @@ class Leases:
         self._lingering.pop(topic, None)
         if new:
             self._name_bytes += len(topic.name)
-            self._patterns += topic.kind == TopicKind.PATTERN
+        if topic.kind == TopicKind.PATTERN:
+            self._patterns.add(topic)
         if topic.kind < TopicKind.KEY:
             self._changed(topic)
         elif new:
@@ -138,7 +143,7 @@ class Leases:
     def _forget(self, topic: Topic) -> None:
         del self._clients[topic]
         self._name_bytes -= len(topic.name)
-        self._patterns -= topic.kind == TopicKind.PATTERN
+        self._patterns.discard(topic)
         self._changed(topic)
 
     def _changed(self, topic: Topic) -> None:

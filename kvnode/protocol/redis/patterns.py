@@ -86,6 +86,18 @@ def matches(pattern: bytes, text: bytes) -> bool:
     return all(left is STAR for left in steps[step:])
 
 
+@lru_cache(config.PATTERNS_KEPT)
+def _any_of(accepted: bytes) -> bytes:
+    """An expression for one of these bytes. It has ranges, because a long one is slow to compile."""
+    if len(accepted) < 2:
+        return re.escape(accepted) or b"(?!)"
+    members = set(accepted)
+    starts = sorted(byte for byte in members if byte - 1 not in members)
+    ends = sorted(byte for byte in members if byte + 1 not in members)
+    return b"[%b]" % b"".join(rb"\x%02x-\x%02x" % span for span in zip(starts, ends, strict=True))
+
+
+@lru_cache(config.SUBSCRIBED_PATTERNS_MAX)
 def compiled(pattern: bytes) -> re.Pattern[bytes]:
     """An expression whose `fullmatch` says the same as `matches`, for a pattern that is used often."""
     parts = [b""]
@@ -95,7 +107,7 @@ def compiled(pattern: bytes) -> re.Pattern[bytes]:
         elif step is None:
             parts[-1] += b"."
         else:
-            parts[-1] += b"[%b]" % re.escape(step) if step else b"(?!)"
+            parts[-1] += _any_of(step)
     # Atomic groups keep the first place at which a part fits, so no `*` but the last is tried again.
     middle = b"".join(b"(?>.*?%b)" % part for part in parts[1:-1])
     last = b".*" + parts[-1] if parts[1:] else b""

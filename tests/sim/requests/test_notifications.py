@@ -233,6 +233,7 @@ def test_publishers_wait_for_a_member_that_is_behind_but_not_for_ever(world, mon
         ("INTERESTS_BYTES_MAX", ["SUBSCRIBE abc"], "3 bytes of channels, patterns and keys"),
         ("SUBSCRIPTIONS_MAX", ["SUBSCRIBE a b c"], "3 subscriptions"),
         ("SUBSCRIBED_PATTERNS_MAX", ["PSUBSCRIBE a b c"], "3 patterns"),
+        ("SUBSCRIBED_PATTERNS_BYTES_MAX", ["PSUBSCRIBE a bc"], "3 bytes of patterns"),
         ("CHANNEL_BYTES_MAX", ["SUBSCRIBE abc"], "channel has 3 bytes"),
         ("CHANNEL_PATTERN_BYTES_MAX", ["PSUBSCRIBE abc"], "pattern has 3 bytes"),
         ("PUBLISHED_BYTES_MAX", ["PUBLISH c abc"], "message has 3 bytes"),
