@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from kvnode import __version__
 from kvnode.config import Settings
 from kvnode.config.tomlfile import TomlError, check_keys, convert, nearest, read_toml
 from kvnode.protocol.reports import Setting
@@ -89,6 +90,7 @@ def option(name: str) -> str:
 def command_line() -> argparse.ArgumentParser:
     """The commands and their flags. With typer a node would take half as long again to start."""
     line = argparse.ArgumentParser("kvnode", description="One node of a kvctl cluster.")
+    line.add_argument("--version", action="version", version=f"kvnode {__version__}")
     commands = line.add_subparsers(dest="command", title="commands", required=True)
     commands.add_parser("version", help="Print the version.")
     about = "Declare that a stopped node's data directory was put back from a copy."
