@@ -102,8 +102,8 @@ class FileIntake:
             self._job, self._given = None, []
             self.finished += 1
             with suppress(Unreadable):
-                rows, more = self._outbox.rows_between(span_after(b"", b""), 1, registers=True)
-                self._outbox.any_registers = self._had_registers or bool(rows or more)
+                page = self._outbox.rows_between(span_after(b"", b""), 1, registers=True)
+                self._outbox.any_registers = self._had_registers or bool(page.rows or page.end)
         if self._merging and not self._merges:
             self._merge_some()
 
