@@ -172,6 +172,16 @@ def test_revocation_reaches_open_connections_of_all_three_ports(secure: Secure) 
     assert until_closed(secure.tls(MEMCACHED_PORTS, own), b"get c\r\n") == b""
 
 
+def test_revocation_disconnects_a_subscriber_that_sends_nothing(secure: Secure) -> None:
+    secure.new("listener", "read", "--password")
+    with secure.redis("listener").pubsub() as subscriber:
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=WAIT_S)["type"] == "subscribe"
+        secure.revoke("listener")
+        with pytest.raises(redis.ConnectionError):
+            subscriber.get_message(timeout=WAIT_S)
+
+
 def test_the_asynchronous_client_takes_a_key(secure: Secure) -> None:
     async def use(key: str) -> bytes | None:
         async with AsyncClient(secure.connect, key=key) as client:
