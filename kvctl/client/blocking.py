@@ -36,7 +36,9 @@ from kvnode.protocol import requests as m
 
 if TYPE_CHECKING:
     from kvctl.client.admin.cluster import Admin
+    from kvctl.client.items import Item
     from kvctl.client.typed.views import TypedKeys
+    from kvctl.client.watching import KeyWatch
 
 IN_FLIGHT_MAX = 256
 """How many requests `get_many` and `put_many` have in flight at once."""
@@ -210,3 +212,8 @@ class Client(Operations, DeprecatedMembers):
         trace: TracebackType | None,
     ) -> None:
         self.close()
+
+
+def next_changes(client: Client, watch: KeyWatch, within_s: float = float("inf")) -> list[Item]:
+    """One step of `Client.watch`, for a caller that has to stop between steps."""
+    return client._watch_once(watch, within_s)

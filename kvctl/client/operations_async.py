@@ -554,7 +554,7 @@ class AsyncOperations:
                 yield item
 
     async def _watch_once(self, watch: KeyWatch, within_s: float = float("inf")) -> list[Item]:
-        """Wait a while for changes, and return them. Raises the error of a read that fails."""
+        """One step of `watch`: wait a while for changes, and return them. Raises the error of a read."""
         from kvctl.client.watching import WAIT_S
 
         try:
@@ -564,9 +564,8 @@ class AsyncOperations:
             if watch.notified:
                 call = await self._do(watch.node, WAIT_S + self._timeout, watch.ask, within_s)
                 watch.take_changes(call.outcome)
-        except (
-            KvError
-        ) as error:  # such as a node that has left. One that matters fails the read, too
+        except KvError as error:
+            # Such as a node that has left. An error that matters fails the read, too.
             watch.take_changes(error)
         if not watch.everything:
             results = await self.get_many(watch.keys, r=watch.r, mode=watch.mode)

@@ -185,7 +185,10 @@ def test_no_other_client_can_change_a_table():
         Put(902, b"t:things", None, 0, 0, 0, db=TABLES),
         Transact(903, (KeyStep(b"k", b"RENAME", (), (key,)),), 0, db=STORED),
     ):
-        assert isinstance(failed := world.ask("n1", request), Failed) and "door" in failed.message
+        assert (
+            isinstance(failed := world.ask("n1", request), Failed)
+            and "DynamoDB port" in failed.message
+        )
     world.node("n1").door.connect().send([(b"FLUSHALL",), (b"SELECT", b"16")], replies.append)
     world.run(500)
     assert replies[0] == b"OK" != replies[1] and table.all() == [{"pk": "a"}]

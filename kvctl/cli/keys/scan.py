@@ -155,6 +155,7 @@ def watch(
     mode: KeyMode = None,
 ) -> None:
     """Print values as they change. It may skip a value that is quickly replaced."""
+    from kvctl.client.blocking import next_changes
     from kvctl.client.watching import KeyWatch
     from kvctl.render.keys import change_view
 
@@ -166,7 +167,7 @@ def watch(
     while (left := end - time.monotonic()) > 0 or not state.started:
         absent, present = ("deleted", "put") if state.started else ("absent", "is")
         try:
-            items = ctl.client()._watch_once(state, left)
+            items = next_changes(ctl.client(), state, left)
         except PASSING as error:
             if not state.started:
                 raise

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from kvctl.client.blocking import Client
+from kvctl.client.blocking import Client, next_changes
 from kvctl.client.errors import KvError
 from kvctl.client.items import Item
 from kvctl.client.watching import KeyWatch
@@ -71,7 +71,7 @@ class Asker:
                 with suppress(KvError), target.client(ASK_S) as connected:
                     client, state = connected.database(db), KeyWatch(key)
                     while not stop.wait(WATCH_PAUSE_S):
-                        for item in client._watch_once(state):
+                        for item in next_changes(client, state):
                             with suppress(RuntimeError):  # the console has closed
                                 loop.call_soon_threadsafe(on_item, item)
                 stop.wait(ASK_S)

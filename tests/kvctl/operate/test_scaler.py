@@ -77,7 +77,7 @@ class Small:
     def clear_staged(self) -> None:
         self.staged = []
 
-    def commit(self, plan: Plan, timeout: float) -> int:
+    def commit(self, plan: Plan, timeout: float, *, ignore_space: bool = False) -> int:
         if self.lost_majority:
             raise Unavailable("1 of 3 members can be reached, 2 are needed")
         self.ring, self.staged = plan.ring, []
