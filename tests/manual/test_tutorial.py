@@ -58,7 +58,7 @@ SHOWN = {
     "kvctl status --watch": "6 of 6 nodes up",
     "kvctl wait ring-ready": "ring-ready +yes",
     # It waits while copies of the last change are yet to be dropped.
-    "kvctl autoscale --min 3 --max 9 --high-bytes 1GB": r"(shrink|wait) +6 members, \d+ B each ",
+    "kvctl autoscale --min 3 --max 9 --high-bytes 1GB": r"(shrink|wait) +6 members, [\d.]+ KB each ",
 }
 """Each command of the tutorial, and what it must show: what the comment beside it says."""
 
