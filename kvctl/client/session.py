@@ -207,10 +207,6 @@ class Session:
         """Whether a request to this node can carry a deadline by the node's own clock."""
         return address in self._clocks.ahead_ms
 
-    def forget_time(self, address: str) -> None:
-        """Let `knows_time` depend on a new answer of this node."""
-        self._clocks.forget(address)
-
     def ask_time(self, address: str) -> None:
         """Ask a node what time it is, unless it has been asked."""
         if not self._clocks.asks(address):

@@ -33,6 +33,7 @@ from kvctl.testing.emptying import (
 )
 from kvnode import config
 from kvnode.protocol import faults
+from kvnode.protocol.requests import Hello, Welcome
 from kvnode.protocol.types import NodeId
 
 Nodes: TypeAlias = str | Iterable[str]
@@ -354,11 +355,21 @@ class TemporaryCluster:
         self._send(fault)
         self._faults.append(fault)
 
+    def _await_connections(self, names: list[NodeId]) -> None:
+        """A node that has just restarted serves before this process is connected to it again."""
+        deadline = time.monotonic() + ANSWER_S
+        while time.monotonic() < deadline:
+            answers = self._admin.admin.ask_each(lambda rid, _: Hello(rid), names, ANSWER_S)
+            if all(isinstance(answer, Welcome) for answer in answers.values()):
+                return
+            time.sleep(LOOK_S)
+
     def _send(self, fault: faults.Fault) -> None:
         """Set a fault in those of its nodes that run."""
         names = [
             name for name in map(NodeId, self.nodes) if fault.concerns(name) and self._serves(name)
         ]
+        self._await_connections(names)
         nodefaults.inflict_on(
             self._admin, fault, names, config.FAULT_FOR_MS_MAX, ANSWER_S, ANSWER_S
         )

@@ -80,13 +80,6 @@ def test_a_reset_forgets_the_mode_of_a_deleted_key_and_needs_no_restart_for_tabl
     assert kv.put("k", b"v", mode="eventual", w=3).acked == 3
 
 
-def test_a_member_counts_as_dated_only_if_it_answers_now(c):
-    admin = c.client().admin
-    assert admin.dated(["n2"], 10) == {"n2"}
-    c.kill("n2")
-    assert admin.dated(["n2"], 0.2) == set()
-
-
 def test_faults_outlast_a_restart_and_heal_keeps_the_data(c):
     kv = c.client(timeout=10)
     kv.put("k", b"v", w=3)

@@ -98,10 +98,6 @@ class AsyncAdmin:
         async with self._pool.take(timeout) as pump:
             session = pump.session
             members = [member for member in pump.ring.members if member.id in wanted]
-            for member in members:
-                session.forget_time(
-                    member.address
-                )  # it may have restarted, and not be connected yet
             while unknown := [m.address for m in members if not session.knows_time(m.address)]:
                 if time.monotonic() > deadline:
                     break
