@@ -69,6 +69,10 @@ TRANSFER_WINDOW_MS = 1_000.0
 TRANSFER_STEP_MS = 3_000
 """A file that has not come after this time is asked for again."""
 
+TRANSFER_STORING_MS = 15_000
+"""How long a receiver may take for the files that it has queued. Their source puts off its cleanup meanwhile,
+unless the move ends: nodes may share a host."""
+
 TRANSFER_REFUSED_MS = 1_000
 """A file that its source could not give is asked for again after this time."""
 

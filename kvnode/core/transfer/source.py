@@ -59,7 +59,7 @@ class Source:
         self._sends_until = 0.0
 
     def is_sending(self) -> bool:
-        """Whether a file has left a moment ago."""
+        """Whether a file has left so lately that its receiver may still be storing it."""
         return self._local.now < self._sends_until
 
     def on_ask_file(self, sender: NodeId, request: AskFile) -> None:
@@ -148,7 +148,7 @@ class Source:
         if why := why or self._damage(request, made):
             return self._outbox.send(export.receiver, ReplicaRefused(request.rid, why))
         self.bytes_sent += len(made.data) - len(NO_ROWS)
-        self._sends_until = local.now + config.TRANSFER_STEP_MS
+        self._sends_until = local.now + config.TRANSFER_STORING_MS
         file = SpanFile(
             rid=request.rid,
             data=made.data,
