@@ -76,7 +76,7 @@ class Exporter(Thread):
             runs = [(first, min(last, end)) for first, last in request.runs if first < end]
             request = replace(request, runs=runs, end=end)
         job: EngineJob[MadeFile] = EngineJob()
-        check = None if tree is None else LeafCheck(tree, request)
+        check = None if tree is None else LeafCheck(tree, request, self._key_filter)
         self._jobs.put((request, Unflushed(memtables, start, request.end), check, job))
         if self.ident is None:
             self.start()

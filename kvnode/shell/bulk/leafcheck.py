@@ -1,35 +1,40 @@
 """Compares the rows of an export with the hash tree, because a damaged index skips rows silently.
 
-Promises: each complete leaf of a file that does not add up is named. Never: calls that damage: a flush
+Promises: each complete leaf of a file that may have a register and does not add up is named. The other
+leaves are left to the exchange that follows. Never: calls that damage: a flush
 may have changed the rows since the request. The loop reads such a leaf again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from itertools import compress, filterfalse
 
 from kvnode.core.values.bulk import FileRequest, MadeFile
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree
 from kvnode.core.values.marks import terms_of
 from kvnode.core.values.rowfile import SpanRow
 from kvnode.core.values.versions import ABSENT, merge_held
+from kvnode.shell.disk.keyfilter import REGISTERS, KeyFilter
 from kvnode.shell.sqlite.steps import slices
 
 
 class LeafCheck:
     """The check of one file."""
 
-    def __init__(self, tree: HashTree, request: FileRequest) -> None:
+    def __init__(self, tree: HashTree, request: FileRequest, key_filter: KeyFilter) -> None:
         """Copy the leaves as they are now. Called by the loop."""
         slots = range(request.runs[0][0] // SLOT_LEAVES, -(-request.end // SLOT_LEAVES))
         self._pages = {slot: page for slot in slots if (page := tree.page(slot))}
         self._request = request
+        self._may_have_register = memoryview(key_filter.bits)[REGISTERS:]
         self._rows: list[SpanRow] = []
 
     def passing(self, rows: Iterable[SpanRow]) -> Iterator[SpanRow]:
         """The same rows. Those that are taken are remembered."""
         for row in rows:
-            self._rows.append(row)
+            if self._may_have_register[row[0]]:
+                self._rows.append(row)
             yield row
 
     def suspect(self, made: MadeFile, rest: Callable[[], None]) -> list[int]:
@@ -45,10 +50,8 @@ class LeafCheck:
             left.flip(zip(leaves, firsts, seconds, strict=True))
             records = [(leaf, key, merge_held(None, row)) for leaf, key, row, _ in rows if row]
             left.change_all([(leaf, key, held.digest, ABSENT) for leaf, key, held in records])
-        rest_of_tree = HashTree()
-        rest_of_tree.begin_with({slot: page for slot in left.slots() if (page := left.page(slot))})
-        return [
-            leaf
-            for start, end in self._request.runs
-            for leaf in rest_of_tree.held_from(start, min(end, made.leaf))
-        ]
+        suspect: list[int] = []
+        for start, end in self._request.runs:
+            checked = compress(range(start, min(end, made.leaf)), self._may_have_register[start:])
+            suspect += filterfalse(left.is_empty, checked)
+        return suspect
