@@ -5,7 +5,7 @@ keep. No write or delete of another client is undone. Never: sends anything: a c
 simulator, sends each request that `steps` yields.
 
     1 read the register, then the versions from all owners
-    2 mark the version that is to be copied, at all owners, and see that the key was not deleted meanwhile
+    2 mark the version that is to be copied, at all owners, and see that it was not deleted meanwhile
     3 write the register, if it is still as it was read
     4 delete the versions that were read, and the mark, at all owners; then begin again
 
@@ -34,7 +34,7 @@ from kvctl.client.session import Session
 from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import Get, Put
-from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, missed_deletes
+from kvnode.protocol.types import AUTHOR_BIT, CLIENT_DELETE, Actor, Past, missed_deletes
 
 KEEPS = ("strong", "eventual")
 SHOWN_BYTES_MAX = 60
@@ -69,7 +69,7 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
             if new is not None:
                 marking = partial(write_mark, register=register, value=new)
                 mark = _past_of(requests.written_of((yield marking)))
-                if not requests.item_of((yield partial(read_versions, key=key))).found:
+                if _was_deleted(new, requests.item_of((yield partial(read_versions, key=key)))):
                     requests.written_of((yield partial(delete_mark, key=key, mark=mark)))
                     continue
                 copy = new, (yield from _copy(register, new, mark))
@@ -81,6 +81,18 @@ def steps(key: bytes, keep: str | None) -> Generator[Request, Call, Converted]:
             done = done and result._replace(dropped=done.dropped)
         requests.written_of((yield partial(delete_versions, key=key, seen=seen)))
         done = done or result
+
+
+def _was_deleted(version: Sibling, versions: Item) -> bool:
+    """Whether the key is gone, or a delete covers this version. A concurrent put may stand beside that."""
+    deleted = join(
+        tuple(
+            other
+            for other in versions.record
+            if other.value is None and other.meta == CLIENT_DELETE
+        )
+    )
+    return not versions.found or deleted.get(version.actor, 0) >= version.time
 
 
 def _copy(register: Item, new: Sibling, mark: Past) -> Generator[Request, Call, Past]:
