@@ -226,3 +226,14 @@ def test_the_mark_of_an_interrupted_conversion_hides_no_strong_value(kv, monkeyp
 
     assert [item.value for item in kv.scan(prefix="marked")] == [b"strong", b"1"]
     assert kv.get("marked", mode="eventual").value == b"strong"
+
+
+def test_a_version_that_is_deleted_beside_a_concurrent_put_is_not_copied(kv, monkeypatch) -> None:
+    def delete_and_put() -> None:
+        kv.delete("token", w="all")
+        kv.put("token", b"new", w="all", siblings=True)
+
+    kv.put("token", b"revoked", w="all")
+    before(monkeypatch, "write_mark", delete_and_put)
+
+    assert kv.convert("token") == (b"token", b"new", (), True)
