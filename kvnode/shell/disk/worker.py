@@ -26,6 +26,7 @@ import errno
 import logging
 import sqlite3
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Any
@@ -54,6 +55,8 @@ BAD_CONTENT = (
 BAD_SECTOR = ("SQLITE_IOERR_READ", "SQLITE_IOERR_CORRUPTFS")
 LEVELS = {"FULL": 2, "NORMAL": 1, "OFF": 0}
 """Sync level -> what SQLite answers when it is asked for it."""
+PendingAnswer = Callable[[], tuple[Any, ...] | None]
+"""Waits for a statement, and returns or raises as `Worker.ask` does. Call it once."""
 
 # Every failure is raised as `StoreFailed`. sqlitedict would print a stack trace of it, too.
 logging.getLogger("sqlitedict").propagate = False
@@ -172,8 +175,16 @@ class Worker:
 
     def ask(self, sql: str, args: tuple[object, ...] = ()) -> tuple[Any, ...] | None:
         """The first row of an answer; None where there is none. Raises `StoreFailed`, or `DiskFull`."""
+        return self.submit(sql, args)()
+
+    def submit(self, sql: str, args: tuple[object, ...] = ()) -> PendingAnswer:
+        """`ask` without waiting. A statement that fails may end its transaction, so wait for its answer
+        before the next one that writes.
+        """
         ended: SimpleQueue[None] = SimpleQueue()
-        result = self.begin(sql, args, lambda: ended.put(None))
+        return partial(self._answer, self.begin(sql, args, lambda: ended.put(None)), ended)
+
+    def _answer(self, result: StatementResult, ended: SimpleQueue[None]) -> tuple[Any, ...] | None:
         waited = 0.0  # not by a clock, which goes on while this process is stopped (SIGSTOP)
         while True:
             try:

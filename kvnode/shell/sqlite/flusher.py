@@ -15,7 +15,7 @@ is room. Between flushes the thread gives the pages of deleted keys back to the 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import chain
 from pathlib import Path
 from queue import Empty
@@ -144,7 +144,10 @@ class Flusher(FlushThread):
         if large := size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
             self._keeps_wal = True
             self._worker.ask("PRAGMA journal_size_limit=-1")
-        if self._commit(self._all_new(steps, rest)):
+        try:
+            with self._transaction():
+                self._add_all(steps, rest)
+        except DiskFull:
             self._saved_filter = None
             return False
         rest()
@@ -159,19 +162,26 @@ class Flusher(FlushThread):
     def _writes_in_steps(self, rest: Resting) -> bool:
         return self._writeback.supported and rest.share() < 1
 
-    def _all_new(self, steps: Iterable[Statement], rest: Resting) -> Iterator[Statement]:
-        """The steps of an intake, as they are run. Raises `GivenUp`."""
-        for step in steps:
-            yield step
-            # A row that is there already has lost its entry in the index.
-            adds = step.sql.startswith("INSERT OR IGNORE")
-            if self.stopping.is_set() or (
-                adds and self._worker.ask("SELECT changes()") != (len(step.args) // 2,)
-            ):
+    def _add_all(self, steps: Iterable[Statement], rest: Resting) -> None:
+        """Run the steps of an intake. Without clients, the next statement is built while SQLite runs one.
+        Raises `DiskFull` or `GivenUp`.
+        """
+        statements = (part for step in steps for part in (*step.before, step))
+        statement = next(statements, None)
+        while statement is not None:
+            ended = self._worker.submit(statement.sql, statement.args)
+            changes = self._worker.submit("SELECT changes()")
+            following = next(statements, None) if rest.share() >= 1 else None
+            ended()
+            all_added = changes() == (len(statement.args) // 2,)
+            if statement.sql.startswith("INSERT OR IGNORE") and not all_added:
+                raise GivenUp  # a row that is there already has lost its entry in the index
+            if self.stopping.is_set():
                 raise GivenUp
             if self._writes_in_steps(rest):
                 self._writeback.write_wal()
             rest()
+            statement = following or next(statements, None)
 
     def index_due(
         self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]
@@ -197,24 +207,34 @@ class Flusher(FlushThread):
 
     def _commit(self, steps: Iterable[Statement]) -> DiskFull | None:
         """One transaction. Returns the error if it found no room, and was rolled back."""
-        removed = self._removed
+        try:
+            with self._transaction():
+                for step in steps:
+                    for part in (*step.before, step):
+                        self._worker.ask(part.sql, part.args)
+                    self._removed += step.removes
+                    self._rest()
+        except DiskFull as error:
+            return error
+        return None
+
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        """Commit what the block runs. `DiskFull` rolls it back, and is raised again."""
+        before = self._removed
         try:
             self._worker.ask("BEGIN")
-            for step in steps:
-                for part in (*step.before, step):
-                    self._worker.ask(part.sql, part.args)
-                removed += step.removes
-                self._rest()
+            yield
+            removed = self._removed
             if self._health.damage or self._worker.ask("SELECT n FROM removed") != (removed,):
                 raise FileDamaged("a flush has not found the rows that it replaces")
             self._worker.ask("COMMIT")
-        except DiskFull as error:
+        except DiskFull:
+            self._removed = before
             # SQLite may have rolled back by itself. A savepoint begins a transaction only then.
             self._worker.ask("SAVEPOINT any_state")
             self._worker.ask("ROLLBACK")
-            return error
-        self._removed = removed
-        return None
+            raise
 
     def _checkpoint(self) -> DiskFull | None:
         try:
