@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import compress, filterfalse
+from operator import itemgetter
 
 from kvnode.core.values.bulk import FileRequest, MadeFile
 from kvnode.core.values.hashtree import SLOT_LEAVES, HashTree
@@ -44,10 +45,10 @@ class LeafCheck:
         left = HashTree()
         left.begin_with(self._pages)
         for rows in slices(self._rows, rest):
-            leaves, keys, _, registers = zip(*rows, strict=True)
-            terms = terms_of(keys, [register or b"" for register in registers])
-            firsts, seconds, _ = zip(*terms, strict=True)
-            left.flip(zip(leaves, firsts, seconds, strict=True))
+            if with_register := list(filter(itemgetter(3), rows)):
+                leaves, keys, _, registers = zip(*with_register, strict=True)
+                firsts, seconds, _ = zip(*terms_of(keys, registers), strict=True)
+                left.flip(zip(leaves, firsts, seconds, strict=True))
             records = [(leaf, key, merge_held(None, row)) for leaf, key, row, _ in rows if row]
             left.change_all([(leaf, key, held.digest, ABSENT) for leaf, key, held in records])
         suspect: list[int] = []

@@ -14,6 +14,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
+from types import NoneType
 from typing import Any, TypeVar
 
 from kvnode import config
@@ -55,6 +56,8 @@ SPAN = (
     " FROM places WHERE (leaf, key) > (?3, ?4) AND leaf < ?5 ORDER BY leaf, key"
 )
 """Most keys have one row, and to look for the other would read as many pages again."""
+ONE_SMALL_ROW = frozenset({(bytes, NoneType), (NoneType, bytes)})
+"""The types of record and register in a result of `SPAN` that is complete as it is."""
 BOTH_ROWS = "SELECT (SELECT value FROM kv WHERE key=?1), (SELECT value FROM registers WHERE key=?1)"
 DUE = "SELECT at, key FROM due WHERE register=? AND dead=? AND (at, key) > (?, ?) ORDER BY at, key LIMIT ?"
 ANY_ROW = (
@@ -381,20 +384,26 @@ class TableReader(Table):
         if keys is not self._key_filter:  # a new function has each statement compiled again
             self._key_filter = keys
             self._connection.create_function("may_have", 3, keys.may_have)
-        whole, execute = self._whole, self._connection.execute
-        for row in execute(SPAN, (RECORDS, REGISTERS, start, after, end)):
-            leaf, key, record, register = row
-            if type(key) is not bytes or leaf != leaf_of(key):
+        cursor = self._connection.execute(SPAN, (RECORDS, REGISTERS, start, after, end))
+        while rows := cursor.fetchmany(config.BULK_ROWS):
+            leaves, found, records, registers = zip(*rows, strict=True)
+            if set(map(type, found)) != {bytes} or list(leaves) != leaves_of(found):
                 raise Damaged("the index has a key under the wrong leaf")
-            # The filter learns of an intake after the table.
-            if record is None and register is None:
-                record, register = execute(BOTH_ROWS, (key,)).fetchone()
-            yield (
-                leaf,
-                key,
-                record if record is None or type(record) is bytes else whole(record),
-                register if register is None or type(register) is bytes else whole(register),
-            )
+            kinds = set(zip(map(type, records), map(type, registers), strict=True))
+            yield from rows if kinds <= ONE_SMALL_ROW else map(self._completed, rows)
+
+    def _completed(self, row: StoredRow) -> StoredRow:
+        """A result of `SPAN` with the pieces of its large rows, and with rows that the filter has denied."""
+        leaf, key, record, register = row
+        # The filter learns of an intake after the table.
+        if record is None and register is None:
+            record, register = self._connection.execute(BOTH_ROWS, (key,)).fetchone()
+        return (
+            leaf,
+            key,
+            None if record is None else self._whole(record),
+            None if register is None else self._whole(register),
+        )
 
     def placed(self, leaves: Mapping[bytes, int]) -> list[bytes]:
         """A restore brings a range of keys without any row, which one look shows. Should the index
