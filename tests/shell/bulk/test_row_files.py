@@ -13,7 +13,7 @@ import pytest
 from kvnode.config import Settings
 from kvnode.core.state.budget import Budget
 from kvnode.core.state.intake import Delivery, FileIntake
-from kvnode.core.values.bulk import CheckedRows, EngineJob
+from kvnode.core.values.bulk import CheckedRows, EngineJob, FileRequest
 from kvnode.core.values.consensus import decode_register, hole_of, pack_ballot, with_promise
 from kvnode.core.values.hashtree import LEAVES, Span
 from kvnode.core.values.rowfile import decode_rows
@@ -206,6 +206,37 @@ def test_without_room_for_the_transaction_all_is_handed_back(name, tmp_path, mon
         (back,) = taken_in(engine, file_of({b"k": held(b"v")}))
 
         assert [*back.records] == [b"k"] and contents(engine) == before
+
+
+@pytest.mark.parametrize("value_bytes", [100, 5_000])
+def test_a_disk_that_fills_during_an_intake_keeps_none_of_its_rows(value_bytes, tmp_path):
+    rng = Random(1)
+    keys = [b"{one slot}%d" % n for n in range(600_000 // value_bytes)]
+    file = file_of({key: held(rng.randbytes(value_bytes)) for key in keys})
+    with opening("sqlite", tmp_path) as engine:
+        before, worker = contents(engine), engine._flusher._worker
+        (pages,) = worker.ask("PRAGMA page_count")
+        worker.ask(f"PRAGMA max_page_count={pages + 50}")
+
+        (back,) = taken_in(engine, file)
+
+        assert [*back.records] == keys and contents(engine) == before
+        worker.ask("PRAGMA max_page_count=1000000")
+        assert not taken_in(engine, file)[0].records
+    with opening("sqlite", tmp_path) as engine:
+        assert [row.key for row in everything(engine, page=500)] == sorted(keys)
+
+
+@pytest.mark.parametrize("damage", ["leaf = leaf + 1", "key = 7"])
+def test_no_file_is_made_from_a_damaged_index(damage, tmp_path):
+    with opening("sqlite", tmp_path, EACH_TURN) as engine:
+        engine.submit(1, {b"%d" % n: held(b"value") for n in range(100)}, None)
+        settle(engine, 1)
+    edit(tmp_path / "table.db", f"UPDATE places SET {damage} WHERE key=?", b"50")
+
+    with opening("sqlite", tmp_path) as engine:
+        request = FileRequest(runs=[(0, LEAVES)], end=LEAVES, bytes_max=100_000)
+        assert finished(engine, engine.make_file(request)).data == b""
 
 
 def test_a_changed_file_is_refused_or_harmless():

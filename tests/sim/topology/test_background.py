@@ -110,3 +110,19 @@ def test_a_peer_that_puts_off_all_exchanges_is_asked_seldom(monkeypatch):
         world.run(5_000)
     assert 5 <= asked.count("n1") <= 6 * (config.EXCHANGES_PUT_OFF_MAX + 1)
     world.run_until(lambda: world.node("n1").node.rounds.quiet)
+
+
+def test_a_source_cleans_up_only_once_its_files_have_had_time_to_be_stored():
+    world = filled(settings=Settings())
+    outside(world, "n4")
+    outside(world, "n5")
+    world.disk("n5").job_commits = 10**9
+    committed(world, "n1", (m.ChangeKind.JOIN, "n4", ""), (m.ChangeKind.JOIN, "n5", ""))
+    source = world.node("n1").local
+    held = len(source.routes.held)
+    world.run_until(lambda: len(source.routes.held) < held)
+    world.run((config.TRANSFER_STORING_MS - config.FLIP_GATHER_MS) // 2)
+    assert not source.counters["partitions_dropped"]
+
+    world.run_until(lambda: source.counters["partitions_dropped"] > 0)
+    assert world.ring.moves, "a move that is stuck does not keep the disk full"
