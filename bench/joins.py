@@ -183,6 +183,7 @@ def main() -> None:
     method = (
         f"A fourth node joins three SQLite nodes. A client sends {RATE} `strong` reads and writes per second, "
         "one at a time, and a latency counts from when its request was due. A failed request ends the benchmark. "
+        "The default transfer throttle applies; it limits an idle join of large values. "
         f"Figures are medians of {options.pairs} rounds, with ranges."
     )
     if options.refill:

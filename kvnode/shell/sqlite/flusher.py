@@ -15,7 +15,7 @@ is room. Between flushes the thread gives the pages of deleted keys back to the 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import chain
 from pathlib import Path
 from queue import Empty
@@ -144,8 +144,10 @@ class Flusher(FlushThread):
         if large := size + pages * PAGE_BYTES[TABLE] > config.WAL_BYTES_KEPT:
             self._keeps_wal = True
             self._worker.ask("PRAGMA journal_size_limit=-1")
+        in_steps = self._writes_in_steps(rest)
+        syncing = self._writeback.syncing_commit(rest) if in_steps else nullcontext()
         try:
-            with self._transaction():
+            with syncing, self._transaction():
                 self._add_all(steps, rest)
         except DiskFull:
             self._saved_filter = None
@@ -162,26 +164,26 @@ class Flusher(FlushThread):
     def _writes_in_steps(self, rest: Resting) -> bool:
         return self._writeback.supported and rest.share() < 1
 
-    def _add_all(self, steps: Iterable[Statement], rest: Resting) -> None:
-        """Run the steps of an intake. Without clients, the next statement is built while SQLite runs one.
+    def _add_all(self, steps: Iterator[Statement], rest: Resting) -> None:
+        """Run the steps of an intake. Without clients, the next step is built while SQLite runs one.
         Raises `DiskFull` or `GivenUp`.
         """
-        statements = (part for step in steps for part in (*step.before, step))
-        statement = next(statements, None)
-        while statement is not None:
-            ended = self._worker.submit(statement.sql, statement.args)
-            changes = self._worker.submit("SELECT changes()")
-            following = next(statements, None) if rest.share() >= 1 else None
-            ended()
-            all_added = changes() == (len(statement.args) // 2,)
-            if statement.sql.startswith("INSERT OR IGNORE") and not all_added:
-                raise GivenUp  # a row that is there already has lost its entry in the index
+        step = next(steps, None)
+        while step is not None:
+            following = None
+            for part in (*step.before, step):
+                ended = self._worker.submit(part.sql, part.args)
+                changes = self._worker.submit("SELECT changes()")
+                if following is None and rest.share() >= 1:
+                    following = next(steps, None)
+                ended()
+                all_added = changes() == (len(part.args) // 2,)
+                if part.sql.startswith("INSERT OR IGNORE") and not all_added:
+                    raise GivenUp  # a row that is there already has lost its entry in the index
+                rest()
             if self.stopping.is_set():
                 raise GivenUp
-            if self._writes_in_steps(rest):
-                self._writeback.write_wal()
-            rest()
-            statement = following or next(statements, None)
+            step = following or next(steps, None)
 
     def index_due(
         self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]

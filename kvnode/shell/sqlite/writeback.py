@@ -1,7 +1,7 @@
 """Incremental writeback: sends the pages of a large transaction to the disk a few at a time.
 
-Promises: the table is durable when `checkpoint` returns; if it fails, the WAL stays for the next start.
-Never: takes the place of a commit's sync.
+Promises: a commit is durable when `syncing_commit` ends, and the table when `checkpoint` returns; if that
+fails, the WAL stays for the next start. Never: lets a transaction begin before the last one is synced.
 
 The rows of an intake lie all over the table, so a few megabytes of them change a hundred megabytes of
 pages. SQLite would sync those at once, and every sync of the log, so every client's write, would wait
@@ -13,7 +13,8 @@ from __future__ import annotations
 import ctypes
 import os
 import sqlite3
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from kvnode import config
@@ -23,17 +24,25 @@ from kvnode.shell.sqlite.steps import Rest
 from kvnode.shell.store import DiskFull, FileDamaged
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
+SYNC_EACH_COMMIT = "PRAGMA synchronous=FULL"
 WRITE_AND_WAIT = 7
 """The three flags of `sync_file_range`."""
 
 
 def write_range(descriptor: int, start: int, size: int) -> None:
-    """Write the dirty pages of a range; with size 0, up to the end. That does not make them durable."""
+    """Write the dirty pages of a range. That does not make them durable."""
     if _LIBC.sync_file_range(
         descriptor, ctypes.c_int64(start), ctypes.c_int64(size), WRITE_AND_WAIT
     ):
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))
+
+
+def _sync_in_steps(descriptor: int, step: int, rest: Rest) -> None:
+    for start in range(0, os.fstat(descriptor).st_size, step):
+        write_range(descriptor, start, step)
+        rest()
+    os.fsync(descriptor)
 
 
 class IncrementalWriteback:
@@ -55,10 +64,17 @@ class IncrementalWriteback:
             write_range(self._descriptors[0], 0, 1)
             self.supported = True
 
-    def write_wal(self) -> None:
-        """Write what the open transaction has put into the WAL so far. Raises `StoreFailed`."""
+    @contextmanager
+    def syncing_commit(self, rest: Rest) -> Iterator[None]:
+        """Sync the WAL in place of SQLite, after the one transaction of the block. Raises `StoreFailed`.
+
+        Writing it during the transaction would not help: once a page has left SQLite's cache twice, the
+        commit rewrites the checksums of all later frames. Nobody may rely on the rows until this ends.
+        """
+        with self._synchronous("NORMAL"):
+            yield
         try:
-            write_range(self._descriptors[1], 0, 0)
+            _sync_in_steps(self._descriptors[1], config.WRITEBACK_BYTES, rest)
         except OSError as error:
             raise self._worker.fail(str(error)) from error
 
@@ -81,21 +97,26 @@ class IncrementalWriteback:
 
     def _copy_pages(self) -> int:
         pages = 0
-        self._worker.ask("PRAGMA synchronous=OFF")
-        with suppress(DiskFull):  # the next checkpoint copies them
+        with self._synchronous("OFF"), suppress(DiskFull):  # the next checkpoint copies them
             _, _, pages = self._worker.ask(CHECKPOINT) or (0, 0, 0)
-        self._worker.ask("PRAGMA synchronous=FULL")
         return pages
+
+    @contextmanager
+    def _synchronous(self, level: str) -> Iterator[None]:
+        """Lower SQLite's sync level for a block. Any error but `DiskFull` ends the flusher."""
+        self._worker.ask(f"PRAGMA synchronous={level}")
+        try:
+            yield
+        except DiskFull:
+            self._worker.ask(SYNC_EACH_COMMIT)
+            raise
+        self._worker.ask(SYNC_EACH_COMMIT)
 
     def _sync_table(self, pages: int, rest: Rest) -> None:
         table = self._descriptors[0]
         size = os.fstat(table).st_size
         steps = max(1, pages * PAGE_BYTES[TABLE] // config.WRITEBACK_BYTES)
-        step = max(config.WRITEBACK_BYTES, size // steps)
-        for start in range(0, size, step):
-            write_range(table, start, step)
-            rest()
-        os.fsync(table)
+        _sync_in_steps(table, max(config.WRITEBACK_BYTES, size // steps), rest)
 
     def close(self) -> None:
         """Call this after the worker has closed the table."""
