@@ -27,7 +27,7 @@ FILE_PAGES_MAX = 64
 FILES_ASKED_MAX, FILES_MADE_MAX = 3, 32
 """Open requests of a receiver to one source; and files that a source makes at once. It refuses more."""
 
-BULK_CACHE_KB = 2 * 1024
+BULK_CACHE_KB = 512
 """SQLite's page cache while a span is read. Few pages are read twice, and a cache that is larger than
 the processor's makes each read slower."""
 
