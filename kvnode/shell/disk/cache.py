@@ -13,7 +13,7 @@ the keys that were written again during its flush.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, KeysView, Sequence
 
 from msgspec import Struct
 
@@ -117,6 +117,12 @@ class HotCache:
                 self._room += size
                 return register
         return None
+
+    def drop_registers(self, keys: KeysView[bytes]) -> None:
+        """Remove the registers of these keys."""
+        for generation in self._generations:
+            for key in generation.registers.keys() & keys:
+                self.take_register(key)
 
     def _grow(self, size: int) -> None:
         young = self._generations[0]

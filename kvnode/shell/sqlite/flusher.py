@@ -99,7 +99,10 @@ class Flusher(FlushThread):
             super()._on_failure(error)
 
     def _pragma(self, name: str) -> int:
-        row = self._worker.ask(f"PRAGMA {name}")
+        return self._number(f"PRAGMA {name}")
+
+    def _number(self, sql: str) -> int:
+        row = self._worker.ask(sql)
         assert row is not None
         return int(row[0])
 
@@ -168,22 +171,22 @@ class Flusher(FlushThread):
         """Run the steps of an intake. Without clients, the next step is built while SQLite runs one.
         Raises `DiskFull` or `GivenUp`.
         """
+        expected = self._number("SELECT total_changes()")
         step = next(steps, None)
         while step is not None:
             following = None
             for part in (*step.before, step):
                 ended = self._worker.submit(part.sql, part.args)
-                changes = self._worker.submit("SELECT changes()")
                 if following is None and rest.share() >= 1:
                     following = next(steps, None)
                 ended()
-                all_added = changes() == (len(part.args) // 2,)
-                if part.sql.startswith("INSERT OR IGNORE") and not all_added:
-                    raise GivenUp  # a row that is there already has lost its entry in the index
+                expected += part.inserts
                 rest()
             if self.stopping.is_set():
                 raise GivenUp
             step = following or next(steps, None)
+        if self._number("SELECT total_changes()") != expected:
+            raise GivenUp  # a row that is there already has lost its entry in the index
 
     def index_due(
         self, registers: bool, entries: DueEntries, fact: tuple[str, bytes], marks: dict[str, int]

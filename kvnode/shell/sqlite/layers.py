@@ -619,10 +619,7 @@ class Layers:
             self.count_doubts += 1  # a recount has not seen them
         self._absent.clear()
         self.memtable.undue.clear()
-        keys = list(rows.registers)
-        for key, cached in zip(keys, self.cache.registers(keys), strict=True):
-            if cached is not None:
-                self.cache.take_register(key)
+        self.cache.drop_registers(rows.registers.keys())
 
     # ---- flushes ---------------------------------------------------------------------------
 

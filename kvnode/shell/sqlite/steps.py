@@ -81,6 +81,8 @@ class Statement(Struct, frozen=True):
     """How many records or registers it has to replace or delete."""
     before: tuple[Statement, ...] = ()
     """Statements that have to precede it in the same transaction."""
+    inserts: int = 0
+    """How many rows it inserts, unless they are there already."""
 
 
 class Steps:
@@ -115,9 +117,9 @@ class Steps:
         self, rows: CheckedRows, leaves: dict[bytes, int], pages: dict[int, bytes]
     ) -> Iterator[Statement]:
         """The statements of an intake, which have to be one transaction."""
-        numbers = iter(sorted(leaves.values()))
-        for keys in slices(sorted(leaves, key=leaves.__getitem__), self._rest):
-            places = list(islice(numbers, len(keys))), keys
+        keys, numbers = list(leaves), list(leaves.values())
+        for some in slices(sorted(range(len(keys)), key=numbers.__getitem__), self._rest):
+            places = [numbers[at] for at in some], [keys[at] for at in some]
             yield from _inserts("INSERT OR IGNORE INTO places", places)
         yield from self._rows(rows.records, {}, "IGNORE", config.INTAKE_STATEMENT_ROWS)
         yield from self._registers(rows.registers, {}, "IGNORE", config.INTAKE_STATEMENT_ROWS)
@@ -184,7 +186,7 @@ class Steps:
             keys, rows, counts = (list(compress(column, rows)) for column in columns)
         end = 0
         for step in _inserts(f"INSERT OR {conflict} INTO {table}", (keys, rows)):
-            start, end = end, end + len(step.args) // 2
+            start, end = end, end + step.inserts
             new = counts[start:end]
             whole = self._in_pieces(step, new) if max(new) >= LARGE else step
             yield _replacing(whole, table, keys[start:end], replaced)
@@ -202,7 +204,7 @@ class Steps:
                 ids += range(first, first + len(starts))
                 pieces += [row[start : start + starts.step] for start in starts]
         before = tuple(_inserts("INSERT INTO pieces", (ids, pieces)))
-        return Statement(insert.sql, tuple(args), before=before)
+        return replace(insert, args=tuple(args), before=before)
 
 
 def _replacing(
@@ -232,7 +234,7 @@ def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
         if timed := [(+registers, +due[0], due[1], key) for key in keys if (due := entries[key])]:
             head = "INSERT OR FAIL INTO due (register, dead, at, key)"
             for step in _inserts(head, list(zip(*timed, strict=True))):
-                yield Statement(step.sql + UNLESS_SAME, step.args)
+                yield replace(step, sql=step.sql + UNLESS_SAME)
         if lasting := [key for key in keys if not entries[key]]:
             sql = f"DELETE FROM due WHERE register=? AND key IN ({','.join('?' * len(lasting))})"  # noqa: S608 -- only marks
             yield Statement(sql, (registers, *lasting))
@@ -241,7 +243,7 @@ def due_steps(registers: bool, entries: DueEntries) -> Iterator[Statement]:
 def meta_step(name: str, number: int) -> Statement:
     """Keep a number in the table's meta."""
     row = encode_meta(name, b"%d" % number)
-    return Statement("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row))
+    return Statement("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, row), inserts=1)
 
 
 def without(rows: dict[bytes, T], keys: set[bytes]) -> dict[bytes, T]:
@@ -299,7 +301,7 @@ def _inserts(head: str, columns: Sequence[Sequence[Any]]) -> Iterator[Statement]
             # sqlite3 binds a bytearray at once, but first looks for an adapter of each `bytes` or `bool`.
             args[place::width] = map(bytearray, column) if type(column[0]) is bytes else column
         row = f"({','.join('?' * width)})"
-        yield Statement(f"{head} VALUES {','.join([row] * count)}", tuple(args))
+        yield Statement(f"{head} VALUES {','.join([row] * count)}", tuple(args), inserts=count)
 
 
 def _deletes(
