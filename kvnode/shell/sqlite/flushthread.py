@@ -15,7 +15,6 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from operator import attrgetter
 from queue import SimpleQueue
 from threading import Event, Thread
 
@@ -82,7 +81,7 @@ class NewRows(Struct, frozen=True):
     @property
     def size(self) -> int:
         """About the bytes that they will take."""
-        values = sum(map(len, map(attrgetter("blob"), self.rows.records.values())))
+        values = sum(len(held.blob) for held in self.rows.records.values())
         values += sum(map(len, self.rows.registers.values()))
         return values + 4 * sum(map(len, self.leaves)) + 64 * len(self.leaves)
 
