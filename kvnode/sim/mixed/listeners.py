@@ -70,6 +70,8 @@ class Listeners:
         self._subscribers: list[SubscriberHistory] = []
         self._queues: list[QueueHistory] = []
         self._wires: list[GuestWire] = []
+        self._unanswered = 0
+        """Publishes and pushes under way. They may still write."""
         self._ended = False
         self._mixed_releases = any(
             node.local.protocol < NOTIFICATIONS_PROTOCOL for node in world.nodes.values()
@@ -110,7 +112,8 @@ class Listeners:
         def on_reply(reply: object) -> None:
             if _fate(reply) is Fate.OK:
                 history.confirmed = timeline.now
-                self._publish()
+                if not self._ended:
+                    self._publish()
             elif wire.open:
                 history.excused = True
                 wire.hang_up()
@@ -159,9 +162,11 @@ class Listeners:
             )
             if before:
                 wire.send(before, lambda _: None)
+            self._unanswered += 1
             wire.send([last], partial(self._on_published, message))
 
     def _on_published(self, message: SentMessage, reply: object) -> None:
+        self._unanswered -= 1
         message.fate = _fate(reply)
 
     # ---- queues ----------------------------------------------------------------------------
@@ -183,12 +188,14 @@ class Listeners:
         words = [word for element in elements for word in [element] * (1 + queue.ranked)]
 
         def on_reply(reply: object) -> None:
+            self._unanswered -= 1
             queue.pushed |= dict.fromkeys(elements, _fate(reply))
             if _fate(reply) is Fate.FAILED:
                 self._after(2 * AGAIN_MS, self._push, queue)
 
         queue.pushed |= dict.fromkeys(elements, Fate.UNKNOWN)
         command = b"ZADD" if queue.ranked else b"RPUSH", queue.key, *words
+        self._unanswered += 1
         return self._connect(node).send([command], on_reply)
 
     def _wait(self, queue: QueueHistory, place: int) -> None:
@@ -223,6 +230,7 @@ class Listeners:
         self._plan_queue(0, STEP_MS // 2)  # no gap will wake its waiters
         world.run(STEP_MS)
         self._ended = True
+        world.run_until(lambda: not self._unanswered)
         for _ in range(SETTLES_MS // STEP_MS):
             if not (violations := self._violations()):
                 break

@@ -38,6 +38,14 @@ def test_without_faults_changes_of_the_ring_disconnect_no_subscriber() -> None:
         )
 
 
+def test_a_subscriber_that_is_confirmed_late_starts_no_write_in_the_next_act() -> None:
+    wanted = Wanted(
+        mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32, reshape=True
+    )
+    (verdict,) = run_all((1879,), wanted, 1)
+    assert verdict.passed, verdict.explain()
+
+
 def test_a_run_says_which_pairs_have_met_and_which_have_not(capsys) -> None:
     assert kvctl(["simulate", "--clients", "mixed", "--profile", "calm", "--seconds", "1"]) == 0
 
