@@ -54,8 +54,8 @@ class IncrementalWriteback:
         self._descriptors: list[int] = []
         """Of the table and its WAL. They stay open, because closing one would drop SQLite's locks."""
         self._reader: sqlite3.Connection | None = None
-        """Open while the table is not synced. The last connection to close deletes a WAL that has
-        been copied, unless it is read-only."""
+        """Open while the table or the WAL is not synced. Unless it is read-only, the last connection
+        to close copies the WAL without checking it, and deletes it."""
         self.supported = False
         """Whether the system can write ranges: Linux can, but not every sandbox."""
         with suppress(AttributeError, OSError):
@@ -69,14 +69,12 @@ class IncrementalWriteback:
         """Sync the WAL in place of SQLite, after the one transaction of the block. Raises `StoreFailed`.
 
         Writing it during the transaction would not help: once a page has left SQLite's cache twice, the
-        commit rewrites the checksums of all later frames. Nobody may rely on the rows until this ends.
+        commit rewrites the checksums of all later frames. Other connections see the commit at once,
+        but nobody may rely on its rows until this ends.
         """
-        with self._synchronous("NORMAL"):
+        with self._manual_sync("NORMAL"):
             yield
-        try:
             _sync_in_steps(self._descriptors[1], config.WRITEBACK_BYTES, rest)
-        except OSError as error:
-            raise self._worker.fail(str(error)) from error
 
     def checkpoint(self, rest: Rest) -> None:
         """Copy the WAL into the table. Raises `StoreFailed`.
@@ -84,33 +82,40 @@ class IncrementalWriteback:
         SQLite's own sync is off for the copy. That is safe because a start after a crash reads the
         whole WAL, and only the next transaction writes over it.
         """
+        with self._manual_sync("OFF"):
+            pages = 0
+            with suppress(DiskFull):  # the next checkpoint copies them
+                _, _, pages = self._worker.ask(CHECKPOINT) or (0, 0, 0)
+            self._sync_table(pages, rest)
+
+    @contextmanager
+    def _manual_sync(self, level: str) -> Iterator[None]:
+        """Lower SQLite's sync level for a block that syncs by itself.
+
+        Any error but `DiskFull` ends the flusher, and leaves `_reader` open.
+        """
         try:
             self._reader = open_to_read(self._path)
             self._reader.execute("PRAGMA schema_version").fetchall()
-            self._sync_table(self._copy_pages(), rest)
+            self._worker.ask(f"PRAGMA synchronous={level}")
+            yield
+        except DiskFull:
+            self._end_manual_sync()
+            raise
         except (OSError, sqlite3.Error) as error:
             if is_damage(error):
                 raise FileDamaged(str(error)) from error
             raise self._worker.fail(str(error)) from error
-        self._reader.close()
-        self._reader = None
+        self._end_manual_sync()
 
-    def _copy_pages(self) -> int:
-        pages = 0
-        with self._synchronous("OFF"), suppress(DiskFull):  # the next checkpoint copies them
-            _, _, pages = self._worker.ask(CHECKPOINT) or (0, 0, 0)
-        return pages
-
-    @contextmanager
-    def _synchronous(self, level: str) -> Iterator[None]:
-        """Lower SQLite's sync level for a block. Any error but `DiskFull` ends the flusher."""
-        self._worker.ask(f"PRAGMA synchronous={level}")
-        try:
-            yield
-        except DiskFull:
-            self._worker.ask(SYNC_EACH_COMMIT)
-            raise
+    def _end_manual_sync(self) -> None:
         self._worker.ask(SYNC_EACH_COMMIT)
+        self._close_reader()
+
+    def _close_reader(self) -> None:
+        if self._reader is not None:
+            self._reader.close()
+            self._reader = None
 
     def _sync_table(self, pages: int, rest: Rest) -> None:
         table = self._descriptors[0]
@@ -120,8 +125,6 @@ class IncrementalWriteback:
 
     def close(self) -> None:
         """Call this after the worker has closed the table."""
-        if self._reader is not None:
-            self._reader.close()
-            self._reader = None
+        self._close_reader()
         while self._descriptors:
             os.close(self._descriptors.pop())

@@ -90,14 +90,8 @@ def test_rows_whose_commit_cannot_be_synced_never_show(tmp_path, monkeypatch):
         assert not any(map(engine.get, ROWS))
 
 
-def test_a_failed_sync_stops_the_engine_and_leaves_the_wal_for_the_next_start(
-    tmp_path, monkeypatch
-):
-    data = tmp_path / "data"
-    with opening(data):
-        pass
-    before = shutil.copy(data / "table.db", tmp_path)
-
+def fail_and_close(data, file, monkeypatch):
+    """Fail a sync of an intake. The flusher's connection closes last, as it does in a shutdown."""
     with opening(data) as engine:
         flusher = engine._flusher
         monkeypatch.setattr(
@@ -106,8 +100,33 @@ def test_a_failed_sync_stops_the_engine_and_leaves_the_wal_for_the_next_start(
             lambda seconds, close=flusher._close: flusher.stopping.wait() and close(seconds),
         )
         with monkeypatch.context() as patch, pytest.raises(StoreFailed, match="Input/output error"):
-            fail_sync_of("table.db", patch)
+            fail_sync_of(file, patch)
             take_in(engine)
+
+
+def test_a_failed_sync_stops_the_engine_and_leaves_the_wal_for_the_next_start(
+    tmp_path, monkeypatch
+):
+    data = tmp_path / "data"
+    with opening(data):
+        pass
+    before = shutil.copy(data / "table.db", tmp_path)
+
+    fail_and_close(data, "table.db", monkeypatch)
+
     shutil.copy(before, data)  # none of the copied pages has reached the disk
     with opening(data) as engine:
+        assert all(map(engine.get, ROWS))
+
+
+def test_a_wal_that_cannot_be_synced_is_not_copied_into_the_table(tmp_path, monkeypatch):
+    """Its frames may be lost, and only a start checks them."""
+    fail_and_close(tmp_path, "table.db-wal", monkeypatch)
+
+    with (tmp_path / "table.db-wal").open("r+b") as wal:
+        wal.seek(-65_536, os.SEEK_END)
+        wal.write(bytes(4_096))
+    with opening(tmp_path) as engine:
+        assert not any(map(engine.get, ROWS))
+        take_in(engine)
         assert all(map(engine.get, ROWS))
