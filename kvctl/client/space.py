@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import chain
+from typing import NamedTuple
 
 from kvctl.client.errors import Refused
 from kvctl.output import size
-from kvnode.config import ENTRY_OVERHEAD_BYTES
+from kvnode.config import ENTRY_OVERHEAD_BYTES, TOMBSTONE_BYTES, TOMBSTONE_KEY_COPIES
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
 from kvnode.protocol.types import NodeId
@@ -32,14 +33,35 @@ def partition_bytes(cluster: ClusterReport) -> dict[NodeId, float]:
     }
 
 
+class Tombstones(NamedTuple):
+    """The deleted keys that a node still stores."""
+
+    rows: int
+    disk_bytes: int
+
+    @property
+    def key_bytes(self) -> int:
+        """The length of their keys, from which the node has estimated `disk_bytes`."""
+        return max(0, self.disk_bytes - self.rows * TOMBSTONE_BYTES) // TOMBSTONE_KEY_COPIES
+
+
+def stored_tombstones(report: NodeReport) -> Tombstones:
+    """A node's tombstones. For one of 0.3.0, which has no count, its hash tree gives a lower bound."""
+    counters = report.counters
+    at_least = max(0, counters.get("leaves_used", 0) - report.keys)
+    rows = counters.get("tombstones", at_least)
+    return Tombstones(rows, counters.get("tombstone_bytes", rows * TOMBSTONE_BYTES))
+
+
 def stored_rows(report: NodeReport) -> int:
-    """About how many rows a node has. Tombstones are not keys, but use leaves of the hash tree."""
-    return max(report.keys, report.counters.get("leaves_used", 0))
+    """How many rows a node has: its keys and its tombstones."""
+    return report.keys + stored_tombstones(report).rows
 
 
 def _stored_bytes(report: NodeReport) -> float:
     """About what a node's rows take on disk. Files may have free pages, and values may compress."""
-    uncompressed = report.value_bytes * 5 / 4 + stored_rows(report) * ENTRY_OVERHEAD_BYTES
+    live = report.value_bytes * 5 / 4 + report.keys * ENTRY_OVERHEAD_BYTES
+    uncompressed = live + stored_tombstones(report).disk_bytes
     return min(report.disk_bytes or uncompressed, uncompressed)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from statistics import fmean
 from typing import NamedTuple
 
-from kvctl.client.space import stored_rows
+from kvctl.client.space import stored_rows, stored_tombstones
 from kvnode import config
 from kvnode.protocol.reports import NodeReport
 
@@ -79,11 +79,10 @@ def whole_move_s(receiving_s: float, dropping_s: float) -> float:
 
 
 def mean_partition(report: NodeReport, owned: int) -> Work:
-    """One of the partitions that a node owns. Its tombstones travel, too: they are no keys, but
-    they take leaves of the hash tree.
-    """
+    """One of the partitions that a node owns. Its tombstones travel, too."""
     rows = stored_rows(report)
-    return Work(1, rows / owned, (report.value_bytes + ROW_BYTES * rows) / owned)
+    size = report.value_bytes + stored_tombstones(report).key_bytes + ROW_BYTES * rows
+    return Work(1, rows / owned, size / owned)
 
 
 def speed_of(reports: Iterable[NodeReport]) -> Speed:

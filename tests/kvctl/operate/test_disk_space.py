@@ -39,6 +39,13 @@ def test_a_plan_names_the_node_that_lacks_space():
     assert not space_problems(LEAVE, status(0, disk_bytes=0, engine="memory"))
 
 
+def test_a_plan_needs_room_for_tombstones():
+    counters = {"tombstones": 300_000, "tombstone_bytes": 100 * MB, "leaves_used": 6_000}
+    giver = report("n5", keys=0, value_bytes=0, disk_bytes=120 * MB, counters=counters)
+    (problem,) = space_problems(LEAVE, five(n1=status(60).reports[0], n5=giver))
+    assert [problem] == space_problems(LEAVE, status(60))
+
+
 def test_such_a_plan_is_committed_only_with_ignore_space(tmp_path, monkeypatch):
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
     ctl = Mock(timeout_s=1, look=lambda: status(60))

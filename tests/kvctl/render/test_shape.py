@@ -47,6 +47,7 @@ from kvctl.render.cluster import status_view
 from kvctl.render.shape import owners_view, plan_view, ring_view, staged_view
 from kvnode.core.placement.assignment import assign
 from kvnode.core.placement.plan import plan_of
+from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.protocol.messages import (
     Change,
     ChangeKind,
@@ -176,6 +177,12 @@ def test_tombstones_count_for_the_size_of_a_move() -> None:
     """They are no keys and have no value, but they travel."""
     graves = report(N1, keys=1, value_bytes=14, counters={"leaves_used": 6_000})
     assert mean_partition(graves, 100) == pytest.approx((1, 60, 60 * ROW_BYTES), 0.01)
+
+
+def test_a_move_counts_all_reported_tombstones_and_their_keys() -> None:
+    counters = TombstoneCount(1_000_000, 36_000_000).counters() | {"leaves_used": 6_000}
+    node = report(N1, keys=100, value_bytes=5_000, counters=counters)
+    assert mean_partition(node, 100) == (1, 10_001, 50 + 360_000 + 10_001 * ROW_BYTES)
 
 
 def test_the_share_that_moves_is_said_with_whom_it_moves_between() -> None:
