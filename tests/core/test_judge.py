@@ -233,6 +233,19 @@ def test_a_clock_that_jumps_a_year_dates_nothing(world: World) -> None:
     assert world.wait(world.put("k", "v", "n1", mode="strong")).written
 
 
+def test_a_prepare_after_one_of_the_far_future_is_dated_now() -> None:
+    hand, far = Hand(), Ballot((WALL + 365 * 86_400_000) << 16, 1)
+    first = one(N2, hand.say(CLIENT, put(mode=STRONG)), m.PrepareRegisters)
+    sent = hand.say(N2, vote_outbid(first.rid, far)) + hand.say(N3, vote_outbid(first.rid, far))
+    assert one(N2, sent + hand.wait(50), m.PrepareRegisters).ballot > far
+
+    other = one(
+        N2, hand.say(CLIENT, replace(put(b"other", mode=STRONG), rid=2)), m.PrepareRegisters
+    )
+
+    assert abs((other.ballot.time >> 16) - WALL) < 5_000
+
+
 def test_one_register_of_the_far_future_dates_no_other() -> None:
     """Of two clocks neither can tell which is wrong: a strong write is dated a year ahead. The next
     key is not.
@@ -430,10 +443,13 @@ def test_a_broken_invariant_ends_the_node(monkeypatch: pytest.MonkeyPatch) -> No
         hand.say(CLIENT, get())
 
 
-def test_a_put_under_the_number_nought_is_a_put() -> None:
+@pytest.mark.parametrize("ttl_ms", [0, 5_000])
+def test_a_put_under_the_number_nought_is_a_put(ttl_ms) -> None:
     """A client may count its writes from there: the first one of a key ended the node."""
     hand = Hand()
-    assert isinstance(hand.say(CLIENT, put(w=1, author=8, number=0))[-1][1], m.Written)
+    assert isinstance(
+        hand.say(CLIENT, put(w=1, author=8, number=0, ttl_ms=ttl_ms))[-1][1], m.Written
+    )
 
 
 def test_a_past_that_names_nobody_swallows_no_write() -> None:

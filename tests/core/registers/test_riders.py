@@ -77,6 +77,14 @@ def test_a_command_that_fails_costs_its_neighbours_nothing() -> None:
     assert replies(hand.say(N2, vote_yes(second.rid))) == [2, too_large(10_000), 3]
 
 
+def test_a_version_is_outdated_by_an_edit_in_the_same_round() -> None:
+    hand = Hand()
+    first = counting(hand)
+    cas = command(b"mc:cas", b"7", b"0", b"0", b"%d" % register_in(first).accepted.time)
+    second = behind(hand, first, command(b"APPEND", b"0"), cas)
+    assert replies(hand.say(N2, vote_yes(second.rid))) == [2, Simple("EXISTS")]
+
+
 def test_of_those_that_name_one_version_only_the_first_finds_it() -> None:
     """Two `cas` of memcached, and a transaction that has watched the key."""
     hand = Hand()
