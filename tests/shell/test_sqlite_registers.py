@@ -5,6 +5,7 @@ demand.
 from __future__ import annotations
 
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -122,6 +123,20 @@ def test_a_damaged_register_is_never_read(tmp_path: Path) -> None:
         ]
         assert engine.register(b"b") == registers(b=b"two").registers[b"b"]
         assert engine.registers_in(leaf_of(b"a")) == [(b"a", None)]
+
+
+def test_what_was_cached_from_the_table_is_gone_after_a_write(tmp_path: Path) -> None:
+    """After a start, a record and a register are read, overwritten and flushed."""
+    stored = None, b""
+    for time, value in enumerate((b"1", b"2"), 1):
+        settings = Settings(memtable_bytes=0)
+        with closing(open_engine("sqlite", tmp_path, "n1", "fsync", settings)) as engine:
+            assert (engine.get(b"k"), engine.register(b"a")) == stored
+            record, aside = held(value, time, actor=0), registers(a=value)
+            stored = record, aside.registers[b"a"]
+            engine.submit(1, {b"k": record}, aside)
+            settle(engine, 1)
+            assert (engine.get(b"k"), engine.register(b"a")) == stored
 
 
 def test_a_cached_register_hides_neither_a_later_one_nor_damage(tmp_path: Path) -> None:

@@ -184,6 +184,7 @@ def test_a_store_in_which_nothing_is_due_is_not_read(monkeypatch: pytest.MonkeyP
     world.run(config.BALLOTS_DEAD_MS + 2_000)
     pages: list[object] = []
     monkeypatch.setattr(KeyOrder, "page", lambda *args: pages.append(args) or [])
+    monkeypatch.setattr(type(world.disk("n1")), "due_keys", lambda *args, **_: pages.append(args))
     world.run(3_000)
     assert not pages
 

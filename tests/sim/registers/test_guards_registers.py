@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from kvnode import config
+from kvnode.core.values.consensus import EMPTY, acceptable, promise
 from kvnode.protocol import messages as m
 from kvnode.protocol.types import STRONG, Ballot
 from kvnode.sim.world.clock import WALL
@@ -19,14 +20,18 @@ from tests.harness.core.hand import (
     DictStore,
     Hand,
     blob,
+    one,
     put,
     to,
+    values,
     version,
 )
 from tests.harness.core.voting import (
     accept_of,
     prepare_of,
+    register_in,
     vote_outbid,
+    vote_promised,
     vote_yes,
 )
 from tests.harness.sim.guarding import HOUR_MS
@@ -81,6 +86,33 @@ def test_no_vote_leaves_before_it_would_outlive_a_crash() -> None:
     again = Hand(store=hand.store, seed=2)
     again.wait(1)
     assert prepare(again, 0) == [vote_outbid(1, ballot(1))]
+
+
+def test_a_register_is_shown_only_once_it_is_durable() -> None:
+    hand = voter()
+    accept(hand, 1)
+    assert to(N2, hand.hear(N2, m.ReadRegister(3, 1, b"k"))) == []
+    _vote, read = to(N2, hand.commit())
+    assert read.accepted == ballot(1)
+
+
+def test_a_voter_on_rings_promises_nothing_below_its_promise() -> None:
+    promised = promise(EMPTY, ballot(5))
+    assert promise(promised, ballot(3)) is None
+    assert promise(promised, ballot(5)) == promised
+
+
+def test_a_damaged_register_is_not_repaired_with_a_value_later_than_its_ballot() -> None:
+    assert acceptable(ballot(5), blob(version(5, 5)))
+    assert not acceptable(ballot(5), blob(version(5, HOUR_MS << 16)))
+
+
+def test_a_proposer_builds_on_the_value_that_a_promise_brings() -> None:
+    hand = voter()
+    increment = put(value=None, mode=STRONG, function=b"INCR")
+    asked = one(N2, hand.say(CLIENT, increment), m.PrepareRegisters)
+    sent = hand.say(N2, vote_promised(asked.rid, ballot(0), blob(version(5, 0, value=b"41"))))
+    assert values(register_in(one(N2, sent, m.AcceptRegisters)).value) == [b"42"]
 
 
 def test_an_acceptor_takes_nothing_below_its_promise() -> None:

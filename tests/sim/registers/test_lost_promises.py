@@ -47,17 +47,19 @@ def test_one_of_five_owners_learns_what_it_may_have_promised(
     for name, kept in (("n3", Register(c.promised, a.accepted, a.value)), ("n4", b), ("n5", b)):
         world.disk(name).write_registers({b"k": encode_register(kept)})
     monkeypatch.setattr(config, "REGISTER_WAIT_MS", 60_000)
+    promised = world.disk("n3").register(b"k")
+    if before == "a floor":
+        world.disk("n3").write_registers({b"k": b""})
+        third = world.node("n3").local
+        raise_floor(third.outbox, third.routes.partition(b"k"), c.promised)
     if lost == "disk":
         world.wipe("n2")
         world.run(1_000)
         world.restart("n2")
         world.run_until(lambda: not world.node("n2").local.standing.voteless)
     else:
-        world.disk("n2").write_registers({b"k": world.disk("n3").register(b"k")})
+        world.disk("n2").write_registers({b"k": promised})
         world.disk("n2").damage_register(b"k")
-        world.disk("n3").write_registers({b"k": b""})
-        third = world.node("n3").local
-        raise_floor(third.outbox, third.routes.partition(b"k"), c.promised)
         world.ask("n2", Explain(world.clients.next_number(), b"k", 300))  # meets the damage
         world.run_until(lambda: not world.disk("n2").damaged_registers)
     world.crash("n3")

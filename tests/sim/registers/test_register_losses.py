@@ -322,6 +322,15 @@ def test_a_register_is_not_reaped_while_a_former_owner_may_still_have_it() -> No
     assert told_to_reap(sent) == []
 
 
+def test_a_former_owner_stops_a_reaping_that_has_begun() -> None:
+    hand = aged()
+    scrubs_now(hand)
+    hand.wait(config.SLOW_TICK_MS)
+    clocks = {"wall_ms": hand.wall, "steady_ms": hand.wall}
+    hand.hear(N3, Beat(Alive(N3, 1, 2, oldest_hint=config.UNKNOWN_AGE, epoch=1, **clocks)))
+    assert told_to_reap(hand.wait(config.BALLOTS_DEAD_MS) + hand.commit()) == []
+
+
 def test_a_register_is_not_forgotten_in_the_turn_in_which_it_accepts_a_value() -> None:
     """An owner has an old promise for a key that nobody wrote. A value comes, and the scrubber looks at
     the disk in the same turn: there it is still a register that can be forgotten.

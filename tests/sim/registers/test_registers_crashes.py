@@ -205,3 +205,21 @@ def test_a_cluster_that_was_off_for_longer_than_the_grace_votes_at_once() -> Non
     world.run(3_000)
     assert world.voting
     assert get(world).values == [b"v"]
+
+
+def test_a_waiver_does_not_give_up_an_owner_that_was_up(world: World) -> None:
+    """It dies right after the waiver, with the only copy."""
+    assert world.wait(put(world, "v")).written
+    world.settle()
+    for name in ("n1", "n2"):
+        world.wipe(name)
+        world.restart(name)
+    for name in ("n1", "n2"):
+        assert world.ask(name, WaiveVotes(world.clients.next_number())).count == 16
+    world.crash("n3")
+    world.run(2 * config.BALLOTS_DEAD_MS)
+    assert get(world, "n1").failed.error == Error.UNAVAILABLE
+
+    world.restart("n3")
+    world.run_until(lambda: world.voting, 2 * config.BALLOTS_DEAD_MS)
+    assert get(world, "n1").values == [b"v"]

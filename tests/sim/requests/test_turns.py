@@ -19,6 +19,7 @@ from kvnode.protocol.messages import Scan, Scanned
 from kvnode.protocol.ring import partition_of
 from kvnode.sim.world.world import World
 from tests.harness.sim.repairs import plant
+from tests.harness.sim.repairs import repair as run_exchanges
 from tests.harness.sim.reshaping import JOIN, committed, outside, until_shaped
 
 Q = 16
@@ -43,6 +44,14 @@ def repair(world: World) -> None:
     world.run_until(lambda: len(world.disk("n3").keys) == len(KEYS))
 
 
+def exchange(world: World) -> None:
+    """One node has a later version of every key, and the hash trees find them."""
+    for key in KEYS:
+        plant(world, "n1", key, b"w", time=2)
+    run_exchanges(world)
+    assert all(world.disk("n3").get(key) == world.disk("n1").get(key) for key in KEYS)
+
+
 def scan(world: World) -> None:
     """A client asks for the largest page there is."""
     ask = Scan(rid=1, after=b"", prefix=b"", limit=config.SCAN_PAGE_MAX, r=0, timeout_ms=0)
@@ -51,7 +60,7 @@ def scan(world: World) -> None:
     assert page.rows
 
 
-@pytest.mark.parametrize("work", [join, repair, scan])
+@pytest.mark.parametrize("work", [join, repair, exchange, scan])
 def test_no_turn_is_long_beside(
     work: Callable[[World], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -114,7 +114,10 @@ def test_a_clone_of_a_living_member_is_refused_and_stops() -> None:
     assert written(world, "s", "v", "n3")
 
 
-def test_a_clone_that_took_the_address_does_not_vote_beside_its_hidden_original() -> None:
+@pytest.mark.parametrize("reports_progress", [True, False])
+def test_a_clone_that_took_the_address_does_not_vote_beside_its_hidden_original(
+    reports_progress, monkeypatch
+) -> None:
     """The original lives behind a partition with one other owner, and the two are a majority. The
     clone and the third owner must not be one as well.
     """
@@ -123,6 +126,8 @@ def test_a_clone_that_took_the_address_does_not_vote_beside_its_hidden_original(
     key = next(f"s{i}" for i in range(99) if "n1" not in world.owners(f"s{i}"))
     original, beside, third = world.owners(key)
     assert written(world, key, "first", original)
+    if not reports_progress:  # so nobody knows that the original is ahead of its clone
+        monkeypatch.setattr("kvnode.config.TENURE_MARK_MS", 600_000)
     world.run(2_500)
     clone = world.clone(original, "copy")
     world.partition([original, beside], {*world.names} - {original, beside})

@@ -8,6 +8,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.healing.hints import Hints
 from kvnode.protocol.messages import (
     AskPlan,
     CancelMoves,
@@ -192,10 +193,13 @@ def test_what_is_pending_can_be_cancelled_and_the_half_copy_is_dropped() -> None
     read_back(world, "n4")
 
 
-def test_what_cannot_be_given_keeps_nothing_else_waiting_and_comes_once_lost_votes_are_waived():
+def test_what_cannot_be_given_keeps_nothing_else_waiting_and_comes_once_lost_votes_are_waived(
+    monkeypatch,
+):
     """Two disks were lost together: where both nodes are owners, no majority is left to tell what
     was chosen.
     """
+    monkeypatch.setattr(config, "TRANSFERS_ACTIVE_MAX", 2)
     world = filled(nodes=5, q=64)
     for name in ("n2", "n3"):
         world.wipe(name)
@@ -281,10 +285,13 @@ def half_moved() -> tuple[World, str, NodeId, NodeId]:
 
 
 @pytest.mark.parametrize("taker_restarts", [False, True])
-def test_a_source_that_is_back_before_the_flip_is_asked_too(*, taker_restarts: bool) -> None:
+def test_a_source_that_is_back_before_the_flip_is_asked_too(
+    monkeypatch, *, taker_restarts: bool
+) -> None:
     """All was there without it, as it was down; what it alone had acknowledged is with an owner at
     the flip.
     """
+    monkeypatch.setattr(Hints, "_deliver", lambda *_: None)  # or a hint would bring the write
     world, key, taker, other = half_moved()
     if taker_restarts:
         world.crash(taker)
@@ -297,6 +304,7 @@ def test_a_source_that_is_back_before_the_flip_is_asked_too(*, taker_restarts: b
     assert any(
         version.value == b"alone" for record in world.replicas(key).values() for version in record
     )
+    monkeypatch.undo()
     until_shaped(world)
     assert not world.violations()
 

@@ -149,6 +149,9 @@ def test_a_next_owner_that_loses_its_disk_waits_for_what_it_had_helped_to_decide
         world.stop("n6")
         world.restart("n6")
     assert world.wait(call).written
+    world.run(config.BALLOT_LIFE_MS)
+    place = partition_of(moving.key.encode(), world.ring.q)
+    assert not world.node("n6").node.shaping.taking.proven(place)
 
     moving.left_alone()
 
