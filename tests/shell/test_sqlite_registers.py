@@ -140,9 +140,9 @@ def test_what_was_cached_from_the_table_is_gone_after_a_write(tmp_path: Path) ->
 
 
 def test_a_cached_register_hides_neither_a_later_one_nor_damage(tmp_path: Path) -> None:
-    """Each is flushed, and then read twice."""
+    """Each is flushed, and then read twice. The large one reverses how generations are merged."""
     engine = open_engine("sqlite", tmp_path / "n1", "n1", "fsync", Settings(memtable_bytes=0))
-    for turn, value in enumerate((b"1", b"2"), 1):
+    for turn, value in enumerate((b"1", b"2", b"3" * 2_000), 1):
         aside = registers(a=value)
         engine.submit(turn, {}, aside)
         settle(engine, turn)
