@@ -48,8 +48,12 @@ if os.environ.get("TEST_ALL"):
     machine.CHECKED_EACH = 1
 
 # A law holds on a busy machine, too.
-settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.register_profile("fuzz", settings.get_profile("patient"), max_examples=20_000)
+settings.register_profile(
+    "patient", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.register_profile(
+    "fuzz", settings.get_profile("patient"), derandomize=False, max_examples=20_000
+)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "patient"))
 
 
