@@ -115,12 +115,16 @@ keys = st.lists(st.sampled_from([b"k", b"\r\n", b"$1", b"*2", b"GET", b"\xff"]),
 @given(st.lists(keys, min_size=1, max_size=4), st.integers(0, 90), st.integers(0, 3), keys)
 @example([b"k", b"k"], 0, 0, b"")
 @example([b"k"], 17, 0, b"k")
+@example([b"\r\n\r\n", b""], 39, 2, b"kk")
 def test_gets_are_read_as_the_strict_parser_reads_them(sent, at, dropped, added) -> None:
     whole = b"".join(pack_command([b"GET", key]) for key in sent)
     data, strict = whole[:at] + added + whole[at + dropped :], Strict()
     commands, found = strict.feed(data), Requests().keys_of_gets(data)
 
-    assert Requests().feed(data) == commands
+    for size in (len(data), 1, 7):
+        requests, starts = Requests(), range(0, len(data), size)
+        fed = [command for start in starts for command in requests.feed(data[start : start + size])]
+        assert (fed, requests.problem) == (commands, strict.problem)
     if found is not None or (data == whole and all(key.isalpha() for key in sent)):
         assert [[b"GET", key] for key in found] == commands and strict.idle
 
@@ -131,6 +135,13 @@ def test_a_get_inside_another_command_is_none(begun) -> None:
     requests.feed(begun)
 
     assert requests.keys_of_gets(pack_command([b"GET", b"k"])) is None
+
+
+@pytest.mark.parametrize("data", [b"*2\r\n:5\r\n", b"*2\r\n$-1\r\n", b"*1\r\n*1\r\n", b"*x\rk"])
+def test_a_wrong_request_is_refused_before_its_end(data) -> None:
+    requests = Requests()
+    assert requests.feed(data) == []
+    assert requests.problem.text.startswith("ERR Protocol error")
 
 
 def test_an_announced_giant_costs_no_memory() -> None:

@@ -80,6 +80,8 @@ class Requests:
         self._reader = hiredis.Reader()
         self._held = b""
         """What the quick parser has been given of an unfinished command."""
+        self._checker: Strict | None = None
+        """Reads that command too, to tell whether it really is unfinished."""
         self._strict: Strict | None = None
 
     def feed(self, data: bytes) -> list[Command]:
@@ -91,7 +93,7 @@ class Requests:
             commands = self._quickly(held, data)
             if commands is not None:
                 return commands
-            self._strict, data = Strict(), held
+            self._strict, self._checker, data = Strict(), None, held
         commands = self._strict.feed(data)
         self.problem = self._strict.problem
         if self._strict.idle:
@@ -135,10 +137,20 @@ class Requests:
         rest = held[used:]
         if rest and (not rest.startswith(b"*") or len(rest) > config.BULK_BYTES_MAX):
             return None
-        if len(rest) > config.INLINE_BYTES_MAX and b"\r" not in rest:
-            return None  # a header that does not end
+        if not rest:
+            self._checker = None
+        elif not self._is_unfinished(rest, data):
+            return None
         self._held = rest
         return commands
+
+    def _is_unfinished(self, rest: bytes, data: bytes) -> bool:
+        """Whether Redis would wait for more, too. hiredis also waits in a request that is already
+        wrong, and for the line feed of a header, where Redis takes any byte.
+        """
+        if self._checker is None or len(rest) <= len(data):
+            self._checker, data = Strict(), rest
+        return not self._checker.feed(data) and self._checker.problem is None
 
 
 class Strict:
