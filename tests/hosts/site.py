@@ -134,9 +134,12 @@ class Site:
         every = (Write(*json.loads(line)) for line in lines)
         return [write for write in every if write.way == way and write.ended > since]
 
-    def failures(self, way: str, since: float) -> list[Write]:
-        """Those that failed. There must have been writes."""
-        writes = self.writes(way, since)
+    def failures(self, way: str, since: float, sent_after: float = 0) -> list[Write]:
+        """Those that failed. There must have been writes.
+
+        A write that a fault has lost fails only at its timeout. `sent_after` leaves it out.
+        """
+        writes = [write for write in self.writes(way, since) if write.began > sent_after]
         assert writes
         return [write for write in writes if write.problem]
 

@@ -86,14 +86,13 @@ def test_with_one_node_dead_and_a_silent_name_server_no_write_fails(site: Site) 
     ways = "eventual", "quorum", "strong"
     site.begin_load(*ways, routed=True)
     (server.home / "silent").touch()
-    silent = time.monotonic()
     site.stop("n3", signal.SIGKILL)
     dead = time.monotonic()
     site.go_on_for(25)  # two look-ups give up in this time
     assert f"ignored {ip4(1)}" in (server.home / "queries").read_text()
     for way in ways:
         # A write that n3 had in hand when it died may end with an unknown outcome.
-        assert [write for write in site.failures(way, silent) if write.began > dead] == []
+        assert site.failures(way, dead, sent_after=dead) == []
         assert len(site.writes(way, dead)) > 25
     (server.home / "silent").unlink()
     site.start("n3")
@@ -122,7 +121,7 @@ def test_two_members_swap_addresses_while_one_resolver_is_stale(site: Site) -> N
     site.wait_healthy()
     mended = time.monotonic()
     site.go_on_for(3)
-    assert [site.failures(way, mended + 1) for way in ways] == [[]] * 5
+    assert [site.failures(way, mended + 1, sent_after=mended) for way in ways] == [[]] * 5
     site.judge()
 
 
@@ -132,11 +131,12 @@ def test_a_node_of_another_cluster_at_a_members_address_gets_no_write(site: Site
     site.found(3)
     site.begin_load("eventual", "strong", routed=True)
     site.stop("n3")
+    stopped = time.monotonic()
     site.start("n3", "--bootstrap", f"n3={site.addresses['n3']}", "-n", "1", data="other")
     assert eventually(lambda: "n3 of cluster" in site.log("n1"), WITHIN_S), site.logs()
     met = time.monotonic()
     site.go_on_for(5)
-    assert site.failures("eventual", met) == site.failures("strong", met) == []
+    assert site.failures("eventual", met) == site.failures("strong", met, sent_after=stopped) == []
     assert site.kvctl(f"scan --count --connect {site.addresses['n3']}")["count"] == 0
     site.stop("n3")
     site.start("n3")
