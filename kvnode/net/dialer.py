@@ -72,8 +72,9 @@ class Dialer:
         self._since = now
         self.resolver.succeeded()
 
-    def failing(self, now: float) -> None:
-        """There is no connection, or it leads to the wrong node.
+    def failing(self, now: float) -> bool:
+        """There is no connection, or it leads to the wrong node. Returns True if the name has moved
+        to another number, which is dialled now.
 
         ZeroMQ redials by itself, but only the same number, and never after a handshake has failed.
         So after a while the socket dials anew, the next number if the name has several.
@@ -82,10 +83,12 @@ class Dialer:
         numbers = self.resolver.numbers
         if numbers and self._number not in numbers:
             self._dial(numbers[0], now)
-        elif numbers and now - self._since >= config.DIAL_ANEW_S:
+            return True
+        if numbers and now - self._since >= config.DIAL_ANEW_S:
             self._dial(numbers[(numbers.index(self._number) + 1) % len(numbers)], now)
         elif now - self._since >= config.OTHER_KEY_S:
             self._try_other_key(now)
+        return False
 
     def handshake_failed(self, event: int, now: float) -> bool:
         """A monitor has told this event. A node that answers with the other trusted key hangs up.

@@ -180,6 +180,7 @@ class Transport:
                 self._rekey_at = now + config.REKEY_S
                 for dialer in dialers:
                     dialer.rekey(key, now)
+            moved = False
             for dialer in dialers:
                 events = _get(dialer.socket, EVENTS)
                 if events & POLLIN:
@@ -187,9 +188,12 @@ class Transport:
                 if events & POLLOUT and peer not in strangers.at:
                     dialer.connected(now)
                     continue
-                dialer.failing(now)
+                moved |= dialer.failing(now)
                 if problem := dialer.resolver.problem:
                     strangers.warn(f"{peer} at {dialer.resolver.address}: {problem}", now)
+            if moved:
+                # Heartbeats reach the peer from now on, so it will ask, and must get its answers.
+                strangers.at.pop(peer, None)
 
     def _read_back(self, peer: NodeId, dialer: Dialer, now: float) -> None:
         """Take what the node at a peer's address has answered."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import threading
 import time
@@ -125,6 +126,29 @@ def test_the_wrong_receiver_says_so_and_the_sender_resolves_again(
 
     dns.names["n2.test"] = "127.0.0.2"
     assert eventually(lambda: arrives(n1, N2, n2))
+
+
+def test_a_stranger_is_forgotten_as_soon_as_the_name_is_corrected(dns, member, monkeypatch) -> None:
+    """It never expires here, and a new dial of the same number does not clear it."""
+    monkeypatch.setattr(config, "STRANGER_S", math.inf)
+    dns.names = {"n1.test": "127.0.0.1", "n2.test": "127.0.0.3", "n3.test": "127.0.0.3"}
+    ring = by_name()
+    n1, n2, n3 = (member(name, f"127.0.0.{name[1]}", ring) for name in (N1, N2, N3))
+
+    def tend() -> Transport:
+        n3.receive()
+        n1.tend(time.monotonic())
+        return n1
+
+    assert eventually(lambda: tend().connected(N2))
+    assert n1.tell({N2: [SAID]}) == []
+    assert eventually(lambda: tend().strangers.views())
+    n1.tend(time.monotonic() + config.DIAL_ANEW_S)
+    assert n1.send([(N2, [SAID])]) == [N2] and n1.strangers.views()
+
+    dns.names["n2.test"] = "127.0.0.2"
+    assert eventually(lambda: arrives(n1, N2, n2))
+    assert not n1.strangers.views()
 
 
 def test_a_name_that_leads_nowhere_is_asked_for_less_and_less_often(dns: NameServer) -> None:
