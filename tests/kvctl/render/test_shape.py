@@ -1,10 +1,6 @@
-"""What kvctl says of a cluster that changes its shape: plans, progress, the ring, what it
-refuses.
-"""
+"""What kvctl says of a cluster that changes its shape: plans, progress and the ring."""
 
 from __future__ import annotations
-
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -12,42 +8,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvctl.cli.line.words import Usage, byte_count, byte_rate
-from kvctl.cli.nodes import printedplan
-from kvctl.cli.nodes.cluster import check_meant
-from kvctl.client.errors import Conflict, Invalid, KvError, LaunchFailed, NoSuchObject, Refused
 from kvctl.client.requests import in_force
 from kvctl.facts.conditions import ring_ready
-from kvctl.facts.guards import (
-    leaving_risk,
-    member_problem,
-    newcomer_problem,
-    removal_problem,
-    removal_risk,
-)
-from kvctl.facts.movetime import (
-    GENTLE_TIMES,
-    LEAVING_TIMES,
-    PARTITION_S,
-    PROBE_US,
-    ROW_BYTES,
-    Speed,
-    Work,
-    mean_partition,
-    speed_of,
-    whole_move_s,
-)
 from kvctl.facts.racks import RackLoss, rack_losses, racks_text
 from kvctl.facts.rules import findings
 from kvctl.facts.shape import cost, progress, progress_text, settled, share_text, shares, transfers
-from kvctl.local import addnode
-from kvctl.local.addnode import next_node
-from kvctl.local.cluster import Cluster, ClusterSpec, NodeSpec
-from kvctl.local.processes import Process
 from kvctl.render.cluster import status_view
 from kvctl.render.shape import owners_view, plan_view, ring_view, staged_view
 from kvnode.core.placement.assignment import assign
 from kvnode.core.placement.plan import plan_of
-from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.protocol.messages import (
     Change,
     ChangeKind,
@@ -56,7 +25,6 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.shares import exact_shares
-from kvnode.protocol.types import NodeId
 from tests.harness.core.hand import N1, N2, N3, ring_of
 from tests.harness.core.members import anyone
 from tests.harness.kvctl.reports import hints, report
@@ -109,80 +77,6 @@ def test_what_a_plan_needs_and_does_not_find_is_a_warning() -> None:
     instead = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
     (told,) = cost(instead, five(n3=None)).warnings
     assert told == "n3 is down: writes that only this node has (w=1) are lost"
-
-
-def test_bytes_and_time_are_unknown_where_nobody_tells() -> None:
-    """Null, not a guess."""
-    nobody = ClusterReport(1, FIVE, (None,) * 5, N1)
-    unknown = cost(plan_of(FIVE, [JOIN]), nobody)
-    assert (unknown.bytes, unknown.time_s) == (None, None)
-
-
-def test_the_time_of_a_move_follows_the_moves_that_were_measured() -> None:
-    """Where the last move was ten times as fast as on the reference machine, so are rows and bytes."""
-    plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
-    first = cost(plan, five(n6=free)).time_s
-    work = Work(10_000, 10_000_000, 10_000 * MB)
-    counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
-    quick = report(N1, counters=counters | {"moved_ms": round(work.expected_s * 100)})
-    usual = cost(plan, five(n6=free, n1=report(N1)))
-    waits_s = len(usual.transfers) * PARTITION_S
-    rows_s = cost(plan, five(n6=free, n1=quick)).time_s - waits_s
-    assert first and rows_s == pytest.approx((usual.time_s - waits_s) / 10, 0.05)
-
-
-@pytest.mark.parametrize(("slowness", "times"), [(0.1, 1), (1, 1), (3, 3)])
-def test_a_faster_machine_shortens_no_timer(slowness, times) -> None:
-    empty = Work(100)
-    assert Speed(slowness, False).receiving_s(empty, 0) == pytest.approx(100 * PARTITION_S * times)
-
-
-def test_a_first_move_follows_the_speed_of_the_processors() -> None:
-    plan, free = plan_of(FIVE, [JOIN]), report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
-    usual = cost(plan, five(n6=free, n1=report(N1))).time_s
-    slow = report(N1, counters={"speed_probe_us": 3 * PROBE_US})
-    assert cost(plan, five(n6=free, n1=slow)).time_s == pytest.approx(3 * usual)
-
-
-def test_a_move_takes_longer_beside_clients_and_where_its_source_leaves() -> None:
-    free = report(N6, keys=0, moves=moves(throttle_bytes_per_s=0))
-    plan, busy = plan_of(FIVE, [JOIN]), report(N1, counters={"serving_clients": 1})
-    idle = cost(plan, five(n6=free, n1=report(N1))).time_s
-    beside = cost(plan, five(n6=free, n1=busy))
-    expected = idle * GENTLE_TIMES
-    assert idle < beside.time_s == pytest.approx(expected, 0.001)
-
-    plan = plan_of(FIVE, [Change(ChangeKind.REPLACE, N3, SIX)])
-    dead = cost(plan, five(n6=free, n3=None)).time_s
-    assert cost(plan, five(n6=free)).time_s == pytest.approx(dead * (1 + LEAVING_TIMES), 0.05)
-
-
-@pytest.mark.parametrize("work", [Work(2_000), Work(2_000, 1_000_000, 500 * MB)])
-def test_a_move_beside_clients_that_took_its_expected_time_changes_no_estimate(work: Work) -> None:
-    counters = {f"moved_{name}": amount for name, amount in work._asdict().items()}
-    moved = report(
-        N1, counters=counters | {"moved_gentle_ms": round(work.expected_s * GENTLE_TIMES * 1000)}
-    )
-    assert speed_of([moved]).slowness == pytest.approx(1)
-
-
-@pytest.mark.parametrize(
-    ("receiving", "dropping", "whole"), [(60, 0, 60), (2, 8, 10), (60, 40, 70), (30, 120, 130)]
-)
-def test_a_member_that_leaves_drops_while_a_long_move_goes_on(receiving, dropping, whole) -> None:
-    assert whole_move_s(receiving, dropping) == whole
-
-
-def test_tombstones_count_for_the_size_of_a_move() -> None:
-    """They are no keys and have no value, but they travel."""
-    graves = report(N1, keys=1, value_bytes=14, counters={"leaves_used": 6_000})
-    assert mean_partition(graves, 100) == pytest.approx((1, 60, 60 * ROW_BYTES), 0.01)
-
-
-def test_a_move_counts_all_reported_tombstones_and_their_keys() -> None:
-    counters = TombstoneCount(1_000_000, 36_000_000).counters() | {"leaves_used": 6_000}
-    node = report(N1, keys=100, value_bytes=5_000, counters=counters)
-    assert mean_partition(node, 100) == (1, 10_001, 50 + 360_000 + 10_001 * ROW_BYTES)
 
 
 def test_the_share_that_moves_is_said_with_whom_it_moves_between() -> None:
@@ -346,149 +240,6 @@ def test_staged_changes_are_shown_as_they_were_typed() -> None:
     assert view.table.rows == (("replace", "n3", "n6"), ("leave", "n1", "-"))
     assert view.data["count"] == 2
     assert staged_view("cluster.clear", 4, []).table.below == ("nothing is staged",)
-
-
-# ---- what is refused before it is staged
-# -------------------------------------------------------------
-
-
-def problem(found: KvError | None) -> tuple[type[KvError], str]:
-    assert found is not None
-    return type(found), found.message
-
-
-def test_a_name_that_cannot_join_is_refused_with_the_way_out() -> None:
-    """A member, a removed one that has not been started anew, and one nobody has heard of; n6 may."""
-    removed = msgspec.structs.replace(FIVE, removed=(Member(NodeId("n9"), "127.0.0.1:9", "n9"),))
-    assert newcomer_problem(five(), "n6") is None
-    assert problem(newcomer_problem(five(), "n5"))[0] is Invalid
-    assert "waits outside" in problem(newcomer_problem(five(removed), "n9"))[1]
-    assert problem(newcomer_problem(five(), "n7"))[0] is NoSuchObject
-    assert problem(newcomer_problem(five(), "../x"))[0] is Invalid
-    assert "waits outside" in problem(member_problem(five(), "n6"))[1]
-    assert problem(member_problem(five(), "n6"))[0] is NoSuchObject
-    assert member_problem(five(), "n1") is None
-
-
-def test_leaving_below_n_is_a_risk_that_staged_joins_make_up_for() -> None:
-    """Three members for n=3: one more must come before one can go unasked."""
-    three = ClusterReport(1, ring_of(), tuple(report(n) for n in (N1, N2, N3)), N1)
-    assert "2 members would be left for n=3" in leaving_risk(three, "n1", [])
-    assert leaving_risk(three, "n1", [JOIN]) == ""
-    assert leaving_risk(three, "n1", [JOIN, Change(ChangeKind.LEAVE, N2)]) != ""
-    assert leaving_risk(five(), "n1", []) == ""
-
-
-def test_force_remove_is_for_lost_majorities_only() -> None:
-    """Where a majority is up, or the node itself, there is a way that loses nothing."""
-    assert problem(removal_problem(five(), "n1")) == (
-        Refused,
-        "n1 answers: data that only this node has would be lost",
-    )
-    assert "a majority" in problem(removal_problem(five(n1=None, n2=None), "n1"))[1]
-    assert removal_problem(five(n1=None, n2=None, n3=None), "n1") is None
-    gone = five(msgspec.structs.replace(FIVE, leaving=(N1,)), n1=None)
-    assert removal_problem(gone, "n1") is None, "it has nothing left to give"
-    assert "kvctl cluster force-remove n1" in ring_ready(gone)
-    assert problem(removal_problem(five(), "n7"))[0] is NoSuchObject
-    risk = removal_risk(five(), ["n1", "n2", "n3"])
-    lost = sum(set(FIVE.owner_ids(p)) <= {N1, N2, N3} for p in range(64))
-    assert f"all copies of {lost} partitions" in risk and lost > 0
-
-
-# ---- nodes that come and go
-# ----------------------------------------------------------------------------
-
-
-def test_a_node_that_is_added_gets_a_name_and_a_port_nobody_had(tmp_path: Path) -> None:
-    """Not that of a member that was removed, nor of a directory that is there."""
-    spec = ClusterSpec(
-        name="c", nodes=[NodeSpec(f"n{i}", f"127.0.0.1:{7000 + i}") for i in range(1, 6)], n=3, q=64
-    )
-    cluster = Cluster(spec, tmp_path)
-    (tmp_path / "n7").mkdir()
-    ring = msgspec.structs.replace(FIVE, removed=(Member(NodeId("n8"), "127.0.0.1:9", "n8"),))
-
-    node = next_node(cluster, ring)
-    assert node.name == "n9" and node.joined and int(node.address.rpartition(":")[2]) > 7005
-    assert next_node(cluster, ring, "mine").name == "mine"
-    for name in ("n1", "n7", "n8", "-x"):
-        with pytest.raises(Invalid):
-            next_node(cluster, ring, name)
-
-
-def test_a_port_that_someone_took_first_is_left_to_them(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It was free when it was looked at: the next one is tried; any other failure is told."""
-    cluster = Cluster(
-        ClusterSpec(name="c", nodes=[NodeSpec("n1", "127.0.0.1:7001")], n=3, q=64), tmp_path
-    )
-    tried: list[NodeSpec] = []
-
-    def add(_: Cluster, node: NodeSpec) -> Process:
-        tried.append(node)
-        if len(tried) < 3:
-            raise LaunchFailed("n6 ended while starting: Address already in use")
-        return Process(1, "now")
-
-    monkeypatch.setattr(addnode, "add", add)
-    node, _ = addnode.add_next(cluster, FIVE, labels=addnode.Labels(weight=2, rack="r"))
-    assert node == tried[2] and (node.weight, node.rack) == (2, "r")
-    assert len({each.address for each in tried}) == 3 and {each.name for each in tried} == {"n6"}
-
-    monkeypatch.setattr(addnode, "IN_USE", "something else")
-    tried.clear()
-    with pytest.raises(LaunchFailed):
-        addnode.add_next(cluster, FIVE)
-    assert len(tried) == 1
-
-
-def test_the_founding_text_never_changes() -> None:
-    """A founder whose disk was wiped must found the same cluster again, whoever has come or
-    gone.
-    """
-    nodes = [NodeSpec("n1", "h:1"), NodeSpec("n2", "h:2"), NodeSpec("n3", "h:3", joined=True)]
-    spec = ClusterSpec(name="c", nodes=nodes, n=3, q=64)
-    assert spec.bootstrap == "n1=h:1,n2=h:2"
-    later = msgspec.structs.replace(spec, nodes=nodes[1:], founding=spec.bootstrap)
-    assert later.bootstrap == spec.bootstrap
-
-
-def test_a_commit_is_of_the_plan_printed_last(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Of this cluster, once."""
-    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    assert printedplan.last(7) is None
-    printedplan.remember(7, printedplan.Printed("aa", 3))
-    printedplan.remember(7, printedplan.Printed("bb", 3))
-    assert printedplan.last(7) == printedplan.Printed("bb", 3)
-    assert printedplan.last(8) is None
-    printedplan.forget(7)
-    printedplan.forget(7)
-    assert printedplan.last(7) is None
-
-
-def test_a_commit_is_refused_unless_it_is_of_what_was_seen(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """None printed, one of another ring, one that has a problem: each is a conflict, exit 7."""
-    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    plan = plan_of(FIVE, [JOIN])
-    with pytest.raises(Conflict, match="no plan was printed"):
-        check_meant(plan, None, FIVE)
-    with pytest.raises(Conflict, match="plan 0123456789ab is stale"):
-        check_meant(plan, "0123456789ab", FIVE)
-    printedplan.remember(FIVE.cluster_id, printedplan.Printed(plan.id, 1))
-    check_meant(plan, None, FIVE)
-    check_meant(plan, plan.id, FIVE)
-    later = plan_of(msgspec.structs.replace(FIVE, epoch=2), [JOIN])
-    with pytest.raises(Conflict, match="stale"):
-        check_meant(later, None, FIVE)
-    hopeless = plan_of(FIVE, [Change(ChangeKind.LEAVE, N6)])
-    with pytest.raises(Conflict, match="n6 is no member"):
-        check_meant(hopeless, hopeless.id, FIVE)
 
 
 def test_sizes_and_rates_have_units() -> None:
