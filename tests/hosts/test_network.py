@@ -131,12 +131,11 @@ def test_a_node_of_another_cluster_at_a_members_address_gets_no_write(site: Site
     site.found(3)
     site.begin_load("eventual", "strong", routed=True)
     site.stop("n3")
-    stopped = time.monotonic()
     site.start("n3", "--bootstrap", f"n3={site.addresses['n3']}", "-n", "1", data="other")
     assert eventually(lambda: "n3 of cluster" in site.log("n1"), WITHIN_S), site.logs()
     met = time.monotonic()
     site.go_on_for(5)
-    assert site.failures("eventual", met) == site.failures("strong", met, sent_after=stopped) == []
+    assert site.failures("eventual", met) == site.failures("strong", met) == []
     assert site.kvctl(f"scan --count --connect {site.addresses['n3']}")["count"] == 0
     site.stop("n3")
     site.start("n3")
