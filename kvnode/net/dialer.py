@@ -67,6 +67,11 @@ class Dialer:
         """When the dialling began, or the right node was last seen to be connected."""
         self.failing(now)
 
+    @property
+    def outdated(self) -> bool:
+        """Whether it dials none of the numbers that the name has now."""
+        return self._number not in self.resolver.numbers
+
     def connected(self, now: float) -> None:
         """The connection stands, and nothing says that it leads to the wrong node."""
         self._since = now

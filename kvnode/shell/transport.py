@@ -191,7 +191,7 @@ class Transport:
                 moved |= dialer.failing(now)
                 if problem := dialer.resolver.problem:
                     strangers.warn(f"{peer} at {dialer.resolver.address}: {problem}", now)
-            if moved:
+            if moved and not any(dialer.outdated for dialer in dialers):
                 # Heartbeats reach the peer from now on, so it will ask, and must get its answers.
                 strangers.at.pop(peer, None)
 

@@ -143,12 +143,24 @@ def test_a_stranger_is_forgotten_as_soon_as_the_name_is_corrected(dns, member, m
     assert eventually(lambda: tend().connected(N2))
     assert n1.tell({N2: [SAID]}) == []
     assert eventually(lambda: tend().strangers.views())
-    n1.tend(time.monotonic() + config.DIAL_ANEW_S)
+    later = time.monotonic() + config.DIAL_ANEW_S
+    n1.tend(later)
     assert n1.send([(N2, [SAID])]) == [N2] and n1.strangers.views()
 
-    dns.names["n2.test"] = "127.0.0.2"
-    assert eventually(lambda: arrives(n1, N2, n2))
+    # The corrected answer comes between the turns of the two sockets that dial n2.
+    finish_look_ups()
+    answers = iter([n3.bound])
+
+    def refresh(resolver: Resolver, now: float) -> None:
+        if resolver.address == n2.address:
+            resolver.numbers = (next(answers, n2.bound),)
+
+    monkeypatch.setattr(Resolver, "refresh", refresh)
+    n1.tend(later + 1)
+    assert n1.strangers.views()
+    n1.tend(later + 2)
     assert not n1.strangers.views()
+    assert eventually(lambda: arrives(n1, N2, n2))
 
 
 def test_a_name_that_leads_nowhere_is_asked_for_less_and_less_often(dns: NameServer) -> None:
