@@ -12,6 +12,7 @@ killed. Never: touches a process that has nothing to do with the directory.
 
 from __future__ import annotations
 
+import os
 import shutil
 import signal
 import subprocess
@@ -19,7 +20,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 if TYPE_CHECKING:
     import psutil
@@ -28,10 +29,25 @@ if TYPE_CHECKING:
 END_S = 5.0
 """How long a killed process may take to disappear."""
 
+_pipes: set[IO[bytes]] = set()
+"""The pipes to the wardens of this process."""
+
+
+def _close_pipes() -> None:
+    """A forked child that kept a pipe open would hide the death of its parent from the warden."""
+    while _pipes:
+        _pipes.pop().close()
+
+
+os.register_at_fork(after_in_child=_close_pipes)
+
 
 @contextmanager
 def guarded(root: Path) -> Iterator[None]:
-    """End every process of this directory after the `with` block, however it ends."""
+    """End every process of this directory after the `with` block, however it ends.
+
+    A forked child that leaves the block ends nothing.
+    """
     command = [sys.executable, "-m", "kvctl.local.warden", str(root)]
     warden = subprocess.Popen(  # noqa: S603 -- our own command line
         command,
@@ -40,11 +56,15 @@ def guarded(root: Path) -> Iterator[None]:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
+    assert warden.stdin is not None
+    _pipes.add(warden.stdin)
     try:
         yield
     finally:
-        sweep(root)
-        warden.communicate(b"done")
+        if warden.stdin in _pipes:
+            sweep(root)
+            _pipes.remove(warden.stdin)
+            warden.communicate(b"done")
 
 
 def sweep(root: Path) -> None:
@@ -76,7 +96,7 @@ def main(root: Path) -> None:
     """Wait until the guarded process has ended. If it left no word, clean up after it."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    if sys.stdin.buffer.read():
+    if sys.stdin.buffer.read(1):
         return
     sweep(root)
     shutil.rmtree(root, ignore_errors=True)

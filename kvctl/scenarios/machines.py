@@ -8,6 +8,7 @@ process.
 
 from __future__ import annotations
 
+import os
 import shutil
 import signal
 import tempfile
@@ -136,6 +137,7 @@ def temporary_cluster(
     reserved = Reservation(nodes, beside=DOOR_PORTS if for_tests else ())
     root = Path(tempfile.mkdtemp(prefix="kvctl-scenario-"))
     keep_because: list[str] = []
+    owner = os.getpid()  # a forked child may leave the block too
     (root / "settings.toml").write_text(settings)
     try:
         with guarded(root):
@@ -147,8 +149,9 @@ def temporary_cluster(
             cluster = Cluster(spec, root, isolated=for_tests)
             cluster.start_all(wait=True)
             yield cluster, keep_because
-            cluster.end_all()
+            if os.getpid() == owner:
+                cluster.end_all()
     finally:
         reserved.close()
-        if not keep_because:
+        if os.getpid() == owner and not keep_because:
             shutil.rmtree(root, ignore_errors=True)

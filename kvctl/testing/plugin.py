@@ -1,7 +1,8 @@
 """The pytest plugin with the fixture `kv_cluster`.
 
 Promises: one cluster for each process of pytest, started when a test first needs it, and reset before each
-further one. Never: imports the client or a node before that.
+further one. Never: imports the client or a node before that. Every pytest beside kvctl loads this file, so
+it uses nothing that pytest 6.2 lacks.
 """
 
 from __future__ import annotations
@@ -13,8 +14,6 @@ import pytest
 
 if TYPE_CHECKING:
     from kvctl.testing.temporary import TemporaryCluster
-
-_CLUSTER = pytest.StashKey["TemporaryCluster"]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -28,13 +27,27 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _configured_nodes(config: pytest.Config) -> str:
+    """`kv_cluster_nodes`, which may be written as a number or as a string."""
+    import tomllib
+
+    try:
+        return str(config.getini("kv_cluster_nodes"))
+    except TypeError:  # in the TOML tables of pytest 9, an option can have only one type
+        assert config.inipath is not None
+        tables = tomllib.loads(config.inipath.read_text("utf-8"))
+        if config.inipath.name not in ("pytest.toml", ".pytest.toml"):
+            tables = tables["tool"]
+        return str(tables["pytest"]["kv_cluster_nodes"])
+
+
 @pytest.fixture(scope="session")
 def _kv_cluster_of_session(pytestconfig: pytest.Config) -> Iterator[TemporaryCluster]:
     import tomllib
 
     from kvctl.testing.temporary import cluster
 
-    nodes = str(pytestconfig.getini("kv_cluster_nodes"))
+    nodes = _configured_nodes(pytestconfig)
     if not nodes.isdecimal():
         pytest.fail(f"kv_cluster_nodes must be a number, not {nodes!r}", pytrace=False)
     try:
@@ -45,13 +58,19 @@ def _kv_cluster_of_session(pytestconfig: pytest.Config) -> Iterator[TemporaryClu
         yield started
 
 
+@pytest.fixture(scope="session")
+def kv_cluster_session(_kv_cluster_of_session: TemporaryCluster) -> TemporaryCluster:
+    """The same cluster as `kv_cluster`, without a reset, for fixtures of any scope."""
+    return _kv_cluster_of_session
+
+
 @pytest.fixture
 def kv_cluster(
     _kv_cluster_of_session: TemporaryCluster, request: pytest.FixtureRequest
 ) -> TemporaryCluster:
     """A cluster of real nodes without keys, tables or faults."""
     _kv_cluster_of_session.reset(flush=request.config.getini("kv_cluster_flush"))
-    request.node.stash[_CLUSTER] = _kv_cluster_of_session
+    request.node.kvctl_cluster = _kv_cluster_of_session
     return _kv_cluster_of_session
 
 
@@ -59,6 +78,7 @@ def kv_cluster(
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the cluster's recent events to the report of a failure."""
     report = (yield).get_result()
-    if report.failed and report.when != "teardown" and _CLUSTER in item.stash:
-        events = item.stash[_CLUSTER].events() or ["nothing has happened since the reset"]
+    cluster = getattr(item, "kvctl_cluster", None)
+    if report.failed and report.when != "teardown" and cluster is not None:
+        events = cluster.events() or ["nothing has happened since the reset"]
         report.sections.append(("kv_cluster events", "\n".join(events)))

@@ -174,10 +174,15 @@ def test_the_fixture_is_configured_reports_events_and_ignores_the_users_setup(tm
 
 
 HANGS = """
-import pathlib, signal
+import os, pathlib, signal, time
 
 def test_hangs(kv_cluster):
     kv_cluster.pause("n1")
+    if os.fork() == 0:  # a worker that outlives pytest
+        for _ in range(1_200):
+            if list(pathlib.Path().glob("kvctl-*")):
+                time.sleep(0.1)
+        os._exit(0)
     pathlib.Path("ready").touch()
     signal.pause()
 """
@@ -197,3 +202,23 @@ def test_nothing_stays_when_pytest_is_killed(tmp_path, workers):
             run.kill()
     assert eventually(lambda: not list(tmp_path.glob("kvctl-*")), 60)
     assert all(not node.is_running() or node.status() == psutil.STATUS_ZOMBIE for node in nodes)
+
+
+FORKS = """
+import multiprocessing, os, sys
+from concurrent.futures import ProcessPoolExecutor
+from kvctl.testing import cluster
+
+with cluster(1) as c:
+    if os.fork() == 0:
+        sys.exit()
+    assert os.wait()[1] == 0
+    pool = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
+    assert pool.submit(abs, -1).result() == 1
+    c.client(timeout=10).put("k", b"v")
+    c.reset()
+"""
+
+
+def test_a_forked_child_neither_ends_the_cluster_nor_holds_up_its_end():
+    subprocess.run([sys.executable, "-c", FORKS], check=True, timeout=100)
