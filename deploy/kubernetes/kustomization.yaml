@@ -11,7 +11,7 @@ resources:
 
 images:
   - name: kvctl
-    newTag: 0.4.0
+    newTag: 0.5.0
 
 # The Secret's name ends with a hash of these files, so after a change roll.sh restarts the pods.
 secretGenerator:
