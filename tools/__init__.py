@@ -5,5 +5,6 @@ console_pictures.py   `make pictures`: the pictures of the manual; `console_svg.
 console_numbers.py    `make bench-console`: what the console costs
 console_shop.py       example data and traffic for the pictures
 record_story.py       makes the recording that tests of screens replay
+soak/                 `make soak`: the resources of real nodes under a steady load
 live/                 real nodes for tests and benchmarks
 """
