@@ -147,6 +147,14 @@ test-kills: setup
 	KILL_ROUNDS=300 $(BIN)/pytest tests/live/test_kill_rounds.py -s --timeout 3600
 	ACCOUNT_KILLS=10 $(BIN)/pytest tests/live/test_accounts.py -s
 
+# Fifty clean stops (or FOR=COUNT) of real nodes under workers of all protocols.
+test-stops: setup
+	CLEAN_STOPS=$(or $(FOR),50) $(BIN)/pytest tests/live/test_clean_stops.py -s --timeout 3600
+
+# FOR="--minutes 20 --requests 200000" for a shorter run.
+soak: setup  ## watch the memory, descriptors and disks of real nodes under load: an hour
+	$(BIN)/python -m tools.soak $(FOR)
+
 # 1,000 restarts of each storage engine against a model (or FOR="COUNT SEED"): a quarter of an hour.
 test-engines: setup
 	$(BIN)/python -m tests.harness.shell.model sqlite $(or $(FOR),1000)

@@ -55,6 +55,16 @@ TICK_MS, SLOW_TICK_MS = 10, 20
 STOP_S_MAX = 5.0
 """Longest that a node that was told to stop works on what it has accepted."""
 
+STOP_PIPELINE_MS = 1_000
+"""For how long it goes on with a pipeline that it has accepted. The rest is never carried out."""
+
+STOP_VOTES_MS = 200
+"""For how long it votes at least, for the last commands of peers that stop at the same moment."""
+
+STOP_QUIET_MS, STOP_LINGER_MS = 100, 500
+"""How long a client of a protocol port must have sent nothing before its socket is closed; and how much
+of `STOP_S_MAX` is left to ZeroMQ for its last frames."""
+
 ENDING_S_MAX = 2.0
 """Longest that an ending process waits for its disk and its sockets to let go. Then the kernel
 closes them."""

@@ -14,6 +14,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     losses.py      what follows when the store reports that it has lost rows
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
+    stopping.py    which requests a node refuses once it was told to stop
 
 The mechanisms stand in wings. No wing imports another one. What it needs of another is handed
 to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's `wiring.py`.

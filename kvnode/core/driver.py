@@ -23,9 +23,10 @@ from typing import Protocol
 
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Sends, Turn
+from kvnode.core.stopping import Stopping
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
-from kvnode.protocol.messages import Message
+from kvnode.protocol.messages import Failed, Got, Message, Written
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
 
@@ -64,6 +65,7 @@ class Driver:
         self._waiting: deque[tuple[int, Sends]] = deque()
         """Acks of earlier turns, with the turn that must be durable first."""
         self._submitted = 0
+        self._submitted_at_stop = 0
         self._fence: int | None = None
         """The fence of a snapshot that the last turn began with (`operations/snapshot.py`)."""
         self.lost: list[NodeId] = []
@@ -80,6 +82,28 @@ class Driver:
         if self._fence is not None and self._fence != self.node.snapshots.fence:
             return True
         return bool(self.lost) or self._outbox.ready
+
+    def stop(self, door_prefix: bytes) -> None:
+        """Begin a clean stop, right after a turn. Turns go on until `drained`, within `STOP_S_MAX`.
+
+        door_prefix: what the names of the clients of protocol ports begin with.
+        """
+        self.node.stopping = Stopping(self.node.local, door_prefix)
+        self._submitted_at_stop = self._submitted
+
+    @property
+    def drained(self) -> bool:
+        """Whether a stopping node has answered all that it has begun.
+
+        Votes that wait for a commit do not count: in a busy cluster there are always some.
+        """
+        node = self.node
+        assert node.stopping is not None
+        if node.busy or node.ready or node.stopping.owes_votes:
+            return False
+        if self._outbox.durable < self._submitted_at_stop:
+            return False
+        return not any(_has_replies(acks) for _, acks in self._waiting)
 
     def turn(
         self,
@@ -136,6 +160,15 @@ class Driver:
     def release(self, durable: int) -> None:
         """Send the acks whose commit has returned. There is no further turn."""
         self.wires.send(self._committed(durable).items())
+
+
+def _has_replies(sends: Sends) -> bool:
+    """Whether any of these messages is for a client, directly or through its forwarder."""
+    return any(
+        isinstance(to, bytes) or isinstance(message, Got | Written | Failed)
+        for to, messages in sends.items()
+        for message in messages
+    )
 
 
 def _joined(first: Sends, more: Sends) -> Sends:

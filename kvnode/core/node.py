@@ -45,6 +45,7 @@ from kvnode.core.state.dispatch import Handler, from_client, from_node, table
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
 from kvnode.core.state.routes import Routes
+from kvnode.core.stopping import Stopping
 from kvnode.core.tasks.api import MakeService
 from kvnode.core.topology.addresses import displaced
 from kvnode.core.topology.gate import GATED, OF_STRANGERS
@@ -87,6 +88,8 @@ class Node:
         """
         self._local = local
         self._on_bug = on_bug
+        self.stopping: Stopping | None = None
+        """Set by the driver once this node is to stop."""
         self.next_tick: Millis = 0.0
         """No timer is served before this."""
         self._next_slow: Millis = 0.0
@@ -397,6 +400,8 @@ class Node:
         # Every message comes through here. So all of one sender are one call.
         local, routes, stranger = self._local, None, True
         peer = sender if isinstance(sender, str) else None
+        if self.stopping is not None and not (messages := self.stopping.admit(sender, messages)):
+            return
         if peer is None:
             local.activity.arrived(sender, messages)
             messages = self._reception.take_list(sender, messages)
@@ -505,6 +510,8 @@ class Node:
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer of this node."""
+        if self._tasks.transactions or self._notifications.publisher.queue:
+            return True
         serving = any(service.busy for service in self.services)
         return serving or any(mechanism.busy for mechanism in self._ticking)
 

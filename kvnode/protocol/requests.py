@@ -28,6 +28,8 @@ from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token
 
 EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 """The message of the refusal that `kvctl convert` ends."""
+STOPPING = "the node is stopping: ask another one"
+"""The message of the refusal after which a forwarder asks the next owner."""
 
 # ---- client -> node ------------------------------------------------------------------------
 

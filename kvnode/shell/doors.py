@@ -30,6 +30,7 @@ from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
+from kvnode.shell.closing import LingeringSockets, has_hung_up
 from kvnode.shell.guests import IN, OUT, Door, Guest, address_text
 
 MARK = b"front:"
@@ -116,6 +117,8 @@ class Doors:
         """Connections that can go on in the next turn, although nothing arrives for them."""
         self._counted_at: Millis = 0
         """When the commands of each door were counted last."""
+        self._stopping = False
+        self._lingering = LingeringSockets()
 
     def open(
         self,
@@ -177,6 +180,23 @@ class Doors:
             guest.closes = True
             self._dismissed.append(guest)
 
+    def stop(self) -> None:
+        """The node stops: accept no connection or command, and close each one after its last reply."""
+        self._stopping = True
+        self._selected = []
+        for door in self._doors.values():
+            self._selector.unregister(door.listener.fileno())
+            door.listener.close()
+        for guest in self._guests.values():
+            guest.backlog.clear()
+            guest.desk.stop(self._wall)
+            self._resumed[guest] = None
+
+    @property
+    def drained(self) -> bool:
+        """Whether every client of a stopping node has its replies."""
+        return not (self._guests or self._lingering)
+
     # ---- hearing ---------------------------------------------------------------------------
 
     def on_turn(self, now: Millis, wall: WallMillis) -> None:
@@ -184,6 +204,8 @@ class Doors:
         self._now, self._wall, self.oversized.wall = now, wall, wall
         while self._dismissed:
             self._close(self._dismissed.pop())
+        if self._stopping:
+            self._lingering.tend(now)
         passed = now - self._counted_at
         if passed >= config.COMMANDS_LATELY_MS:
             self._counted_at = now
@@ -305,6 +327,8 @@ class Doors:
         """
         door, speaker, guest.moved_at = guest.door, guest.desk.connection, now
         door.received_bytes += len(data)
+        if self._stopping and data:
+            return []  # read all the same, for a client that reads only after it has written
         if data and not (guest.out or guest.backlog or speaker.lone or now < self._shares_from):
             door.commands += speaker.receive_alone(data)
             if speaker.lone is not None:
@@ -319,8 +343,8 @@ class Doors:
             guest.backlog += data
             guest.ended = not data
             self._watch(guest)
-            if guest.ended and speaker.listener is not None:
-                speaker.listener.ended = True
+            if guest.ended:
+                speaker.hang_up()
                 self._keeps_listener(guest)
             return []
         if not data:
@@ -394,7 +418,9 @@ class Doors:
             )
             self._close(guest)
         elif connection.listener is not None and connection.listener.abandoned:
-            self._close(guest)
+            owes_replies = self._stopping and guest.out
+            if not owes_replies:
+                self._close(guest)
         return guest.name in self.guests
 
     # ---- answering -------------------------------------------------------------------------
@@ -409,6 +435,9 @@ class Doors:
         if guest is None:
             return  # it has left
         try:
+            speaker = guest.desk.connection
+            if speaker.listener is not None and not speaker.idle and has_hung_up(guest.socket):
+                speaker.hang_up()  # a pop may follow, and this socket's turn to be read may be far
             guest.desk.hear(messages, wall)
             following = self._serve(guest, now, wall)
         except Exception as bug:  # noqa: BLE001 -- as in `receive`
@@ -432,7 +461,7 @@ class Doors:
                 self._shares_from = now + config.SHARED_REST_MS
             else:
                 replies.append((guest, reply))
-            if reply is None or guest.ended:
+            if reply is None or guest.ended or self._stopping:
                 self._resumed[guest] = None
         for guest, reply in replies:
             try:
@@ -470,7 +499,9 @@ class Doors:
         if fd not in self._guests:
             return
         speaker = guest.desk.connection
-        if speaker.refused:
+        if self._stopping:
+            listens = True
+        elif speaker.refused:
             listens = not (guest.backlog and self._crowded)
         else:
             listens = not (self._crowded if guest.behind else speaker.full or guest.backlog)
@@ -509,7 +540,10 @@ class Doors:
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)
             self._select(guest, 0)
-            guest.socket.close()
+            if self._stopping:
+                self._lingering.add(guest.socket, self._now)
+            else:
+                guest.socket.close()
 
     def close(self) -> None:
         """Close every connection and every door."""
@@ -517,5 +551,6 @@ class Doors:
             self._close(guest)
         for door in self._doors.values():
             door.listener.close()
+        self._lingering.close()
         self._selector.close()
         os.close(self._spare)

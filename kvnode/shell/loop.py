@@ -26,7 +26,7 @@ from kvnode.core.state.outbox import Turn
 from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
-from kvnode.shell.doors import Doors
+from kvnode.shell.doors import MARK, Doors
 from kvnode.shell.ending import BugReports
 from kvnode.shell.faulty import Commits, Injector, Links
 from kvnode.shell.lua.process import LuaProcess
@@ -71,6 +71,8 @@ class Loop:
         self._lua = LuaProcess()
         self._stop_read, self._stop_write = os.pipe()
         os.set_blocking(self._stop_write, False)
+        self._stop_by: Millis = 0
+        """When a clean stop ends at the latest; 0 until one begins."""
         self.failure = ""
         """Why the node stopped by itself; empty while it runs."""
 
@@ -103,7 +105,8 @@ class Loop:
                     _poll(quiet if behind else everything, 0 if asked else self._patience())
                 )
                 if self._stop_read in ready:
-                    break
+                    self._begin_stop()
+                    continue
                 if lua and ready.pop(lua[0][0], 0):
                     self._run_scripts(readable=True)
                 heard, engine_ready = router in ready, engine_fd in ready
@@ -116,7 +119,8 @@ class Loop:
                     # Whoever left as it was asked to has come to a good end.
                     self.failure = "" if self.left else self._node.halt
                     return
-            self._drain()
+                if self._stop_by and (self._drained or local.now >= self._stop_by):
+                    return
         except StoreFailed as failed:
             self.failure = str(failed)
         except Exception as bug:  # noqa: BLE001 -- whatever it is, its own state may be wrong now: it must not go on
@@ -269,6 +273,8 @@ class Loop:
             return 0
         now = self._local.now
         bound = self._faults.patience(now) if self._faults.active else config.POLL_MS_MAX
+        if self._stop_by:
+            bound = min(bound, config.SLOW_TICK_MS)
         if self._transport.keeping and not self._transport.retry():
             return min(bound, config.REDIAL_MS)
         if self._transport.sharing.queues and not self._engine.behind:
@@ -280,14 +286,22 @@ class Loop:
             until = bound
         return until if until > 0 else 0
 
-    def _drain(self) -> None:
-        """Before a clean stop: finish what was received, acknowledge what was written."""
-        deadline = time.monotonic() + config.STOP_S_MAX
+    def _begin_stop(self) -> None:
+        """Accept what has arrived, and nothing after it. A second signal changes nothing."""
+        os.read(self._stop_read, 1)
+        if self._stop_by:
+            return
         self.turn()
-        poller = zmq.Poller()
-        poller.register(self._engine.fileno(), zmq.POLLIN)
-        while (
-            self._driver.waiting or self._driver.ready or self._node.busy
-        ) and time.monotonic() < deadline:
-            poller.poll(config.DEADLINE_SLICE_MS)
-            self.turn()
+        self._stop_by = self._local.now + config.STOP_S_MAX * 1000 - config.STOP_LINGER_MS
+        self._driver.stop(MARK)
+        if self._doors is not None:
+            self._doors.stop()
+        if self._monitor is not None:
+            self._monitor.phase = "it stops"
+
+    @property
+    def _drained(self) -> bool:
+        """Whether all that was begun is answered, and no client is still reading a long reply."""
+        if self._doors is not None and not self._doors.drained:
+            return False
+        return self._driver.drained and not self._transport.unread.timed

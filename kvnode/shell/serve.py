@@ -151,7 +151,7 @@ def serve(launch: Launch, engine: Engine, log: logging.Logger) -> bool:
     finally:
         if transport.doors is not None:
             transport.doors.close()
-        transport.close()
+        transport.close(config.STOP_LINGER_MS)
     if not loop.failure:
         how = "has left the cluster" if loop.left else "stopped"
         log.info("%s %s", me, how, extra={"kind": "stop"})

@@ -560,8 +560,13 @@ class Transport:
             self.unread.look(client, line, time.monotonic_ns() / 1e6)
         return None
 
-    def close(self) -> None:
+    def close(self, linger_ms: int = 0) -> None:
         """Close every socket, listed here or not. One that was left open would keep this waiting
-        for ever.
+        for ever. `linger_ms` is how long queued frames may take to leave.
         """
+        if linger_ms:
+            for dealer in self._data.values():
+                dealer.disable_monitor()  # an event without a reader would block ZeroMQ's thread
+                dealer.close(linger_ms)
+            self._router.close(linger_ms)
         self._context.destroy(linger=0)

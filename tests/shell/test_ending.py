@@ -82,7 +82,7 @@ main()
 """
 HANGS = (
     "import threading; from kvnode.shell.transport import Transport; "
-    "Transport.close = lambda _: threading.Event().wait()"
+    "Transport.close = lambda _, linger_ms: threading.Event().wait()"
 )
 
 

@@ -22,6 +22,7 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
+from kvnode.protocol.requests import STOPPING
 from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId
 
@@ -41,6 +42,8 @@ class Forwarded(Struct, gc=False):
     """
     stale: bool = False
     """Refused, for want of the latest ring."""
+    stopping: tuple[NodeId, ...] = ()
+    """Owners that have refused it because they stop. They made no attempt, and are not in `tried`."""
 
 
 StandIn = Callable[[Address, Get | Put, tuple[NodeId, ...]], None]
@@ -111,10 +114,15 @@ class Forwarder:
         return self._send(client, ask, (), local.now + timeout)
 
     def _send(
-        self, client: Address, ask: Get | Put, tried: tuple[NodeId, ...], deadline: Millis
+        self,
+        client: Address,
+        ask: Get | Put,
+        tried: tuple[NodeId, ...],
+        deadline: Millis,
+        stopping: tuple[NodeId, ...] = (),
     ) -> None:
         local = self._local
-        owner = self._choose(ask.key, tried)
+        owner = self._choose(ask.key, tried + stopping)
         stands_in = ask.mode == EVENTUAL and local.me not in local.routes.leaving
         if local.store.fullness and local.routes.holds(local.routes.partition(ask.key)):
             stands_in = False  # it has passed the write on for its own disk
@@ -130,7 +138,7 @@ class Forwarder:
             return local.outbox.send(
                 client, self._failed(ask, error, "no owner of this key can be reached")
             )
-        return self._pass_on(client, [(ask, owner)], tried, deadline)
+        return self._pass_on(client, [(ask, owner)], tried, deadline, stopping)
 
     def _pass_on(
         self,
@@ -138,6 +146,7 @@ class Forwarder:
         routed: list[tuple[Get | Put, NodeId]],
         tried: tuple[NodeId, ...],
         deadline: Millis,
+        stopping: tuple[NodeId, ...] = (),
     ) -> None:
         """Send each request to its owner. Those of one turn and owner travel in one frame."""
         local = self._local
@@ -155,7 +164,7 @@ class Forwarder:
                 until = local.until(owner, remaining)
                 onward = msgspec.structs.replace(onward, retry=retry, deadline=until)
             self._pending[rid] = Forwarded(
-                client, ask, owner, (*tried, owner), local.now, deadline, patient
+                client, ask, owner, (*tried, owner), local.now, deadline, patient, stopping=stopping
             )
             self._deadlines.add(rid, deadline)
             local.outbox.send(owner, onward)
@@ -182,11 +191,21 @@ class Forwarder:
         del self._pending[reply.rid]
         self._local.peers.served[sender] = forwarded.sent
         assert forwarded.tried[-1] == sender, f"{sender} answers, and was not the last one asked"
+        stops = type(reply) is Failed and reply.message == STOPPING
+        if stops and self._local.now < forwarded.deadline:
+            return self._ask_next_owner(forwarded)
         passed = msgspec.structs.replace(reply, rid=forwarded.ask.rid)
         if type(passed) is Failed and isinstance(forwarded.ask, Put) and len(forwarded.tried) > 1:
             # This owner left no trace, but the one before it may have.
             passed = msgspec.structs.replace(passed, maybe_applied=True)
         return self._local.outbox.send(forwarded.client, passed)
+
+    def _ask_next_owner(self, forwarded: Forwarded) -> None:
+        """The owner stops, and has not begun. So even a write without a name may go to another one."""
+        local = self._local
+        ask = anew(forwarded.ask, forwarded.deadline - local.now, local.steady, local.wall)
+        stopping = (*forwarded.stopping, forwarded.owner)
+        self._send(forwarded.client, ask, forwarded.tried[:-1], forwarded.deadline, stopping)
 
     def on_stale(self, sender: NodeId, rid: int) -> bytes | None:
         """An owner knows a later epoch, and has not begun: the request, whose key is told, is to go

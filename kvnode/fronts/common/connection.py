@@ -61,7 +61,7 @@ class Connection(ABC):
     """One client of a front door."""
 
     # CPython reads the attributes of an instance quickly only while it has fewer than 30 in its dict.
-    __slots__ = ("__dict__", "__weakref__", "_pipeline", "listener", "lone", "refused")
+    __slots__ = ("__dict__", "__weakref__", "_pipeline", "hung_up", "listener", "lone", "refused")
 
     functions: ClassVar[Functions] = Functions()
     """Those that its commands may name."""
@@ -90,6 +90,8 @@ class Connection(ABC):
         self.refusals = 0
         """Commands that have come since, and have not been told so yet."""
         self.listener: Listener | None = None
+        self.hung_up = False
+        """Whether the client has closed its side, or the node stops. No blocking pop begins then."""
 
     @property
     def full(self) -> bool:
@@ -135,8 +137,20 @@ class Connection(ABC):
     def end(self) -> None:
         """The client sends no more. What it has sent is still carried out and answered."""
         self._closing = True
+        self.hang_up()
+
+    def hang_up(self) -> None:
+        """The client has closed its side, perhaps behind bytes that are still to be received."""
+        self.hung_up = True
         if self.listener is not None:
             self.listener.ended = True
+
+    def take_last(self) -> Due:
+        """Like `take`, but the commands that have not begun are dropped."""
+        self.refusals = 0
+        due = self.take(paused=True)
+        self._pipeline.drop_waiting()
+        return Due(due.questions, due.output, due.closes or self.idle)
 
     @property
     def subscribed(self) -> tuple[int, int, int]:

@@ -139,6 +139,18 @@ class Desk:
         """Whether the node is asked how each request went, since the first KV.STORY."""
         self._story: m.Story | None = None
         """How the last one went."""
+        self._begins_until: WallMillis | None = None
+        """At a stopping node: the time from which no command of the pipeline begins."""
+
+    def stop(self, wall: WallMillis) -> None:
+        """The node stops. No further command is accepted, and a blocking command ends without a pop
+        unless that has begun. `take` closes the connection after the last reply.
+
+        An accepted pipeline goes on for a while, because a client that gets half of its replies may
+        discard them, and send all of it again.
+        """
+        self.connection.end()
+        self._begins_until = wall + config.STOP_PIPELINE_MS
 
     def hear(self, messages: Sequence[m.Message], wall: WallMillis) -> None:
         """The node's answers."""
@@ -233,7 +245,10 @@ class Desk:
         messages: list[m.Message] = []
         output = b""
         while True:
-            due = self.connection.take(paused=paused)
+            if self._begins_until is None or wall < self._begins_until:
+                due = self.connection.take(paused=paused)
+            else:
+                due = self.connection.take_last()
             output += due.output
             known = False
             for number, question in due.questions:

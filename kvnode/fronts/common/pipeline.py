@@ -196,6 +196,12 @@ class Pipeline:
                     return asked.append(self._ask([entry], question))
         return asked.append(self._ask([entry], request))
 
+    def drop_waiting(self) -> None:
+        """Forget the first command that has not begun, and all after it. They get no reply."""
+        while self._waiting:
+            if self.entries.pop() is self._waiting[-1]:
+                self._waiting.pop()
+
     def output(self) -> bytes:
         """The replies that may leave now."""
         shown = []

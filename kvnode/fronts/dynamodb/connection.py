@@ -86,6 +86,11 @@ class HttpConnection(Guarded):
         """The client does not read its responses: take no further request."""
         self._closing = True
 
+    def stop(self) -> None:
+        """The node stops: the request under way is the last one."""
+        self._closing = True
+        self._waiting.clear()
+
     def release(self) -> None:
         """The connection is closed."""
         self._keep(-self._kept_bytes)
@@ -276,6 +281,10 @@ class HttpDesk(Desk):
     """The desk of such a connection: a request is one message already."""
 
     connection: HttpConnection
+
+    def stop(self, wall: WallMillis) -> None:
+        """The node stops."""
+        self.connection.stop()
 
     def hear(self, messages: Sequence[Any], wall: WallMillis) -> None:
         """The node's answer. It is `Failed` after a bug."""

@@ -1,7 +1,7 @@
 """Blocking pops and moves: BLPOP and its relatives.
 
 Promises: waiting writes nothing, and an element is taken by one ordinary pop. Never: repeats a pop that
-has failed, or begins one for a client that has left while it waited.
+has failed, or begins one for a client that has left, or at a node that stops.
 
     join the queues ─► read the lengths ─► pop the first key with elements ─► reply
                              ▲    │ all empty        │ another client was quicker
@@ -142,6 +142,8 @@ class BlockingPop:
     def _choose(self, lengths: Reply) -> Request:
         """Go on after a read of all keys, or of those before one that has elements."""
         assert isinstance(lengths, tuple)
+        if self._listener.ended:
+            self._listener.blocked = True
         if self._listener.abandoned:
             return self.request()
         for place, length in enumerate(lengths):

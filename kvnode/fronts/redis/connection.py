@@ -512,7 +512,7 @@ class RedisConnection(Connection):
 
     def _listen(self) -> Listener:
         if self.listener is None:
-            self.listener = Listener()
+            self.listener = Listener(ended=self.hung_up)
         return self.listener
 
     def _accept_of_subscriber(self, command: Command) -> bool:
@@ -627,8 +627,6 @@ class RedisConnection(Connection):
         ended, self._closing = self._closing, False
         self._take_on(commands)
         self._closing |= ended
-        if ended and self.listener is not None:
-            self.listener.ended = True
         return Known(reply)
 
     def _discard(self, args: Args) -> Request:

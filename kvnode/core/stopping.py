@@ -1,0 +1,69 @@
+"""A clean stop: which requests a stopping node refuses, and for how long it goes on.
+
+Promises: a refused request has left no trace, so its client or its forwarder asks another node.
+Never: refuses a vote, a replica's write, or a step of a command that has begun.
+
+    a native client's request    refused, except `Hello`
+    a forwarded get or put       refused
+    a protocol port's request    served: its desk begins no new command (`fronts/common/desk.py`)
+
+See docs/internals/clients.md "A clean stop".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from kvnode import config
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Error, Failed, Get, Hello, Put
+from kvnode.protocol.requests import STOPPING
+from kvnode.protocol.types import Address
+
+
+class Stopping:
+    """The state of a node that was told to stop."""
+
+    def __init__(self, local: Local, door_prefix: bytes) -> None:
+        """`door_prefix` begins the name of every client of a protocol port."""
+        self._local = local
+        self._door_prefix = door_prefix
+        self._began = local.now
+
+    @property
+    def owes_votes(self) -> bool:
+        """Whether peers that stop at the same moment may still need this node for their commands."""
+        local = self._local
+        return bool(local.routes.others) and local.now < self._began + config.STOP_VOTES_MS
+
+    def admit(self, sender: Address, messages: Sequence[Any]) -> list[Any]:
+        """Refuse the new requests among these messages, and return the others."""
+        admitted = []
+        for message in messages:
+            if self._is_new_request(sender, message):
+                self._refuse(sender, message)
+            else:
+                admitted.append(message)
+        return admitted
+
+    def _is_new_request(self, sender: Address, message: object) -> bool:
+        if isinstance(sender, str):
+            return isinstance(message, Get | Put) and message.forwarded
+        if sender.startswith(self._door_prefix):
+            return False
+        return hasattr(message, "rid") and not isinstance(message, Hello)
+
+    def _refuse(self, sender: Address, request: Any) -> None:
+        # A client remembers its earlier attempts, and asks no other node after `maybe_applied`.
+        # A forwarder relies on the owner to tell of them.
+        attempted = isinstance(request, Put) and request.forwarded and request.retry
+        refusal = Failed(
+            rid=request.rid,
+            epoch=self._local.routes.epoch,
+            error=Error.REFUSED,
+            message=STOPPING,
+            hint="kvctl status",
+            maybe_applied=attempted,
+        )
+        self._local.outbox.send(sender, refusal)
