@@ -188,6 +188,9 @@ dict."""
 TABLE_CACHE_KB = 8 * 1024
 """SQLite's own page cache, on the connection that reads the table; or RocksDB's cache of blocks."""
 
+TABLE_CACHE_KB_MIN = 1024
+"""SQLite's page cache is no larger than `cache_bytes`, down to this size."""
+
 ROCKS_BUFFER_BYTES = 1024 * 1024 * 1024
 """RocksDB writes its buffer to a file by itself at this size. It is so large that the end of our flush
 comes first; memory is taken only as it is used."""

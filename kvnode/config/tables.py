@@ -92,6 +92,9 @@ STAMPS_KEPT = 100_000
 """A node remembers of at least so many versions that they are committed, and at most twice as many.
 Others are read from a majority."""
 
+STAMPS_KEPT_MIN, CACHE_BYTES_PER_STAMP = 1_000, 640
+"""With a small `cache_bytes` it remembers fewer: one for each so many bytes, down to the first number."""
+
 LAG_BYTES_MAX = 32 * 1024 * 1024
 """Old versions that a node keeps under `fault lag`. Beyond it, it lags less."""
 

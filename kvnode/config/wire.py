@@ -28,6 +28,9 @@ GREETINGS_MAX = 4096
 """Decoded greetings that a node remembers. When there are more it forgets them all and decodes each
 again when it next comes."""
 
+CLIENT_GREETINGS_S = 10.0
+"""How often it forgets those of clients."""
+
 TEXT_CHARS_MAX = 4_096
 """Longest text that a decoder accepts in a message. The text of an event is cut to it."""
 

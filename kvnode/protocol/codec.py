@@ -157,6 +157,10 @@ class Decoder(Generic[M]):
             self._others = None
             return self.read(frame)
 
+    def forget_clients(self) -> None:
+        """Forget the greetings of clients. Each client has its own, and most never come back."""
+        self._greetings = {raw: each for raw, each in self._greetings.items() if each.role == NODE}
+
     def _of_other_version(self, greeting: Greeting, batch: memoryview) -> Frame[M]:
         """What can be read of a frame that is not in the newest protocol. Its greeting always can."""
         between_nodes = greeting.role == NODE and self._of_nodes != PROTOCOL_VERSION

@@ -105,6 +105,7 @@ class Transport:
         self.negotiation = Negotiation()
         self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
         self._tend_at = 0.0
+        self._forget_at = 0.0
         self.strangers = Strangers()
         self.returned: list[Received] = []
         """What came back on connections that this node has dialled, for the next `receive`."""
@@ -172,6 +173,9 @@ class Transport:
         if now < self._tend_at:
             return
         self._tend_at = now + config.TEND_S
+        if now >= self._forget_at:
+            self._forget_at = now + config.CLIENT_GREETINGS_S
+            self._decoder.forget_clients()
         strangers = self.strangers
         strangers.expire(now)
         key = self.security.key if self.security else None

@@ -44,6 +44,8 @@ class SingleCopies:
         self._items, self._entries, self._stamp_of = stamping
         self._core, self._local, self._ranges = core, core.local, ranges
         self._stamps, self._older_stamps = set[int](), set[int]()
+        affordable = core.local.settings.cache_bytes // config.CACHE_BYTES_PER_STAMP
+        self._stamps_kept = min(max(affordable, config.STAMPS_KEPT_MIN), config.STAMPS_KEPT)
         self._untold: dict[tuple[NodeId, ...], list[int]] = {}
         """Owners -> the stamps that this node has written for them since the last tick."""
         self.lag_ms: Millis = 0
@@ -181,7 +183,7 @@ class SingleCopies:
     def learn(self, stamps: Iterable[int]) -> None:
         """Remember that the versions with these stamps are committed."""
         self._stamps.update(stamps)
-        if len(self._stamps) >= config.STAMPS_KEPT:
+        if len(self._stamps) >= self._stamps_kept:
             self._stamps, self._older_stamps = set(), self._stamps
 
     def committed(self, key: bytes, stamps: tuple[int, ...]) -> None:

@@ -125,7 +125,7 @@ class HashTree:
 
     def __init__(self) -> None:
         self._pages: dict[int, array[int]] = {}
-        """Slot -> its leaves, two words each. A slot that never held a key has none."""
+        """Slot -> its leaves, two words each. A slot loses them with its last key."""
         self._slots = [0] * SLOTS, [0] * SLOTS
         """The first and the second word of each slot's hash. Invariant: the XOR of its leaves."""
         self.second = 1
@@ -177,6 +177,8 @@ class HashTree:
             firsts[slot] ^= first
             seconds[slot] ^= second
             written[slot] = now
+            if not firsts[slot] and page.tobytes() == _EMPTY:
+                del pages[slot]
 
     def begin_with(self, saved: Mapping[int, bytes]) -> None:
         """Start empty slots from these pages, for `add`. The hashes of the slots leave them out."""
@@ -231,7 +233,7 @@ class HashTree:
         return NOTHING if page is None else _sum(page[at : at + 2 * size])
 
     def slots(self) -> list[int]:
-        """The slots that ever held anything."""
+        """The slots that may hold anything."""
         return list(self._pages)
 
     def holds(self, span: Span) -> bool:
@@ -254,7 +256,7 @@ class HashTree:
                         yield leaf
 
     def slots_in(self, start: int, end: int) -> int:
-        """How many of the slots of these leaves ever held anything."""
+        """How many of the slots of these leaves may hold anything."""
         return sum(slot in self._pages for slot in range(start >> 6, (end + SLOT_LEAVES - 1) >> 6))
 
     def leaves_used(self) -> int:

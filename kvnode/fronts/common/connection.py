@@ -161,7 +161,9 @@ class Connection(ABC):
         """A message for one of its subscriptions."""
 
     def release(self) -> None:  # noqa: B027 -- most connections share nothing
-        """The connection is closed: give back what it shares with others."""
+        """The connection is closed: give back what it shares with others, and break its reference
+        cycles. A node rarely looks for cycles among old objects.
+        """
 
     def refuse(self) -> None:
         """Carry out what has been received, and refuse all that follows."""

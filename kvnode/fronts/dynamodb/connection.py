@@ -96,6 +96,7 @@ class HttpConnection(Guarded):
         self._keep(-self._kept_bytes)
         self._waiting.clear()
         self._body, self._asked, self._closing = bytearray(), None, True
+        vars(self).pop("_parser", None)  # it refers to this connection
 
     # ---- requests --------------------------------------------------------------------------
 

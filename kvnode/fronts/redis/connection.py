@@ -209,6 +209,11 @@ class RedisConnection(Connection):
             self._pipeline.add(Known(self._requests.problem), self._packer())
             self._closing = True
 
+    def release(self) -> None:
+        """The connection is closed."""
+        self._closing = True
+        self._commands.clear()
+
     def _refusal_text(self) -> bytes:
         return pack(TOO_LONG)
 

@@ -138,7 +138,9 @@ class SqliteEngine:
         return Flusher(table, boot, compress_min, self._wake, self._space, self.health)
 
     def _open_table(self) -> Table:
-        return TableReader(self._directory.table, self.identity.boot, self.health)
+        return TableReader(
+            self._directory.table, self.identity.boot, self.health, self._settings.cache_bytes
+        )
 
     def _open_or_rebuild(self) -> None:
         """Open the table. One that is too damaged for that is rebuilt first."""

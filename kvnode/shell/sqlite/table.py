@@ -267,13 +267,14 @@ class TableReader(Table):
 
     checks_pages = False
 
-    def __init__(self, path: Path, boot: int, health: TableHealth) -> None:
+    def __init__(self, path: Path, boot: int, health: TableHealth, cache_bytes: int = 0) -> None:
         super().__init__(boot, health)
         self._connection = open_to_read(path)
         self._whole = partial(whole_row, self._connection)
         self._key_filter: KeyFilter | None = None
         self._connection.execute("PRAGMA wal_autocheckpoint=0")
-        self._connection.execute(f"PRAGMA cache_size=-{config.TABLE_CACHE_KB}")
+        cache_kb = min(max(cache_bytes // 1024, config.TABLE_CACHE_KB_MIN), config.TABLE_CACHE_KB)
+        self._connection.execute(f"PRAGMA cache_size=-{cache_kb}")
         self._connection.execute(NO_TEMP_FILES)
 
     def drop_cache(self) -> None:

@@ -138,7 +138,7 @@ def test_a_span_hashes_alike_in_a_tree_with_little_and_in_one_with_much_elsewher
         much.change(b"elsewhere:%d" % number, b"", b"d" * 16)
     for number in range(400):
         much.change(b"elsewhere:%d" % number, b"d" * 16, b"")
-    assert len(little.slots()) < 8 < 300 < len(much.slots())
+    assert set(much.slots()) == set(little.slots()), "an emptied slot keeps its memory"
     for partition in range(q):
         span = span_of(Partition(partition), q)
         assert little.hash(span) == much.hash(span)
