@@ -33,7 +33,7 @@ def _configured_nodes(config: pytest.Config) -> str:
 
     try:
         return str(config.getini("kv_cluster_nodes"))
-    except TypeError:  # in the TOML tables of pytest 9, an option can have only one type
+    except (TypeError, pytest.UsageError):  # in TOML, pytest 9 allows an option only one type
         assert config.inipath is not None
         tables = tomllib.loads(config.inipath.read_text("utf-8"))
         if config.inipath.name not in ("pytest.toml", ".pytest.toml"):
