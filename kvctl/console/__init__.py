@@ -14,7 +14,7 @@ widgets           what pages are made of
 text              what pages show, as lines of text
 model             what is known of the cluster
 actions.py        kvctl commands run from the console
-keyactions.py     editing, expiring and deleting a key
+keyactions.py     what the data browser does to a key or a field
 traffic.py        the console's own `kvctl load`, and its counts
 orders.py         what the forms for faults and for changes of members ask
 keymap.py         every key

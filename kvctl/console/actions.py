@@ -20,6 +20,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.client.errors import Invalid, Refused
+from kvctl.console.widgets.tones import cut_middle
 from kvctl.effects import Invocation, Parser
 from kvctl.facts.quorums import counts_text, puts_text, side_text
 from kvctl.output import word
@@ -51,7 +52,7 @@ class Action(Struct, frozen=True):
     def short(self) -> str:
         """The command for a message: without the words that only machines read."""
         words = [
-            w if len(w) <= WORD_MAX else "…" if before in CONTEXTS else f"{w[: WORD_MAX // 2]}…"
+            w if len(w) <= WORD_MAX else "…" if before in CONTEXTS else cut_middle(w, WORD_MAX)
             for before, w in zip(("", *self.argv), self.argv, strict=False)
         ]
         return "kvctl " + " ".join(w if "…" in w else shlex.quote(w) for w in words)

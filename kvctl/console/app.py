@@ -1,7 +1,7 @@
 """The console application: it receives views, shows them on the page on top, and runs commands.
 
-Promises: views arrive as messages from the thread of the feed; every change to the cluster is a
-kvctl command, and its result is shown; `q` closes the console from anywhere. Never: waits for a
+Promises: views arrive as messages from the thread of the feed; every change outside the data browser
+is a kvctl command, and its result is shown; `q` closes the console from anywhere. Never: waits for a
 node; changes anything when it is read-only.
 
     Feed ─► NewView ─► page on top              key ─► Action ─► confirmation ─► kvctl ... ─► message
@@ -26,19 +26,22 @@ from textual.driver import Driver
 from textual.drivers.linux_driver import LinuxDriver
 from textual.message import Message
 from textual.screen import Screen
+from textual.widgets import Input
 
 from kvctl.client.endpoints import home
 from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.console import keymap
 from kvctl.console.actions import Action, Runner, error_of, typed_action
 from kvctl.console.completion import Commands, Completer
-from kvctl.console.keyactions import edit_key
+from kvctl.console.keyactions import KEY_ACTS, edit_key
 from kvctl.console.keyqueue import KeyQueue
 from kvctl.console.model.asker import Asker, Mute
 from kvctl.console.model.feeds import Feed
 from kvctl.console.model.view import ClusterView
+from kvctl.console.model.writes import Writes
 from kvctl.console.page import Page
 from kvctl.console.screens import SCREENS, SUBPAGES
+from kvctl.console.screens.contexts import ContextsPage
 from kvctl.console.screens.item import ItemPage
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.screens.keys import Keys
@@ -56,7 +59,7 @@ from kvctl.effects import Invocation
 from kvctl.local.dotlog import forget_dots
 from kvctl.operate.browse import KeySearch
 from kvctl.operate.editing import UNSAFE
-from kvctl.target import Target, named_target, target_names
+from kvctl.target import Target, named_target
 from kvnode.config import DATABASES
 from kvnode.protocol.requests import Event
 from kvnode.protocol.types import NodeId
@@ -155,11 +158,13 @@ class Console(App[None]):
         self.story = story
         self.traffic = traffic
         self.asker = asker or Mute()
+        self.writes = Writes()
         self.view = ClusterView()
         self.completer = Completer(lambda: self.view, commands)
         self.state = State(readonly=readonly or feed.replay is not None)
         self.state.recording, self.state.since_ms = feed.recording, feed.now_ms()
         self.state.db = self.runner.target.db if self.runner.target else 0
+        self.state.context = self.runner.target.name if self.runner.target else ""
         self.first_screen = ""
         """The screen to open in place of the overview."""
         self.may_switch = False
@@ -176,9 +181,9 @@ class Console(App[None]):
         """What was done in this console, as events."""
         self._opened: set[str] = set()
         self._before = ""
-        self._keys = {key.id: key.keys for key in keymap.APP_KEYS}
+        self._keys = {key.id: key.keys for key in (*keymap.APP_KEYS, *KEY_ACTS)}
         """The keys that messages name, by their ids."""
-        self._turns = KeyQueue(self, self._deliver)
+        self._turns = KeyQueue(self, self._deliver, self._takes_keys)
         self.crash: Exception | None = None
         """The exception that ended the console, if one did."""
         self._own_loop: asyncio.AbstractEventLoop | None = None
@@ -221,8 +226,9 @@ class Console(App[None]):
         if not self.is_headless:
             self.call_after_refresh(settle)
 
-    def on_unmount(self) -> None:
-        """Stop the running commands and the feed."""
+    async def on_unmount(self) -> None:
+        """Finish the confirmed writes, and stop the running commands and the feed."""
+        await self.writes.finished()
         self.runner.interrupt()
         if self.traffic is not None:
             self.traffic.stop()
@@ -262,6 +268,10 @@ class Console(App[None]):
     def _take(self, view: ClusterView) -> None:
         """Receive a view in the thread of the feed."""
         self.post_message(NewView(view))
+
+    def key_for(self, key_id: str) -> str:
+        """The key that the user presses for an action, for a message."""
+        return self._keys[key_id]
 
     def key_ids(self) -> set[str]:
         """Return the ids that `keys.toml` may name: those of all screens."""
@@ -314,6 +324,8 @@ class Console(App[None]):
 
     def say(self, text: str, tone: str = "plain") -> None:
         """Show a message for some seconds."""
+        if not self.is_running:
+            return  # a write has ended while the console closes
         seconds = FAILED_S if tone == "bad" else SAID_S
         self._said, self._said_until = ((clean(text), tone),), monotonic() + seconds
         self._renew()
@@ -361,6 +373,19 @@ class Console(App[None]):
             await self._turns.take(event)
         else:
             await super().on_event(event)
+
+    def _takes_keys(self) -> bool:
+        """False while a screen is being built, or the editor reads its value."""
+        if not self.screen_stack:
+            return False
+        if isinstance(self.screen, ValueEditor):
+            return not self.screen.is_reading
+        return self.screen.is_mounted
+
+    async def _until_typing_ends(self) -> None:
+        """A dialog that opened by itself would take the rest of the user's text for commands."""
+        while isinstance(self.focused, Input) or not isinstance(self.screen, Page | TextDialog):
+            await asyncio.sleep(SETTLE_S)
 
     async def _deliver(self, event: events.Event) -> None:
         """Hand a key to its widget. A paste arrives whole, or not at all."""
@@ -424,6 +449,8 @@ class Console(App[None]):
         viewer = self.is_web or (self.state.readonly and self.feed.replay is None)
         if action == "suspend_process" and viewer:
             return False  # it would hand a shell to the viewer
+        if action in ("command_palette", "quit") and isinstance(self.screen, ValueEditor):
+            return False  # both would leave unsaved text behind
         if action == "traffic" and self.traffic is None:
             return False
         if action in keymap.CHANGING and self.state.readonly:
@@ -525,7 +552,7 @@ class Console(App[None]):
         if not self.may_switch:
             raise Refused("this console cannot leave its cluster")
         if not name:
-            self.say(f"this is {self.place()}; :ctx NAME switches to: {', '.join(target_names())}")
+            self.push_screen(ContextsPage(self))
             return
         self.next_target = named_target(name)
         forget_dots()
@@ -614,6 +641,7 @@ class Console(App[None]):
         elif opens:
             self._said = ()
             lines = [(clean(row),) for row in (*rows, *outcome.error.splitlines())]
+            await self._until_typing_ends()
             await self.push_screen(TextDialog(action.line, lines))
         else:
             self.say(action.result(call, rows, self._keys["heal_all"]), "good")

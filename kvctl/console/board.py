@@ -19,6 +19,7 @@ from kvctl.console.actions import Action
 from kvctl.console.completion import Completer
 from kvctl.console.model.asker import Asker
 from kvctl.console.model.view import ClusterView
+from kvctl.console.model.writes import Writes
 from kvctl.console.text.status import State
 from kvctl.console.widgets.dialogs import Consequences
 from kvctl.console.widgets.tones import Line
@@ -37,6 +38,8 @@ class Board(Protocol):
     """What the console itself is doing."""
     asker: Asker
     """Sends single requests to the cluster, for pages that show more than the view holds."""
+    writes: Writes
+    """The confirmed writes of the data browser."""
     completer: Completer
     """Completes the commands that are typed after a colon, and remembers them."""
     cluster: Cluster | None
@@ -75,6 +78,10 @@ class Board(Protocol):
 
     def say(self, text: str, tone: str = "plain") -> None:
         """Show a message to the user."""
+        ...
+
+    def key_for(self, key_id: str) -> str:
+        """The key that the user presses for an action, for a message."""
         ...
 
     def add_event(self, text: str) -> None:

@@ -1,22 +1,38 @@
-"""What the list of keys and the page of a key do to a key: create, edit, expire, delete.
+"""What the data browser does to a key or a field: create, edit, expire, rename, delete, undo.
 
-Promises: each acts on the database that the key was read from. Values go through
-`kvctl/operate/editing.py`, and the rest is a kvctl command. Never: passes a value as an argument.
+Promises: each opens its dialog at once, names the key and the field there, and acts on the database
+that the key was read from. What is confirmed finishes, even if the page closes. Never: passes a value
+as an argument of a command.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
+from collections.abc import Callable
+from functools import partial
 
-from kvctl.client.errors import Conflict, KvError
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item
 from kvctl.console.actions import Action
+from kvctl.console.board import Board
 from kvctl.console.keymap import Key
+from kvctl.console.model.writes import Undoable
 from kvctl.console.page import Page
-from kvctl.console.text.values import ttl_of
-from kvctl.console.widgets.dialogs import Form
-from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, ValueEditor
-from kvctl.operate.editing import COLLECTIONS, KINDS, FieldDraft, ValueDraft
+from kvctl.console.text.values import contents_of, ttl_of, type_of
+from kvctl.console.widgets.dialogs import Confirm, Consequences, Form
+from kvctl.console.widgets.editor import EDITOR_BYTES_MAX, Editable, ValueEditor
+from kvctl.console.widgets.tones import cut_middle
+from kvctl.operate.changes import KeyChange, rename, replace_value
+from kvctl.operate.editing import (
+    COLLECTIONS,
+    KINDS,
+    ValueDraft,
+    with_escapes,
+    without_escapes,
+)
+from kvctl.operate.fields import FieldDraft, FieldName
 from kvctl.output import show
 
 KEY_ACTS = (
@@ -34,11 +50,23 @@ KEY_ACTS = (
         keys="ctrl+d",
         action="delete",
         label="Delete",
-        about="delete the key, after a confirmation",
+        about="delete the key or the selected field, after a confirmation",
         show=True,
     ),
+    Key(id="rename_key", keys="N", action="rename", label="Rename", about="rename the key"),
+    Key(
+        id="undo_change",
+        keys="U",
+        action="undo",
+        label="Undo",
+        about="undo the last save or delete, unless the key was written since",
+    ),
 )
-CHANGED = "the key has changed since you opened it. Copy your text, press esc, and edit it again."
+CHANGED = "has changed since you opened it. Copy your text, press esc, and edit it again."
+KEPT = "The type, the TTL and the flags stay."
+NAME_CELLS = 100
+"""How much of a key's or field's name a dialog shows."""
+Write = Callable[[Client], KeyChange | None]
 
 
 def key_command(page: Page, db: int, words: tuple[str, ...], key: bytes, *after: str) -> Action:
@@ -47,54 +75,118 @@ def key_command(page: Page, db: int, words: tuple[str, ...], key: bytes, *after:
     return Action((*words, *where, "--", os.fsdecode(key), *after))
 
 
-async def edit_key(
-    page: Page, db: int, key: bytes, mode: str | None = None, new_kind: str = "string"
-) -> None:
-    """Read a key anew, and open the editor on it."""
-    try:
-        item = await page.board.asker.ask(lambda kv: kv.database(db).fetch(key, mode=mode))
-    except KvError as error:
-        page.board.say(f"{show(key)} cannot be read: {error.message}", "bad")
-    else:
-        await open_editor(page, ValueDraft(item, mode, new_kind))
+def _name(name: bytes) -> str:
+    return cut_middle(show(name), NAME_CELLS)
 
 
-async def open_editor(page: Page, draft: ValueDraft, field: str = "") -> None:
-    """Let the user change a draft, and save it."""
-    board, item = page.board, draft.item
-    command = key_command(page, item.db, ("edit",), item.key)
-    if board.state.readonly:
-        return board.say("nothing is done, because this is a read-only console", "warn")
-    if len(draft.content) > EDITOR_BYTES_MAX:
-        return board.say(f"this is too large to edit here; run {command.line} in a shell", "warn")
+def _field_name(draft: FieldDraft) -> str:
+    if draft.field is None:
+        return f"a new {draft.noun} of {_name(draft.item.key)}"
+    return f"{draft.noun} {_name(draft.field.name)} of {_name(draft.item.key)}"
 
-    async def save(content: bytes) -> None:
-        draft.packed(content)  # a conflict after this is one with another writer
+
+# ---- writing -----------------------------------------------------------------------------------
+
+
+def _report(board: Board, text: str, change: KeyChange | None) -> None:
+    board.writes.last = None if change is None else Undoable(change, text)
+    board.add_event(text)
+    board.say(
+        text if change is None else f"{text}; {board.key_for('undo_change')} undoes it", "good"
+    )
+
+
+async def _write(board: Board, db: int, write: Write, done: str, subject: str) -> None:
+    """Carry out what the user has confirmed, and say what came of it. `done` is a participle."""
+
+    async def attempt() -> None:
         try:
-            written = await board.asker.ask(lambda kv: draft.save(kv.database(item.db), content))
+            change = await board.asker.ask(lambda kv: write(kv.database(db)))
         except Conflict:
-            raise Conflict(CHANGED) from None
-        if written is None:
-            return board.say("unchanged: nothing was written", "dim")
-        board.add_event(f"$ {command.short}")
-        return board.say(f"saved {show(item.key)}", "good")
+            board.say(f"not {done}: {subject} was written meanwhile, and stays as it is", "bad")
+        except KvError as error:
+            outcome = "perhaps" if error.applied == "maybe" else "not"
+            board.say(f"{outcome} {done}: {subject}: {error.message}", "bad")
+        else:
+            _report(board, f"{done} {subject}", change)
 
-    merging = len(item.siblings) > 1
-    content = draft.content.removesuffix(b"\n") if merging else draft.content
-    subject = f"{field:.20} of " * bool(field) + f"{show(item.key):.30}"
-    title = f"{'Edit' if item.found else 'Create'} {subject} on {board.place(item.db)}"
-    if page.is_active:  # the user may have gone elsewhere while the key was read
-        await page.app.push_screen_wait(ValueEditor(title, _note(draft), content, save))
-    return None
+    await board.writes.run(attempt())
 
 
-def _note(draft: ValueDraft) -> str:
+async def _save(board: Board, draft: ValueDraft | FieldDraft, subject: str, content: bytes) -> None:
+    draft.packed(content)  # a conflict after this is one with another writer
+    try:
+        change = await board.asker.ask(lambda kv: draft.save(kv.database(draft.item.db), content))
+    except Conflict:
+        noun = draft.noun if isinstance(draft, FieldDraft) else "key"
+        raise Conflict(f"the {noun} {CHANGED}") from None
+    if change is None:
+        board.say("unchanged: nothing was written", "dim")
+    else:
+        _report(board, f"saved {subject}", change)
+
+
+async def _confirmed(page: Page, db: int, question: str, *details: str) -> bool:
+    async def known() -> Consequences:
+        return Consequences(details)
+
+    return await page.app.push_screen_wait(Confirm(question, "", known, page.board.place(db)))
+
+
+# ---- the editor --------------------------------------------------------------------------------
+
+
+async def _open_editor(
+    page: Page,
+    db: int,
+    subject: str,
+    source: ValueDraft | FieldDraft | Callable[[Client], ValueDraft],
+) -> None:
+    """Let the user change a draft, or what a function reads, and save it."""
+    board = page.board
+
+    async def read() -> Editable:
+        draft: ValueDraft | FieldDraft
+        if board.state.readonly:
+            raise Invalid("this is a read-only console")
+        if callable(source):
+            draft = await board.asker.ask(lambda kv: source(kv.database(db)))
+        else:
+            draft = source
+        content = draft.content
+        if len(content) > EDITOR_BYTES_MAX:
+            command = key_command(page, db, ("edit",), draft.item.key)
+            raise Invalid(f"it has over {EDITOR_BYTES_MAX:,} bytes; run {command.line} in a shell")
+        if len(draft.item.siblings) > 1:
+            content = content.removesuffix(b"\n")
+        save = partial(_save, board, draft, subject)
+        return Editable(content, _note(draft), lambda typed: board.writes.run(save(typed)))
+
+    editor = ValueEditor(f"Edit on {board.place(db)}", subject, read)
+    # `push_screen_wait` may let keys pass before it pushes the screen.
+    await asyncio.shield(page.app.push_screen(editor, wait_for_dismiss=True))
+
+
+def _note(draft: ValueDraft | FieldDraft) -> str:
+    if isinstance(draft, FieldDraft):
+        rest = f"The rest of the {draft.kind} stays."
+        return f"This is the member's score. {rest}" if draft.kind == "zset" else rest
     if len(draft.item.siblings) > 1:
         return "Merge the siblings: leave one value, and remove the marks."
-    kept = "The type, the TTL and the flags stay." if draft.item.found else "The key is new."
-    if draft.kind in COLLECTIONS and not isinstance(draft, FieldDraft):
+    kept = KEPT if draft.item.found else "The key is new."
+    if draft.kind in COLLECTIONS:
         return f"A {draft.kind} is edited as JSON. {kept}"
     return kept
+
+
+async def edit_key(page: Page, db: int, key: bytes, mode: str | None = None) -> None:
+    """Open the editor, and read the key anew."""
+    await _open_editor(page, db, _name(key), lambda kv: ValueDraft(kv.fetch(key, mode=mode), mode))
+
+
+async def edit_item(page: Page, item: Item) -> None:
+    """Open the editor on the value that the page shows."""
+    await _open_editor(page, item.db, _name(item.key), ValueDraft(item))
 
 
 async def create_key(page: Page) -> None:
@@ -103,31 +195,112 @@ async def create_key(page: Page) -> None:
     fields = [
         ("key", "", "its name"),
         ("type", "string", ", ".join(KINDS)),
-        ("mode", "", "eventual, quorum or strong. Redis clients need strong"),
+        ("mode", "strong", "eventual, quorum or strong. Counters and Redis need strong"),
     ]
     form = await page.app.push_screen_wait(Form(f"New key on {page.board.place()}", fields))
-    if not form or not form["key"]:
+    if not form:
         return
+    key = form["key"].encode()
     kind = form["type"].strip().lower()
-    if kind not in KINDS:
-        page.board.say(f"the type is one of {', '.join(KINDS)}; not {kind!r}", "bad")
-        return
     mode = form["mode"].strip() or ("strong" if kind in COLLECTIONS else None)
-    await edit_key(page, db, form["key"].encode(), mode, kind)
+
+    def read(client: Client) -> ValueDraft:
+        if kind not in KINDS:
+            raise Invalid(f"the type is one of {', '.join(KINDS)}; not {kind!r}")
+        existing = client.fetch(key)
+        if existing.found:
+            return ValueDraft(existing)
+        return ValueDraft(client.fetch(key, mode=mode), mode, kind)
+
+    await _open_editor(page, db, _name(key), read)
+
+
+# ---- fields ------------------------------------------------------------------------------------
+
+
+async def edit_field(page: Page, draft: FieldDraft) -> None:
+    """Open the editor on one field."""
+    await _open_editor(page, draft.item.db, _field_name(draft), draft)
+
+
+async def add_field(page: Page, item: Item) -> None:
+    """Ask for the name of a field, where the type has names, and open the editor."""
+    example, _, noun = COLLECTIONS[item.siblings[0].kind]
+    field = None
+    if isinstance(example, dict):
+        title = f"New {noun} on {page.board.place(item.db)}"
+        dialog = Form(title, [(noun, "", "its name")], subject=_name(item.key))
+        form = await page.app.push_screen_wait(dialog)
+        if not form:
+            return
+        field = FieldName(form[noun].encode())
+    await edit_field(page, FieldDraft(item, field))
+
+
+async def delete_field(page: Page, draft: FieldDraft) -> None:
+    """Delete one field, after a confirmation."""
+    subject = _field_name(draft)
+    details = []
+    if draft.packed(None) is None:
+        details.append(f"This is the last {draft.noun}, so the key goes with it.")
+    if await _confirmed(page, draft.item.db, f"Delete {subject}.", *details):
+        await _write(page.board, draft.item.db, lambda kv: draft.save(kv, None), "deleted", subject)
+
+
+# ---- whole keys --------------------------------------------------------------------------------
 
 
 async def expire_key(page: Page, item: Item) -> None:
     """Ask for a time to live, and set it."""
     left = ttl_of(item.expires_at, page.board.now_ms())[0] if item.expires_at else "never"
-    title = f"TTL of {show(item.key):.30} on {page.board.place(item.db)}"
+    title = f"TTL on {page.board.place(item.db)}"
     fields = [("expires", "", f"in 90s, 5m, 2h or 7d, or never. Now: {left}")]
-    form = await page.app.push_screen_wait(Form(title, fields, "Set"))
+    form = await page.app.push_screen_wait(Form(title, fields, "Set", _name(item.key)))
     if form and (after := form["expires"].strip()):
-        await page.board.act(key_command(page, item.db, ("expire",), item.key, after)).wait()
+        command = key_command(page, item.db, ("expire",), item.key, after)
+        await asyncio.shield(page.board.act(command).wait())
 
 
 async def delete_key(page: Page, item: Item) -> None:
-    """Delete the versions on the screen, and none that were written since."""
-    flags = ("--mode", "strong", "--if-match") if item.register else ("--context",)
-    words = ("delete", *flags, item.context)
-    await page.board.act(key_command(page, item.db, words, item.key)).wait()
+    """Delete the value on the screen, unless the key was written since."""
+    subject = _name(item.key)
+    detail = f"The whole {type_of(item)[0]} goes: {contents_of(item)}."
+    if await _confirmed(page, item.db, f"Delete the key {subject}.", detail):
+        delete = partial(replace_value, item=item, value=None)
+        await _write(page.board, item.db, delete, "deleted", subject)
+
+
+async def rename_key(page: Page, item: Item) -> bytes:
+    """Ask for a new name, and move the value there. Returns the name that the key has then."""
+    old = with_escapes(item.key).replace("\n", r"\n").replace("\t", r"\t")
+    fields = [("to", old, r"an unused name. \xNN is one byte, and \\ a backslash")]
+    title = f"Rename on {page.board.place(item.db)}"
+    form = await page.app.push_screen_wait(Form(title, fields, "Rename", _name(item.key)))
+    key = item.key
+    if not form or form["to"] == old:
+        return key
+
+    def move(client: Client) -> None:
+        nonlocal key
+        new_key = without_escapes(form["to"])
+        rename(client, item.key, new_key)
+        key = new_key
+
+    subject = f"{_name(item.key)} to {cut_middle(form['to'], NAME_CELLS)}"
+    await _write(page.board, item.db, move, "renamed", subject)
+    return key
+
+
+async def undo_change(page: Page) -> None:
+    """Undo the last save or delete, after a confirmation."""
+    if page.board.writes.busy:
+        page.board.say("the last change is still being written", "warn")
+        return
+    last = page.board.writes.last
+    if last is None:
+        page.board.say("there is nothing to undo", "dim")
+        return
+    before = last.change.before
+    detail = "The key gets its earlier value back." if before.found else "The new key is deleted."
+    if await _confirmed(page, before.db, f"Undo: {last.text}.", detail):
+        await _write(page.board, before.db, last.change.undo, "reverted", _name(before.key))

@@ -404,6 +404,7 @@ CHANGING = frozenset(
     (
         "act", "cancel", "clear", "commit", "delete", "deliver", "drop", "heal", "heal_all", "merge",
         "new", "order", "put", "repair", "stage", "throttle", "traffic", "edit", "expire",
+        "rename", "undo",
     )
 )  # fmt: skip
 """The actions that change the cluster. A read-only console has no keys for them."""

@@ -101,7 +101,7 @@ class LabConsole(Console):
         self.screen_change_signal.subscribe(self, lambda _: self.call_later(self._follow))
         self.call_after_refresh(self.teacher.start)
 
-    def on_unmount(self) -> None:
+    async def on_unmount(self) -> None:
         """End the lesson."""
         self.learner.close()
 

@@ -9,7 +9,8 @@ nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wron
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it
 load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page
-editing.py      a value on its way to an editor and back
+editing.py      a value on its way to an editor and back; `fields.py` for one field
+changes.py      replaces, deletes and renames a key, and undoes a change
 activity.py     asks for hot keys and slow requests; scans for large keys
 bench.py        the benchmark, `kvctl bench`
 """

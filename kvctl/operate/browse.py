@@ -6,6 +6,7 @@ Redis, and only the keys that begin with its literal start are read. Never: hold
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from msgspec import Struct
@@ -20,6 +21,18 @@ from kvnode.protocol.redis.patterns import matches, prefix_of
 from kvnode.protocol.requests import Scan, Scanned
 from kvnode.protocol.types import DEFAULT
 
+SEPARATORS = re.compile(rb"[:/]")
+"""What ends a level of the prefix tree."""
+
+
+class Branch(Struct, frozen=True):
+    """The keys that share a prefix, as one row of the prefix tree."""
+
+    prefix: bytes
+    count: int
+    complete: bool
+    """False if further keys were skipped without being counted."""
+
 
 class SearchPage(Struct, frozen=True):
     """The matches among the next keys."""
@@ -28,25 +41,68 @@ class SearchPage(Struct, frozen=True):
     examined: int
     after: bytes | None
     """Where the next page begins; None after the last one."""
+    branches: tuple[Branch, ...] = ()
+
+
+def folded(page: SearchPage, prefix: bytes) -> SearchPage:
+    """A page as the level of the prefix tree below `prefix`. The next page skips the last branch."""
+    leaves = []
+    counts: dict[bytes, int] = {}
+    for item in page.items:
+        separator = SEPARATORS.search(item.key, len(prefix))
+        if separator is None:
+            leaves.append(item)
+        else:
+            branch = item.key[: separator.end()]
+            counts[branch] = counts.get(branch, 0) + 1
+    after = page.after
+    branches = []
+    for branch, count in counts.items():
+        goes_on = page.after is not None and page.after.startswith(branch)
+        if goes_on:
+            after = branch.ljust(config.KEY_BYTES_MAX, b"\xff")
+        branches.append(Branch(branch, count, complete=not goes_on))
+    return SearchPage(leaves, page.examined, after, tuple(branches))
+
+
+def parent_of(prefix: bytes) -> bytes:
+    """The prefix one level further up in the tree."""
+    ends = [separator.end() for separator in SEPARATORS.finditer(prefix[:-1])]
+    return prefix[: max(ends, default=0)]
 
 
 class KeySearch:
     """The keys that have a prefix and match a pattern. An item's key is `KEY` or `KEY/SORT_KEY`."""
 
     def __init__(
-        self, prefix: bytes = b"", pattern: bytes | None = None, table: str | None = None
+        self,
+        prefix: bytes = b"",
+        pattern: bytes | None = None,
+        table: str | None = None,
+        *,
+        literal: bool = False,
     ) -> None:
+        """With `literal`, keys that begin with the very text of the pattern are found too."""
+        self._literal = literal
         self.prefix, self.pattern, self.table = prefix, pattern, table
         self._stored: StoredTable | None = None
 
     @classmethod
     def of_text(cls, text: bytes, table: str | None = None) -> KeySearch:
-        """A search for a pattern if the text has a wildcard, and otherwise for a prefix."""
-        return cls(text, None, table) if prefix_of(text) == text else cls(b"", text, table)
+        """A search for the keys that begin with a text, or that match it as a pattern."""
+        if prefix_of(text) == text:
+            return cls(text, None, table)
+        return cls(b"", text, table, literal=True)
+
+    def below(self, prefix: bytes) -> KeySearch:
+        """The same search with another prefix."""
+        return KeySearch(prefix, self.pattern, self.table, literal=self._literal)
 
     def _wanted(self, item: Item) -> bool:
         if not item.key.startswith(self.prefix):
             return False
+        if self._literal and item.key.startswith(self.pattern or b""):
+            return item.found
         return (self.pattern is None or matches(self.pattern, item.key)) and item.found
 
     def page(self, client: Client, after: bytes = b"", r: int = DEFAULT) -> SearchPage:

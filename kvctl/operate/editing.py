@@ -1,4 +1,4 @@
-"""Editing a value, or one field of a collection: the path of both `kvctl edit` and the console.
+"""Editing a whole value: the path of both `kvctl edit` and the console.
 
 Promises: the type, the expiry, the flags and every byte that was not changed stay. A key that was
 written since it was read is not overwritten. Never: writes a value that is unchanged.
@@ -13,12 +13,15 @@ from __future__ import annotations
 import json
 import math
 import re
-from typing import TYPE_CHECKING, Any, cast
+from itertools import accumulate
+from typing import TYPE_CHECKING, Any
 
+import msgspec
 from msgspec.structs import replace
 
 from kvctl.client.errors import Conflict, Invalid
-from kvctl.client.items import Item, Sibling, Written
+from kvctl.client.items import Item, Sibling
+from kvctl.operate.changes import KeyChange, replace_value
 from kvnode.protocol.redis.kinds import KIND_NAMES, by_score, pack_collection
 from kvnode.protocol.types import pack_meta
 
@@ -39,6 +42,8 @@ UNSAFE = re.compile(
     r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
 )
 """Characters that a terminal would obey, or that a text widget would change."""
+JSON_DEPTH_MAX = 32
+_JSON_STRING = re.compile(rb'"(?:\\.|[^"\\])*+"?')
 _ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{2}|.?)", re.DOTALL)
 _SHORT = {b"\\": b"\\", b"r": b"\r", b"n": b"\n", b"t": b"\t"}
 
@@ -61,39 +66,38 @@ class ValueDraft:
 
     def packed(self, content: bytes) -> bytes:
         """The bytes to store for what the editor left. Raises `Invalid` or `Conflict`."""
-        merging = len(self.item.siblings) > 1
-        if merging and any(line.startswith((START, END)) for line in content.splitlines()):
+        if len(self.item.siblings) > 1 and self._has_marks(content):
             raise Conflict("the text still has the marks between siblings: leave one value")
         return _from_json(content, self.kind) if self.kind in COLLECTIONS else content
+
+    def _has_marks(self, content: bytes) -> bool:
+        """Whether a merge has more lines like a mark than the siblings themselves have."""
+        values = b"\n".join(sibling.value for sibling in self.item.siblings)
+        return any(
+            _count_lines(content, mark) > _count_lines(values, mark)
+            for mark in (START, MIDDLE, END)
+        )
 
     def value_of(self, content: bytes) -> Sibling:
         """Those bytes with the type, the flags and the expiry of the key."""
         value = self.item.changed_to(self.packed(content))
         return value if self.item.found else replace(value, meta=pack_meta(KINDS[self.kind], 0, 0))
 
-    def save(self, client: Client, content: bytes) -> Written | None:
+    def save(self, client: Client, content: bytes) -> KeyChange | None:
         """Write the result; None if it is unchanged. Raises `Conflict` after a concurrent write."""
         item, value = self.item, self.value_of(content)
         if len(item.siblings) == 1 and (content == self.content or value.value == item.value):
             return None
-        return client.put(item.key, value, if_match=item.context, mode=self._mode, story=True)
+        return replace_value(client, item, value, self._mode)
 
 
-class FieldDraft(ValueDraft):
-    """One row of a collection: a field's value, an element, a member, or a member's score."""
+def _count_lines(text: bytes, start: bytes) -> int:
+    return sum(line.lstrip().startswith(start) for line in text.splitlines())
 
-    def __init__(self, item: Item, row: int) -> None:
-        super().__init__(item)
-        self._members = cast("Any", item.siblings[0].members)
-        self._at = list(self._members)[row] if isinstance(self._members, dict) else row
-        part = self._members[self._at]
-        self.content = part if isinstance(part, bytes) else str(_plain(part)).encode()
 
-    def packed(self, content: bytes) -> bytes:
-        """The whole collection with this row replaced. Raises `Invalid`."""
-        members = self._members.copy()
-        members[self._at] = _score(content) if self.kind == "zset" else content
-        return _pack(members, self.kind)
+def score_text(score: float) -> bytes:
+    """A score as an editor gets it."""
+    return str(_plain(score)).encode()
 
 
 def _plain(part: bytes | float) -> str | float:
@@ -123,13 +127,13 @@ def _from_json(content: bytes, kind: str) -> bytes:
         if isinstance(found, list):
             members = [_text(each) for each in found]
         else:
-            read = _score if kind == "zset" else _text
+            read = parse_score if kind == "zset" else _text
             members = {_text(name): read(each) for name, each in found.items()}
     except (ValueError, TypeError, RecursionError) as error:
         raise Invalid(f"a {kind} is a JSON {rule}: {error}") from None
     if not members:
         raise Invalid(f"a {kind} has at least one {part}: delete the key instead")
-    return _pack(members, kind)
+    return pack_members(members, kind)
 
 
 def _text(given: object) -> bytes:
@@ -138,7 +142,8 @@ def _text(given: object) -> bytes:
     return given.encode("utf-8", "surrogateescape")
 
 
-def _score(given: Any) -> float:
+def parse_score(given: Any) -> float:
+    """The score that was typed. Raises `Invalid`."""
     try:
         score = float(given)
     except (ValueError, TypeError, OverflowError):
@@ -148,7 +153,8 @@ def _score(given: Any) -> float:
     return score
 
 
-def _pack(members: Any, kind: str) -> bytes:
+def pack_members(members: Any, kind: str) -> bytes:
+    """The stored form of a collection."""
     if kind == "zset":
         return pack_collection(by_score(members))
     return pack_collection(list(dict.fromkeys(members)) if kind == "set" else members)
@@ -160,6 +166,33 @@ def _pack(members: Any, kind: str) -> bytes:
 def is_plain_text(content: bytes) -> bool:
     """Whether a text widget shows these bytes, and gives them back, as they are."""
     return not UNSAFE.search(content.decode("utf-8", "surrogateescape"))
+
+
+def reformatted(content: bytes, original: bytes) -> bytes:
+    """JSON of one line indented, or indented JSON on one line, spaced like `original`.
+
+    Numbers, escapes and the order of fields stay. Raises `Invalid`.
+    """
+    if is_deeply_nested(content):
+        raise Invalid(f"the text is nested deeper than {JSON_DEPTH_MAX} levels")
+    text = content.rstrip()
+    if b"\n" not in text:
+        indent = 2
+    elif b" " in _JSON_STRING.sub(b"", original):
+        indent = 0
+    else:
+        indent = -1
+    try:
+        return msgspec.json.format(text, indent=indent) + content[len(text) :]
+    except msgspec.MsgspecError as error:
+        raise Invalid(str(error)) from None
+
+
+def is_deeply_nested(content: bytes) -> bool:
+    """Whether the indentation of this JSON would fill the screen."""
+    brackets = re.findall(rb"[][{}]", _JSON_STRING.sub(b"", content))
+    depths = accumulate(1 if bracket in b"[{" else -1 for bracket in brackets)
+    return max(depths, default=0) > JSON_DEPTH_MAX
 
 
 def with_escapes(content: bytes) -> str:

@@ -10,6 +10,8 @@ from textual.css.model import RuleSet
 from textual.css.stylesheet import Stylesheet
 from textual.pilot import Pilot
 
+from kvctl import Client
+from tests.conftest import Kvctl
 from tests.harness.kvctl.pilot import rest
 
 PARSED: dict[tuple[object, ...], list[RuleSet]] = {}
@@ -48,3 +50,13 @@ def keys_wait_for_the_console(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Pilot, "_wait_for_screen", wait_for_screen)
     monkeypatch.setattr("textual.app.wait_for_idle", wait_for_idle)
     monkeypatch.setattr("textual.pilot.wait_for_idle", wait_for_idle)
+
+
+@pytest.fixture(scope="module")
+def kv(tmp_path_factory):
+    shell = Kvctl(tmp_path_factory.mktemp("data") / "home")
+    try:
+        with Client(shell.up(1, "-q", "16", "-o", "json").json["connect"], 30, key="") as client:
+            yield client
+    finally:
+        shell.end()

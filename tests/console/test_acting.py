@@ -449,7 +449,7 @@ def test_every_kind_of_fault_becomes_a_command_that_kvctl_has(kind: str) -> None
 def test_messages_leave_out_what_only_machines_read() -> None:
     """A context has a hundred characters. A long value keeps its beginning."""
     action = Action(("put", "--context", "c1." + "x" * 90, "--", "cart:1", "milk" * 20))
-    assert action.short == "kvctl put --context … -- cart:1 milkmilkmilkmilk…"
+    assert action.short == "kvctl put --context … -- cart:1 milkmilkmi…kmilkmilkmilkmilkmilk"
 
 
 @awaited

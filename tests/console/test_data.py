@@ -5,76 +5,28 @@ from __future__ import annotations
 import asyncio
 import pickle
 import re
-import threading
 import time
-from contextlib import asynccontextmanager
 from random import Random
 
 import pytest
 from textual import events
 from textual.widgets import TextArea
 
-from kvctl import Client
 from kvctl.client.items import Sibling
-from kvctl.console.app import Console
 from kvctl.console.keymap import SCREEN_TABS
-from kvctl.console.model.asker import Asker
 from kvctl.console.widgets.editor import ValueEditor
-from kvctl.target import Target
 from kvnode.protocol.redis.kinds import pack_collection
 from kvnode.protocol.types import HASH, pack_meta
-from tests.conftest import Kvctl
+from tests.harness.kvctl.browsing import browsing
 from tests.harness.kvctl.consolefuzz import any_value
 from tests.harness.kvctl.pilot import (
-    CALM,
-    Noted,
-    Still,
     awaited,
     screen_text,
     settled,
     table,
     until,
-    view_of,
 )
 from tests.harness.kvctl.samples import Listing
-
-
-class Direct(Asker):
-    """Asks without a thread, which the tests' clock would not wait for."""
-
-    def __init__(self, client, pause_s=0):
-        super().__init__(Target(("127.0.0.1:1",)))
-        self.client, self.pause_s = client, pause_s
-
-    async def ask(self, question):
-        await asyncio.sleep(self.pause_s)
-        return question(self.client.database(self.target.db) if self.target.db else self.client)
-
-    def watch(self, db, key, on_item):
-        self.on_item, self.stopped = on_item, threading.Event()
-        return self.stopped
-
-
-@asynccontextmanager
-async def browsing(client, line="keys", *, pause_s=0, readonly=False):
-    runner, asker = Noted(), Direct(client, pause_s)
-    runner.target = asker.target
-    app = Console(Still(view_of(CALM)), runner=runner, asker=asker, readonly=readonly)
-    async with app.run_test(size=(120, 36)) as pilot:
-        await settled(pilot)
-        app.command(line)
-        await settled(pilot)
-        yield app, pilot
-
-
-@pytest.fixture(scope="module")
-def kv(tmp_path_factory):
-    shell = Kvctl(tmp_path_factory.mktemp("data") / "home")
-    try:
-        with Client(shell.up(1, "-q", "16", "-o", "json").json["connect"], 30, key="") as client:
-            yield client
-    finally:
-        shell.end()
 
 
 def numbered(count):
@@ -199,11 +151,12 @@ async def test_another_database_is_chosen_and_then_everything_acts_on_it(kv):
         await pilot.press("D", "down", "enter")
         assert "Keys of database 3" in screen_text(app)
         await pilot.press("e", "x", "ctrl+s", "E", *"5m", "enter", "ctrl+d", "y")
+        assert not kv.database(3).exists("a")
+        await pilot.press("U", "y")
         await pilot.press("n", "b", "enter", *"set", "enter", "enter", "ctrl+s")
         assert len(table(app, "keys").keys) == 2
-        expire, delete = app.runner.lines
+        (expire,) = app.runner.lines
     assert expire == "kvctl expire --db 3 -- a 5m"
-    assert delete == f"kvctl delete --context {kv.database(3).get('a').context} --db 3 -- a"
     assert (kv.get("a").value, kv.database(3).get("a").value) == (b"zero", b"xthree")
     assert kv.database(3).get("b").siblings[0].kind == "set"
 
@@ -214,7 +167,7 @@ async def test_a_read_only_console_opens_no_editor(kv):
     async with browsing(kv, "keys /shown", readonly=True) as (app, pilot):
         for depth in (1, 2):
             app.command("edit shown")
-            await pilot.press("e", "E", "n", "M", "ctrl+d")
+            await pilot.press("e", "E", "n", "M", "N", "U", "ctrl+d")
             assert len(app.screen_stack) == depth
             await pilot.press("enter")
         assert not isinstance(app.screen, ValueEditor)

@@ -180,9 +180,7 @@ async def test_siblings_stand_side_by_side_whatever_is_in_them() -> None:
 
 @awaited
 async def test_a_register_shows_what_was_promised_and_accepted() -> None:
-    """The page shows the register of each owner, and a delete of it is conditional and in mode
-    strong.
-    """
+    """The page shows the register of each owner."""
     ballot = Ballot(TIME, 9)
     state = RegisterState(ballot, ballot, versions(b"held"))
     runner = Noted()
@@ -196,12 +194,6 @@ async def test_a_register_shows_what_was_promised_and_accepted() -> None:
         assert "kind register" in text
         assert "accepted" in text
         assert "accepted by n1, n2, n3" in text
-        await pilot.press("ctrl+d")
-        await settled(pilot)
-        await pilot.press("right", "enter")
-        await settled(pilot)
-        (line,) = runner.lines
-        assert line.startswith("kvctl delete --mode strong --if-match c1.")
 
 
 @awaited

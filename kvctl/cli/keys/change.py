@@ -104,7 +104,7 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
     draft.write_bytes(before)
     after = typed(draft, before)
     try:
-        written = None if after == before else value.save(ctl.writer(), after)
+        change = None if after == before else value.save(ctl.writer(), after)
     except KvError as error:
         error.hint = f"your text is in {draft}"
         if not any(sibling.meta for sibling in item.siblings):  # a put would drop kind and flags
@@ -113,9 +113,9 @@ def edit(ctl: Ctl, key: KeyArg, mode: KeyMode = None) -> None:
             )
         raise
     discard(draft)
-    if written is None:
+    if change is None:
         return ctl.note("unchanged: nothing was written")
-    return show_receipt(ctl, "put", written, judged=True)
+    return show_receipt(ctl, "put", change.written, judged=True)
 
 
 def typed(draft: Path, before: bytes) -> bytes:

@@ -11,4 +11,5 @@ feeds.py       where views come from: a running cluster or a recording
 recording.py   writes samples to a file and reads them back
 replay.py      plays a recording
 asker.py       single requests to the cluster, for pages that need more than the view holds
+writes.py      the confirmed writes of the data browser, and the one to undo
 """

@@ -13,6 +13,7 @@ plan.py        changes of members
 activity.py    hot keys, slow requests and clients; the largest keys
 gossip.py      how news spreads; it has no number, like the next ones
 databases.py   the databases and tables to browse
+contexts.py    the clusters to switch to
 vnodes.py      four ways to place the same keys
 """
 

@@ -57,6 +57,7 @@ def _columns(titles: Sequence[str], **ranks: int) -> list[Column]:
             flex=title == titles[-1] and title not in render.NUMBERS,
             rank=(RANKS | ranks).get(title, 0),
             rare=title == "USER",
+            is_name=title in ("KEY", "PREFIX"),
         )
         for title in titles
     ]

@@ -1,6 +1,6 @@
 """The databases and the DynamoDB tables of the cluster. Enter shows the keys of one.
 
-Never: counts keys: it reads the first one of each database.
+Never: reads more than the first keys of each database.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from kvctl.console.questionpage import QuestionPage
 from kvctl.console.widgets.table import Column, KeyTable, Row
 from kvctl.operate.modes import databases
 from kvctl.operate.tables import list_tables
-from kvctl.output import show
+from kvctl.output import show, tally
 
-COLUMNS = (Column("NAME", most=40), Column("KIND"), Column("CONTENTS", flex=True))
+COUNTED_MAX = 250
+COLUMNS = (Column("NAME", is_name=True), Column("KIND"), Column("CONTENTS", flex=True))
 
 
 class DatabasesPage(QuestionPage[list[Row]]):
@@ -34,11 +35,14 @@ class DatabasesPage(QuestionPage[list[Row]]):
         used, empty = [], []
         for database in databases(client):
             name = f"db {database.db}"
-            first = next(database.scan(limit=1, r=1), None)
-            if first is None:
+            keys = [item.key for item in database.scan(limit=COUNTED_MAX + 1, r=1)]
+            if not keys:
                 empty.append(Row(name, ((name, "dim"), ("database", "dim"), ("empty", "dim"))))
             else:
-                used.append(Row(name, (name, "database", f"{show(first.key)}, …")))
+                count = tally(len(keys), "key")
+                if len(keys) > COUNTED_MAX:
+                    count = f"over {COUNTED_MAX} keys"
+                used.append(Row(name, (name, "database", f"{count}, from {show(keys[0])}")))
         for table in list_tables(client):
             key = " and ".join(name for name, _ in table.schema.key)
             cells = (table.name, ("DynamoDB table", "accent"), f"items by {key}")

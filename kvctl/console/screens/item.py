@@ -17,6 +17,7 @@ from kvctl.console.keymap import CHANGING
 from kvctl.console.screens.key import KeyPage
 from kvctl.console.text.replicas import KeyDetails
 from kvctl.console.text.values import attributes_text
+from kvctl.operate.fields import FieldName
 from kvctl.operate.tables import fetch_item, item_sides, locate
 from kvctl.render.why import combined
 
@@ -53,9 +54,13 @@ class ItemPage(KeyPage):
         """Return False for the keys that change something."""
         return action not in CHANGING and super().check_action(action, parameters)
 
-    def field_content(self, item: Item, row: int) -> bytes:
+    def fields_of(self, item: Item) -> list[FieldName]:
+        """The names of the attributes."""
+        return [FieldName(name.encode()) for name in json.loads(item.siblings[0].value)]
+
+    def field_content(self, item: Item, field: FieldName) -> bytes:
         """All of one attribute: a string as it is, and other types as DynamoDB's JSON."""
-        attribute = list(json.loads(item.siblings[0].value).values())[row]
+        attribute = json.loads(item.siblings[0].value)[field.name.decode()]
         return str(attribute.get("S", json.dumps(attribute, ensure_ascii=False))).encode()
 
     def subject(self) -> Action:

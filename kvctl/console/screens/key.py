@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import ClassVar
 
 from textual import work
@@ -32,15 +32,17 @@ from kvctl.console.text.replicas import KeyDetails, key_lines, owners_line, same
 from kvctl.console.widgets.dialogs import TextDialog
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable, Row
-from kvctl.console.widgets.tones import Cell, Line, wrapped
+from kvctl.console.widgets.tones import Cell, Line, cut_middle, wrapped
 from kvctl.local.dotlog import remember_dots
-from kvctl.operate.editing import FieldDraft, ValueDraft
+from kvctl.operate.fields import FieldDraft, FieldName, field_names
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.explain import dots_of
 from kvctl.render.register import is_register
 from kvctl.render.why import combined
 
+TITLE_CELLS = 24
+"""What the frame and the other words of a title take."""
 ACTS = (
     Key(
         id="other_view",
@@ -51,7 +53,14 @@ ACTS = (
         show=True,
     ),
     *keyactions.KEY_ACTS,
-    Key(id="put_key", keys="n", action="put", label="New", about="write a new value, as e does"),
+    Key(
+        id="put_key",
+        keys="n",
+        action="put",
+        label="New",
+        about="add a field, or write a new string",
+        show=True,
+    ),
     Key(
         id="merge",
         keys="M",
@@ -101,6 +110,8 @@ class KeyPage(QuestionPage[KeyDetails]):
         self.key, self.replicas = key, replicas
         self.db = board.state.db if db is None else db
         self._drawn: object = None
+        self._fields: dict[str, FieldName] = {}
+        """The rows on the screen, by their keys in the table."""
         self.closed = asyncio.Event()
         self._stop_watch: threading.Event | None = None
         self._latest: Item | None = None
@@ -157,7 +168,8 @@ class KeyPage(QuestionPage[KeyDetails]):
             if self.db != self.board.state.db and self.NOUN == "Key"
             else ""
         )
-        title = f"{self.NOUN} {show(self.key):.200}{where}"
+        name = cut_middle(show(self.key), self.size.width - len(where) - TITLE_CELLS)
+        title = f"{self.NOUN} {name}{where}"
         facts = self.query_one("#key-facts", Text)
         facts.display = not (
             self.replicas or isinstance(self.answer, str) or self.has_class("-low")
@@ -198,15 +210,18 @@ class KeyPage(QuestionPage[KeyDetails]):
             self.take_focus()
         other = "value" if self.replicas else "replicas"
         shown.border_title = Content.assemble(title, (f"  v: {other}", "not bold dim"))
-        if table is None:
+        self._fields = {}
+        if table is None or self.item is None:
             pane.border_subtitle = f"asked {clock(self.answered_ms)}" if self.answered_ms else None
             pane.show(self._lines(self.size.width - 5))
         else:
             *first, last = table.titles
             fields.set_columns(
-                (*(Column(name, most=36) for name in first), Column(last, flex=True))
+                (*(Column(name, is_name=True) for name in first), Column(last, flex=True))
             )
-            fields.show([_field_row(at, row, table.titles) for at, row in enumerate(table.rows)])
+            self._fields = {repr(field): field for field in self.fields_of(self.item)}
+            rows = zip(self._fields, table.rows, strict=True)
+            fields.show([_field_row(key, row, table.titles) for key, row in rows])
         self.refresh_bindings()
 
     def _lines(self, width: int) -> list[Line]:
@@ -226,7 +241,7 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for keys that need a value, or siblings, where there are none."""
-        needed = {"expire": 1, "delete": 1, "merge": 2}.get(action, 0)
+        needed = {"expire": 1, "delete": 1, "rename": 1, "merge": 2}.get(action, 0)
         if needed > (len(self.item.siblings) if self.item else 0):
             return False
         return super().check_action(action, parameters)
@@ -237,58 +252,82 @@ class KeyPage(QuestionPage[KeyDetails]):
         self.query_one("#key", Pane).scroll_home(animate=False)
         self.renew()
 
-    def field_content(self, item: Item, row: int) -> bytes:
+    def fields_of(self, item: Item) -> list[FieldName]:
+        """The identity of each row."""
+        return field_names(item.siblings[0].members)
+
+    def field_content(self, item: Item, field: FieldName) -> bytes:
         """All of one row's value."""
-        return FieldDraft(item, row).content
+        return FieldDraft(item, field).content
 
     def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
         """Edit a field, or show it in full where it cannot be edited."""
-        item, row, name = self.item, int(event.key), event.table.cell(event.key, 0)
-        if item is None or not event.table.display or event.key not in event.table.keys:
+        field = self._fields.get(event.key)
+        if self.item is None or field is None:
             return
         if self.check_action("edit", ()):
-            self._edit_field(FieldDraft(item, row), name)
+            self._change(keyactions.edit_field, FieldDraft(self.item, field))
         else:
-            lines = values.string_lines(
-                self.field_content(item, row), min(self.size.width, 110) - 5
-            )
-            self.app.push_screen(TextDialog(name, lines))
+            content = self.field_content(self.item, field)
+            lines = values.string_lines(content, min(self.size.width, 110) - 5)
+            self.app.push_screen(TextDialog(event.table.cell(event.key, 0), lines))
 
-    @work
-    async def _edit_field(self, draft: FieldDraft, name: str) -> None:
-        await keyactions.open_editor(self, draft, name)
-        self.action_again()
+    def _change(self, action: Callable[..., Awaitable[None]], *arguments: object) -> None:
+        """Run one of `keyactions`, and read the key again."""
 
-    @work
-    async def action_edit(self) -> None:
+        async def change() -> None:
+            await action(self, *arguments)
+            self.action_again()
+
+        self.run_worker(change)
+
+    def action_edit(self) -> None:
         """Edit the whole value, or merge its siblings."""
-        item = None if isinstance(self.answer, str) else self.answer.item
-        if item is None:
-            await keyactions.edit_key(self, self.db, self.key)
+        if self.item is None or self.waiting:
+            self._change(keyactions.edit_key, self.db, self.key)
         else:
-            await keyactions.open_editor(self, ValueDraft(item))
-        self.action_again()
+            self._change(keyactions.edit_item, self.item)
 
-    action_put = action_merge = action_edit
+    action_merge = action_edit
 
-    @work
-    async def action_expire(self) -> None:
+    def action_put(self) -> None:
+        """Add a field to the collection on the screen, or else edit the value."""
+        if self._fields:
+            self._change(keyactions.add_field, self.item)
+        else:
+            self.action_edit()
+
+    def action_expire(self) -> None:
         """Change the time to live."""
         if self.item is not None:
-            await keyactions.expire_key(self, self.item)
-            self.action_again()
+            self._change(keyactions.expire_key, self.item)
+
+    def action_delete(self) -> None:
+        """Delete the selected field, or the key if no fields are shown."""
+        if self.item is None:
+            return
+        field = self._fields.get(self.query_one("#fields", KeyTable).cursor_key)
+        if field is not None:
+            self._change(keyactions.delete_field, FieldDraft(self.item, field))
+        elif not self._fields:
+            self._change(keyactions.delete_key, self.item)
 
     @work
-    async def action_delete(self) -> None:
-        """Delete the key."""
+    async def action_rename(self) -> None:
+        """Rename the key, and show it under its new name."""
         if self.item is not None:
-            await keyactions.delete_key(self, self.item)
+            self.key = await keyactions.rename_key(self, self.item)
+            self._end_watch()
             self.action_again()
 
+    def action_undo(self) -> None:
+        """Undo the last save or delete."""
+        self._change(keyactions.undo_change)
 
-def _field_row(at: int, cells: tuple[str, ...], titles: tuple[str, ...]) -> Row:
+
+def _field_row(key: str, cells: tuple[str, ...], titles: tuple[str, ...]) -> Row:
     order = tuple(
         float(cell) if title in ("INDEX", "#", "SCORE") else cell
         for cell, title in zip(cells, titles, strict=True)
     )
-    return Row(str(at), ((cells[0], "accent"), *cells[1:]), order)
+    return Row(key, ((cells[0], "accent"), *cells[1:]), order)

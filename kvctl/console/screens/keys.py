@@ -37,8 +37,8 @@ from kvctl.console.text import values
 from kvctl.console.text.figures import age, clock, size
 from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable, Row
-from kvctl.console.widgets.tones import Line, clean
-from kvctl.operate.browse import KeySearch, SearchPage
+from kvctl.console.widgets.tones import Line, clean, cut_middle
+from kvctl.operate.browse import Branch, KeySearch, SearchPage, folded, parent_of
 from kvctl.operate.tables import TableItem
 from kvctl.output import show, tally
 
@@ -48,11 +48,11 @@ STEP_S = 0.25
 """How long a search reads before it shows its progress, and can be stopped."""
 ONE_OWNER = "not all owners answer, so values may be old"
 COLUMNS = (
-    Column("KEY", most=36),
+    Column("KEY", is_name=True),
     Column("TYPE"),
     Column("SIZE", right=True, rank=1),
     Column("TTL", right=True),
-    Column("SIBLINGS", right=True, rare=True, rank=2),
+    Column("SIBLINGS", right=True, rare=True),
     Column("VALUE", flex=True, rank=3),
 )
 TTL_AT = 3
@@ -65,6 +65,14 @@ ACTS = (
         action="subpage('databases')",
         label="Database",
         about="choose another database, or a DynamoDB table",
+        show=True,
+    ),
+    Key(
+        id="other_view",
+        keys="v",
+        action="view",
+        label="View",
+        about="switch between the list and the prefix tree; enter opens a prefix, esc goes up",
         show=True,
     ),
     Key(
@@ -106,11 +114,14 @@ class Keys(Page):
         super().__init__(board)
         self._source = board.state.db, board.state.table
         self._search = KeySearch(table=board.state.table)
-        self._found: dict[str, tuple[Item, Row]] = {}
+        self._found: dict[str, tuple[Item | Branch, Row]] = {}
+        self._as_tree = False
         self._after: bytes | None = b""
         self._examined = self._asked_ms = 0
         self._searching = False
         self._warning = ""
+        self._return_to = ""
+        """The row that gets the cursor once it is listed."""
         self._visited: Item | None = None
         """The key whose page or dialog is open. Only this one is read again afterwards."""
 
@@ -140,6 +151,7 @@ class Keys(Page):
         """Begin a search in the console's database or table."""
         self._source = self.board.state.db, self.board.state.table
         self._search, self._found = search, {}
+        self._return_to = ""
         self.query_one(KeyTable).show(())
         self.action_again()
 
@@ -147,6 +159,15 @@ class Keys(Page):
         """Repeat the search, up to as many keys as are listed."""
         self._searching = True
         self._load(b"", max(PAGE, len(self._found)))
+
+    @property
+    def _shows_tree(self) -> bool:
+        return self._as_tree and not self._search.table
+
+    def action_view(self) -> None:
+        """Switch between the list and the prefix tree."""
+        self._as_tree = not self._as_tree
+        self.search(self._search)
 
     def action_more(self) -> None:
         """Fetch the next page."""
@@ -163,8 +184,10 @@ class Keys(Page):
         try:
             while after is not None and wanted > 0 and room > 0:
                 page, warning = await self.board.asker.ask(partial(read_step, self._search, after))
-                found.update({_id(item): (item, row_of(item)) for item in page.items})
-                wanted -= len(page.items)
+                if self._shows_tree:
+                    page = folded(page, self._search.prefix)
+                found.update(_rows_of(page))
+                wanted -= len(page.items) + len(page.branches)
                 room -= sum(map(values.bytes_of, page.items))
                 after = page.after
                 self._found, self._after = found, after
@@ -184,6 +207,10 @@ class Keys(Page):
             self.workers.cancel_group(self, "ask")
             self._searching = False
             self.renew()
+        elif self._shows_tree and self._search.prefix:
+            left = self._search.prefix
+            self.search(self._search.below(parent_of(left)))
+            self._return_to = _branch_id(left)
         elif self._search.prefix or self._search.pattern:
             self.action_search("")
         return True
@@ -199,20 +226,26 @@ class Keys(Page):
         self.query_one("#searched", Text).show([self._progress(now_ms)])
         table = self.query_one(KeyTable)
         title = f"Items of table {state.table}" if state.table else f"Keys of database {state.db}"
+        if self._shows_tree:
+            title += ", by prefix"
         table.border_title = Content(clean(title))
         table.set_empty(
             "" if self._searching else "Nothing found. / searches, D lists the databases."
         )
         table.show([_with_ttl(row, now_ms) for _, row in self._found.values()])
+        if self._return_to in self._found:
+            table.move_to(self._return_to)
+            self._return_to = ""
         self._show_selected()
 
     def _progress(self, now_ms: int) -> Line:
         search = self._search
-        text = " " + tally(len(self._found), "item" if search.table else "key")
+        noun = "item" if search.table else "key"
+        text = " " + tally(len(self._found), "row" if self._shows_tree else noun)
         if search.pattern:
-            text += f" of {self._examined:,} match {show(search.pattern):.30}"
+            text += f" of {self._examined:,} match {cut_middle(show(search.pattern), 30)}"
         elif search.prefix:
-            text += f" with the prefix {show(search.prefix):.30}"
+            text += f" with the prefix {cut_middle(show(search.prefix), 30)}"
         if self._searching:
             return text, ("  searching … esc stops", "accent")
         text += "" if self._after is None else ", m for more"
@@ -225,12 +258,13 @@ class Keys(Page):
     def selected(self) -> Item | None:
         """The key under the cursor."""
         found = self._found.get(self.query_one(KeyTable).cursor_key)
-        return found[0] if found else None
+        return found[0] if found and isinstance(found[0], Item) else None
 
     def _show_selected(self) -> None:
         pane, item = self.query_one("#value", Pane), self.selected
         if self.has_class("-wide"):
-            pane.border_title = Content(show(item.key) if item else "Value")
+            title = cut_middle(show(item.key), pane.size.width - 2) if item else "Value"
+            pane.border_title = Content(title)
             pane.border_subtitle = values.contents_of(item) if item else None
             pane.show(
                 values.value_lines(item, pane.size.width - 1, values.PREVIEW_BYTES) if item else []
@@ -259,7 +293,7 @@ class Keys(Page):
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Return False for the keys that would change an item of a table."""
-        if action in CHANGING and self.board.state.table:
+        if (action in CHANGING or action == "view") and self.board.state.table:
             return False
         return super().check_action(action, parameters)
 
@@ -269,7 +303,11 @@ class Keys(Page):
         item = self._visited = self.selected
         if item is None:
             return
+        last = self.board.writes.last
         await act(self, item)
+        await self.board.writes.finished()
+        if last is not None and self.board.writes.last is None:  # an undo can concern any key
+            self.action_again()
         found = self._found
         if not isinstance(item, TableItem):
             with suppress(KvError):  # the row stays as it was listed
@@ -289,10 +327,36 @@ class Keys(Page):
         )
         self.app.push_screen(opened)
         await opened.closed.wait()
+        if not isinstance(item, TableItem):
+            self._follow_rename(item.key, opened.key)
 
-    def on_key_table_row_selected(self) -> None:
-        """Open the page of the key."""
-        self._visit(self._open)
+    def _follow_rename(self, key: bytes, new_key: bytes) -> None:
+        if new_key != key:
+            self._return_to = new_key.hex()
+            self.action_again()
+
+    async def _rename(self, page: Page, item: Item) -> None:
+        self._follow_rename(item.key, await keyactions.rename_key(page, item))
+
+    def on_key_table_row_selected(self, event: KeyTable.RowSelected) -> None:
+        """Open the page of the key, or go down to the prefix."""
+        if event.key not in self._found:
+            return
+        entry, _ = self._found[event.key]
+        if isinstance(entry, Branch):
+            self.search(self._search.below(entry.prefix))
+        else:
+            self._visit(self._open)
+
+    def action_rename(self) -> None:
+        """Rename the selected key."""
+        self._visit(self._rename)
+
+    @work
+    async def action_undo(self) -> None:
+        """Undo the last save or delete."""
+        await keyactions.undo_change(self)
+        self.action_again()
 
     def action_edit(self) -> None:
         """Edit the selected value."""
@@ -314,6 +378,21 @@ class Keys(Page):
 
 def _id(item: Item) -> str:
     return repr(item.parts) if isinstance(item, TableItem) else item.key.hex()
+
+
+def _branch_id(prefix: bytes) -> str:
+    return prefix.hex() + "+"
+
+
+def _rows_of(page: SearchPage) -> dict[str, tuple[Item | Branch, Row]]:
+    rows: dict[str, tuple[Item | Branch, Row]] = {}
+    for branch in page.branches:
+        key = _branch_id(branch.prefix)
+        name = show(branch.prefix)
+        count = tally(branch.count, "key") if branch.complete else f"{branch.count}+ keys"
+        cells = ((name, "accent"), ("prefix", "dim"), count, "", "", "")
+        rows[key] = branch, Row(key, cells, (name, "prefix", branch.count, None, 0, ""))
+    return rows | {_id(item): (item, row_of(item)) for item in page.items}
 
 
 def row_of(item: Item) -> Row:

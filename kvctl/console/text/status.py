@@ -36,6 +36,8 @@ class State(Struct):
     since_ms: int = 0
     position: Position | None = None
     notice: str = ""
+    context: str = ""
+    """The name by which the user knows the cluster, if it has one."""
     db: int = 0
     table: str | None = None
     """The DynamoDB table that the browser lists in place of the database."""
@@ -68,7 +70,7 @@ def status_lines(
     availability = answer_of(state, view, now_ms)
     first = [
         Part(0, (" kvctl ", "head")),
-        *(_members(view, view.ring) if view.ring is not None else ()),
+        *(_members(view, view.ring, state.context) if view.ring is not None else ()),
         Part(0, "  "),
         Part(0, (availability.word if answer else "", TONES[availability.level])),
     ]
@@ -79,7 +81,7 @@ def status_lines(
     return [fitted(first, _console(state, view, now_ms), width), second]
 
 
-def _members(view: ClusterView, ring: Ring) -> list[Part]:
+def _members(view: ClusterView, ring: Ring, context: str) -> list[Part]:
     """The cluster, its nodes by state, its quorums and its ring."""
     states = [row.state for row in view.rows]
     away = "".join(f"{states.count(s)} {s} " for s in (SUSPECT, DOWN) if s in states)
@@ -87,7 +89,7 @@ def _members(view: ClusterView, ring: Ring) -> list[Part]:
     agreed, sides = len(epochs) <= 1, view.quorums.sides
     quorum = majority(ring.n)
     return [
-        Part(1, (f"{ring.cluster}  ", "accent")),
+        Part(1, (f"{context or ring.cluster}  ", "accent")),
         Part(2, f"{tally(len(view.rows), 'node')} "),
         Part(2, (f"{states.count(UP)} up ", "plain" if away else "good")),
         Part(2, (away, "bad" if DOWN in states else "warn")),

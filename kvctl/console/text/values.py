@@ -9,24 +9,21 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
 from typing import Any, NamedTuple
 
 import msgspec
 from rich.cells import chop_cells
 
 from kvctl.client.items import Item, Sibling
-from kvctl.console.widgets.tones import Line, Span, fit, widest, width_of
+from kvctl.console.widgets.tones import Line, Span, cut_middle, fit, widest, width_of
 from kvctl.facts.health import size, span
-from kvctl.operate.editing import COLLECTIONS
+from kvctl.operate.editing import COLLECTIONS, is_deeply_nested
 from kvctl.operate.tables import TableItem
 from kvctl.output import escape, show, tally, utc
 
 PAGE_BYTES, PREVIEW_BYTES = 100_000, 3_000
 """How much of a value is shown on its page, and beside the list of keys."""
 CELL_BYTES, PREVIEW_ROWS, SUMMARY_ROWS = 300, 100, 12
-JSON_DEPTH_MAX = 32
-"""JSON that is nested deeper is shown as text: its indentation would fill the screen."""
 SOON_MS = 60_000
 TYPE_TONES = {"hash": "accent", "list": "one", "set": "two", "zset": "three", "item": "accent"}
 TITLES = {
@@ -153,7 +150,10 @@ def _table_lines(table: ValueTable, width: int) -> list[Line]:
     first = min(widest(row[0] for row in (table.titles, *table.rows)), width // 2)
     rest = width - first - 2
     lines: list[Line] = [((f"{fit(table.titles[0], first)}  {table.titles[-1]}", "head"),)]
-    lines += [((fit(row[0], first), "accent"), "  ", fit(row[-1], rest)) for row in table.rows]
+    lines += [
+        ((fit(cut_middle(row[0], first), first), "accent"), "  ", fit(row[-1], rest))
+        for row in table.rows
+    ]
     if table.total > len(table.rows):
         lines.append(((f"… {table.total - len(table.rows):,} more", "dim"),))
     return lines
@@ -180,8 +180,7 @@ def string_lines(value: bytes, width: int, most: int = PAGE_BYTES) -> list[Line]
 def _formatted(text: str) -> str:
     if not text.lstrip().startswith(("{", "[")):
         return ""
-    depths = accumulate(1 if mark in "[{" else -1 for mark in re.findall(r"[][{}]", text))
-    if max(depths) > JSON_DEPTH_MAX:
+    if is_deeply_nested(text.encode()):
         return ""
     try:
         return msgspec.json.format(text)

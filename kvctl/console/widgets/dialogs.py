@@ -146,7 +146,8 @@ class Confirm(Dialog[bool]):
             with VerticalScroll(can_focus=False):
                 yield said(self._effect, "means")
                 yield said("Checking what this would break ...", "detail checking")
-                yield said(f"$ {self._command}", "command")
+                if self._command:
+                    yield said(f"$ {self._command}", "command")
             with Horizontal(id="typed", classes="field"):
                 yield Label("", id="wanted")
                 yield Input(id="word", compact=True)
@@ -278,16 +279,23 @@ class Form(Dialog["dict[str, str] | None"]):
     BINDINGS: ClassVar[list[BindingType]] = bindings(DIALOG_KEYS[:1])
 
     def __init__(
-        self, title: str, fields: Sequence[tuple[str, str, str]], action: str = "Continue"
+        self,
+        title: str,
+        fields: Sequence[tuple[str, str, str]],
+        action: str = "Continue",
+        subject: str = "",
     ) -> None:
         """Each of the `fields` is a name, a first value and a description."""
         super().__init__()
         self._title, self._fields, self._action = title, tuple(fields), action
+        self._subject = subject
 
     def compose(self) -> ComposeResult:
         """Show the fields and the buttons."""
         with Vertical(id="dialog"):
             with VerticalScroll(can_focus=False):
+                if self._subject:
+                    yield said(self._subject, "means")
                 for name, value, about in self._fields:
                     with Horizontal(classes="field"):
                         yield Label(Content(clean(f"{name}:")))
@@ -306,9 +314,9 @@ class Form(Dialog["dict[str, str] | None"]):
     def on_input_submitted(self) -> None:
         """Go to the next field, or send the form after the last one."""
         fields = list(self.query(Field))
-        at = next((i for i, field in enumerate(fields) if field.has_focus), len(fields) - 1)
+        at = next((i for i, field in enumerate(fields) if field is self.focused), len(fields) - 1)
         if at + 1 < len(fields):
-            fields[at + 1].focus()
+            self.set_focus(fields[at + 1])
         else:
             self._send()
 

@@ -24,7 +24,17 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from kvctl.console.keymap import TABLE_KEYS, bindings
-from kvctl.console.widgets.tones import Cell, Toned, clean, fit, joined, text_of, tone_of, widest
+from kvctl.console.widgets.tones import (
+    Cell,
+    Toned,
+    clean,
+    cut_middle,
+    fit,
+    joined,
+    text_of,
+    tone_of,
+    widest,
+)
 
 MARK, IDLE_MARK, GAP = "▸", "▹", 2
 """The cursor in the panel where keys work, and in the others; the blanks between columns."""
@@ -45,6 +55,8 @@ class Column(Struct, frozen=True):
     """Columns with the highest rank are left out first."""
     rare: bool = False
     """Whether the column is left out while all its cells are empty."""
+    is_name: bool = False
+    """Whether the column gets the free width first, and is cut in the middle."""
 
 
 class Row(Struct, frozen=True):
@@ -113,7 +125,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         self.filter_text = ""
         self.title = ""
         self.ranking = False
-        """Whether a cursor in the first row stays there when another row takes the lead."""
+        """Whether the cursor stays in the first row, whichever that is, until the user moves it."""
         self._widths: tuple[int, ...] = ()
         self._drawn: dict[tuple[int, str], Strip] = {}
         """The drawn lines, by row and by the look of the cursor on it."""
@@ -236,6 +248,11 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         """Move the cursor some rows down, or up."""
         self._move(self._index + by)
 
+    def move_to(self, key: str) -> None:
+        """Move the cursor to a row, if it is shown."""
+        if key in self.keys:
+            self._move(self.keys.index(key))
+
     def action_page(self, by: int) -> None:
         """Move the cursor some pages down, or up."""
         self._move(self._index + by * max(1, self.size.height - 2))
@@ -295,6 +312,7 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         index = min(max(index, 0), len(self._rows) - 1)
         if index == self._index:
             return
+        self.ranking = False
         before, self._index = self._index, index
         self._key = self.cursor_key
         self._in_sight()
@@ -340,6 +358,11 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         while len(shown) > 1 and needed() > room:
             shown.remove(max(shown, key=lambda i: (self._columns[i].rank, i)))
         left = max(0, room - needed())
+        for i in sorted(shown):
+            if self._columns[i].is_name:
+                extra = min(left, wanted[i] - least[i])
+                least[i] += extra
+                left -= extra
         flexible = next((i for i in sorted(shown) if self._columns[i].flex), None)
         if flexible is not None:
             least[flexible] += left
@@ -378,9 +401,8 @@ class KeyTable(Toned, ScrollView, can_focus=True):
         spans: list[Cell] = [(mark, "accent")]
         for column, size, cell in zip(self._columns, self._fitted(), cells, strict=True):
             if size:
-                spans.append(
-                    (fit(text_of(cell), size, right=column.right) + " " * GAP, tone_of(cell))
-                )
+                text = cut_middle(text_of(cell), size) if column.is_name else text_of(cell)
+                spans.append((fit(text, size, right=column.right) + " " * GAP, tone_of(cell)))
         strip = Strip(
             [Segment(text, self.tone(tone)) for text, tone in joined(spans)]
         ).adjust_cell_length(width)

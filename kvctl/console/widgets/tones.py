@@ -114,6 +114,18 @@ def fit(text: str, width: int, *, right: bool = False) -> str:
     return " " * (width - size) + text if right else text + " " * (width - size)
 
 
+def cut_middle(name: str, width: int) -> str:
+    """A name of at most `width` cells. Long names mostly differ at their ends, so those stay."""
+    if width_of(name) <= width:
+        return name
+    head = set_cell_size(name, max(0, width - 1) // 3).rstrip()
+    room = max(0, width - width_of(head) - 1)
+    tail = name[max(0, len(name) - room) :]
+    while width_of(tail) > room:
+        tail = tail[1:]
+    return head + CUT + tail
+
+
 class Toned(Widget):
     """A widget that draws text with tones, on a screen that has the `TONE_CLASSES`. The style sheet
     defines how tones look.

@@ -15,12 +15,13 @@ from kvctl.console.terminal import PASTE_SILENCE_S, InputDecoder
 from kvctl.console.text.values import summary_of, value_lines
 from kvctl.console.widgets.tones import text_of, width_of
 from kvctl.operate.editing import (
-    FieldDraft,
     ValueDraft,
     is_plain_text,
+    reformatted,
     with_escapes,
     without_escapes,
 )
+from kvctl.operate.fields import FieldDraft, field_names
 from kvnode.protocol.redis.kinds import LIST, SET, ZSET, by_score, kind_problem, pack_collection
 from kvnode.protocol.types import HASH, STRING, Version, encode_record, pack_meta
 
@@ -70,11 +71,16 @@ def fuzz_editing(seed):
     assert summary_of(item).isprintable(), f"seed {seed}"
     for line in value_lines(item, 30):
         assert sum(width_of(text_of(cell)) for cell in line) <= 30, f"seed {seed}"
-    fields = [FieldDraft(item, row) for row in range(len(value.members or ()))]
+    fields = [FieldDraft(item, field) for field in field_names(value.members or ())]
     for draft in (ValueDraft(item), *fields):
-        assert draft.value_of(through_text_area(draft.content)) == value, f"seed {seed}"
+        assert item.changed_to(draft.packed(through_text_area(draft.content))) == value, (
+            f"seed {seed}"
+        )
         at = rng.randint(0, len(draft.content))
         damaged = draft.content[:at] + any_bytes(rng, most=3) + draft.content[at + 1 :]
+        with suppress(Invalid):
+            formatted = reformatted(damaged, draft.content)
+            assert b"".join(formatted.split()) == b"".join(damaged.split()), f"seed {seed}"
         with suppress(Invalid):
             packed = draft.packed(without_escapes(damaged.decode(errors="replace")))
             assert kind == STRING or not kind_problem(kind, packed), f"seed {seed}"

@@ -1,0 +1,45 @@
+"""The writes that the user has confirmed in the data browser.
+
+Promises: a write runs to its end, even if its page or the console closes first. Never: remembers more
+than the last change.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from typing import Any, NamedTuple
+
+from kvctl.operate.changes import KeyChange
+
+
+class Undoable(NamedTuple):
+    """A change, and the message that reported it."""
+
+    change: KeyChange
+    text: str
+
+
+class Writes:
+    """The writes under way, and the last one that can be undone."""
+
+    def __init__(self) -> None:
+        self.last: Undoable | None = None
+        self._running: set[asyncio.Task[None]] = set()
+
+    @property
+    def busy(self) -> bool:
+        """Whether a write is under way."""
+        return bool(self._running)
+
+    async def run(self, write: Coroutine[Any, Any, None]) -> None:
+        """Wait for a write. Cancelling the caller does not cancel it."""
+        task = asyncio.create_task(write)
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        await asyncio.shield(task)
+
+    async def finished(self) -> None:
+        """Wait for all writes under way."""
+        if self._running:
+            await asyncio.wait(self._running)

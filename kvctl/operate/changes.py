@@ -1,0 +1,88 @@
+"""Changes of one key by a person: replace, delete, rename, and undo.
+
+Promises: a key that somebody else has written meanwhile is left alone, with `Conflict`. That check is
+exact in mode `strong`. Never: removes the old name of a key before the new one holds its value.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.items import Item, Sibling, Written
+from kvctl.output import show
+from kvnode.protocol import requests
+from kvnode.protocol.transactions import KeyStep, Transact
+
+if TYPE_CHECKING:
+    from kvctl.client.blocking import Client
+
+
+class KeyChange(NamedTuple):
+    """A write, and what it has replaced."""
+
+    before: Item
+    written: Written
+
+    def undo(self, client: Client) -> None:
+        """Bring back the earlier values with their type, expiry and flags. Raises `KvError`."""
+        key = self.before.key
+        context = self.written.context
+        mode = "strong" if self.written.register else None
+        if not self.before.found:
+            client.delete(key, if_match=context, mode=mode)
+            return
+        now_ms = time.time_ns() // 1_000_000
+        values = [value for value in self.before.siblings if not 0 < value.expires_at <= now_ms]
+        if not values:
+            raise Invalid("the earlier value has expired")
+        client.put(key, values[0], if_match=context, mode=mode)
+        for value in values[1:]:
+            client.put(key, value, siblings=True)
+
+
+def replace_value(
+    client: Client, item: Item, value: Sibling | None, mode: str | None = None
+) -> KeyChange:
+    """Replace what a read has found. None deletes it. Raises `KvError`."""
+    if item.register and mode is None:
+        mode = "strong"
+    if value is None:
+        written = client.delete(item.key, if_match=item.context, mode=mode)
+    else:
+        written = client.put(item.key, value, if_match=item.context, mode=mode, story=True)
+    return KeyChange(item, written)
+
+
+def rename(client: Client, key: bytes, new_key: bytes) -> None:
+    """Move a value to an unused name. In mode `strong` that is atomic. Raises `KvError`."""
+    item = client.fetch(key)
+    if not item.found:
+        raise Invalid("the key has no value any more")
+    if len(item.siblings) > 1:
+        raise Invalid("the key has siblings: merge them first")
+    target = client.fetch(new_key)
+    if target.found:
+        raise Invalid(f"{show(new_key)} exists already")
+    if item.register:
+        _rename_register(client, key, new_key)
+        return
+    replace_value(client, target, item.siblings[0])
+    try:
+        replace_value(client, item, None)
+    except KvError as error:
+        raise KvError(
+            f"it was copied to {show(new_key)}, but deleting the old name failed: {error.message}"
+        ) from None
+
+
+def _rename_register(client: Client, key: bytes, new_key: bytes) -> None:
+    steps = (KeyStep(key, b"RENAMENX", (), (new_key,)),)
+    written = client.admin.ask(
+        requests.Written, lambda rid, ms: Transact(rid, steps, ms, db=client.db)
+    )
+    if msgspec.msgpack.decode(written.reply) != [1]:
+        raise Conflict("one of the two keys has just been written")
