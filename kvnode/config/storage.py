@@ -94,6 +94,15 @@ REBUILD_ROOM_FACTOR, REBUILD_RETRY_S = 1.5, 2.0
 REBUILD_CACHE_KB = 16 * 1024
 """SQLite's page cache for each of the two files that a rebuild writes."""
 
+REBUILD_READ_PATIENCE_S = 30.0
+"""A rebuild waits so long for read errors to pass before it gives up rows that no hash would prove."""
+
+OLD_TABLE_PAUSE_MS, OLD_TABLE_PAUSE_MS_MAX = 1_000, 30_000
+"""The pause after a replaced table was read in vain. It doubles up to the second."""
+
+OLD_TABLE_KEYS, OLD_TABLE_BYTES = 20_000, 32 << 20
+"""How much is read from it at once. The other damaged rows follow."""
+
 REBUILDS_MAX, REBUILDS_WINDOW_S = 8, 60
 """A node that needs more rebuilds within this time stops: its disk keeps nothing."""
 
@@ -211,6 +220,17 @@ after one that RocksDB did not take."""
 
 ROCKS_TEXT_LOG_BYTES, ROCKS_TEXT_LOGS = 1024 * 1024, 2
 """Size and number of the files in which RocksDB tells what it does. The oldest one is deleted."""
+
+VERIFY_KEYS_MAX = 32
+"""A row from the table is compared with the hash of its leaf if that has at most so many keys, and
+otherwise only with the index."""
+
+VERIFIED_REMEMBERED = 4096
+"""Rows that were verified together with another one of their leaf. Beyond this all are forgotten."""
+
+FILTER_SWEEP_ROWS, FILTER_SWEEP_BYTES = 256, 1024
+"""The sweep of the key filter moves on for at most so many dropped rows of a turn. So many unused bytes
+count as one used byte."""
 
 ABSENT_REMEMBERED = 4096
 """Keys that were found absent a moment ago. Their first write need not look again."""

@@ -45,7 +45,8 @@ class Losses:
         """These leaves, and those that are noted already, may lack rows that nobody can name."""
         local, routes = self._local, self._local.routes
         leaves = decode_leaves(encode_leaves(self._unrecovered(), more))
-        alone = {s: mask for s, mask in leaves.items() if routes.peers[s >> routes.shift] == ()}
+        alone = {s: mask for s, mask in leaves.items() if self._is_only_owner(s >> routes.shift)}
+        local.standing.incomplete = {slot >> routes.shift for slot in alone}
         local.outbox.note(LOST_LEAVES, encode_leaves(alone))
         if alone:
             local.event(
@@ -63,14 +64,18 @@ class Losses:
     def _unrecovered(self) -> LeafSet:
         return decode_leaves(self._local.outbox.fact(LOST_LEAVES))
 
-    @property
-    def lost_partitions(self) -> set[int]:
-        """The partitions with lost leaves and no other owner. Reads in those leaves fail."""
-        return {slot >> self._local.routes.shift for slot in self._unrecovered()}
+    def on_ring(self) -> None:
+        """A move that had copied a partition before its loss may have given it another owner."""
+        if any(not self._is_only_owner(partition) for partition in self._local.standing.incomplete):
+            self.lose({})
+
+    def _is_only_owner(self, partition: int) -> bool:
+        return self._local.routes.owners[partition] == (self._local.me,)
 
     def waive(self) -> set[int]:
         """An operator gives up the rows that only this node had. Returns their partitions."""
-        if partitions := self.lost_partitions:
+        if partitions := self._local.standing.incomplete:
+            self._local.standing.incomplete = set()
             self._local.outbox.note(LOST_LEAVES, b"")
             self._local.event("damage", "an operator gave up the rows that only this node had")
         return partitions

@@ -577,6 +577,7 @@ class Node:
     def _on_ring(self, before: Routes, changed: frozenset[int]) -> None:
         self._rerouting.on_ring(before, changed)
         self._notifications.on_ring(before)
+        self._losses.on_ring()
 
     def _on_faults(self) -> None:
         for service in self.services:
@@ -648,7 +649,7 @@ class Node:
             voteless=len(standing.lost_votes),
             waived=self._registering.rejoin.waived,
             holes=self._registering.holes.count,
-            damage=self._scrubber.view(len(self._losses.lost_partitions)),
+            damage=self._scrubber.view(len(standing.incomplete)),
             nonsense=self._judge.told(),
             member=routes.ring.membership(self._local.me),
             moves=self.shaping.view(),

@@ -8,10 +8,12 @@ from contextlib import closing
 import pytest
 
 from kvnode.core.values.store import Aside
+from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.engines import open_engine
 from tests.harness.shell.engines import needs_rocksdict
+from tests.harness.shell.rot import flush
 from tests.harness.shell.rowfiles import file_of, taken_in
-from tests.harness.shell.sqlite import SMALL, settle
+from tests.harness.shell.sqlite import SMALL, as_older_format, edit, opening, settle
 from tests.harness.shell.store import register
 from tests.harness.source import ROOT
 
@@ -50,6 +52,24 @@ def test_a_restart_does_not_drop_imported_rows_a_second_time(name, tmp_path):
         taken_in(engine, file_of({}, rows))
     with closing(open_engine(name, tmp_path, "n1", "fsync", SMALL)) as engine:
         assert all(map(engine.register, rows))
+
+
+def test_an_upgrade_does_not_repeat_the_drops_that_format_4_has_flushed(tmp_path):
+    """The table has imported the row again. A drop in a later batch is still to be made."""
+    rows = dict.fromkeys([b"imported", b"dropped"], register(b"value", 1))
+    with opening(tmp_path) as engine:
+        engine.submit(1, {}, Aside({}, {}, dict(rows)))
+        flush(engine)
+        for turn, key in enumerate(rows, 2):
+            engine.submit(turn, {}, Aside({}, {}, {key: b"", b"new%d" % turn: rows[key]}))
+            settle(engine, turn)
+    as_older_format(tmp_path, 4)
+    edit(
+        tmp_path / "table.db", "REPLACE INTO meta VALUES ('logged', ?)", encode_meta("logged", b"3")
+    )
+    for _ in range(2):
+        with opening(tmp_path) as engine:
+            assert list(dict(engine.registers(b"", b"", 9))) == [b"imported", b"new2", b"new3"]
 
 
 def test_a_flush_needs_999_variables_and_no_temporary_folder(tmp_path):

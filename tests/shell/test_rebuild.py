@@ -3,6 +3,8 @@
 import errno
 import os
 import shutil
+from collections import Counter
+from contextlib import closing
 from random import Random
 
 import pytest
@@ -11,7 +13,13 @@ from kvctl.local.bitrot import rot as rot_row
 from kvnode import config
 from kvnode.core.values.bulk import FileRequest
 from kvnode.core.values.contents import Contents
-from kvnode.core.values.damage import DAMAGED_LEAVES, LOST_LEAVES, decode_leaves
+from kvnode.core.values.damage import (
+    DAMAGED_LEAVES,
+    LOST_LEAVES,
+    REBUILD_ID,
+    REPAIRED_ID,
+    decode_leaves,
+)
 from kvnode.core.values.hashtree import LEAVES, Span, leaf_of
 from kvnode.core.values.leafsets import leaf_set
 from kvnode.core.values.store import Aside, Unreadable
@@ -22,7 +30,7 @@ from kvnode.shell.rebuild.accounts import LeafAccounts
 from tests.harness.cases import many
 from tests.harness.shell import rot
 from tests.harness.shell.model import until
-from tests.harness.shell.sqlite import NO_FLUSH, edit, opening
+from tests.harness.shell.sqlite import NO_FLUSH, edit, neighbours, opening
 from tests.harness.shell.store import register
 
 
@@ -172,28 +180,104 @@ def test_a_kill_at_each_step_of_a_rebuild_costs_nothing_more(table, model, tmp_p
         patch.setattr(LeafAccounts, "run", copying(LeafAccounts.run))
         patch.setattr(directory, "sync_path", copying(directory.sync_path))
         rot.scrub(engine)
-    assert len(copies) == 6
+    assert len(copies) == 7
     for copy in copies:
         with opening(copy, rot.NO_CACHE) as engine:
             rot.flush(engine)
             assert decode_leaves(engine.fact(DAMAGED_LEAVES)) == leaf_set([leaf_of(hit)])
             assert rot.unreadable(engine, model) == {hit}
-        assert not list(copy.glob("table.db.*"))
+        assert [file.name for file in copy.glob("table.db.*[!lm]")] == ["table.db.old1"]
 
 
-def test_a_sector_that_the_disk_cannot_read_counts_as_zeros(table, model, monkeypatch):
-    bad, pread = (root_of(table, "kv") - 1) * rot.PAGE, os.pread
+def fail_reads(monkeypatch, is_bad):
+    """Let the rebuild's reads of some pages fail."""
+    pread = os.pread
 
     def failing(descriptor, size, offset):
-        if offset == bad:
+        if size == rot.PAGE and is_bad(offset // rot.PAGE + 1):
             raise OSError(errno.EIO, "Input/output error")
         return pread(descriptor, size, offset)
 
     monkeypatch.setattr(os, "pread", failing)
+
+
+def rebuild(engine):
+    engine.health.report("disk I/O error")
+    rot.flush(engine)
+
+
+def from_old_tables(engine, keys):
+    job = engine.read_old_tables(sorted(keys))
+    until(engine, lambda: job.result is not None)
+    return job.result
+
+
+def test_rows_that_the_disk_could_not_read_stay_until_they_are_repaired(table, model, monkeypatch):
+    """Also through a restart and a second rebuild."""
+    with opening(table.parent, rot.NO_CACHE) as engine, monkeypatch.context() as patch:
+        fail_reads(patch, root_of(table, "kv").__eq__)
+        rebuild(engine)
+        failed = rot.unreadable(engine, model)
+        assert 0 < len(failed) < 15, "the rows of the root page itself"
     with opening(table.parent, rot.NO_CACHE) as engine:
-        engine.health.report("disk I/O error")
+        rebuild(engine)
+        assert from_old_tables(engine, failed).records == {key: model.get(key) for key in failed}
+        engine.submit(1, {}, Aside({}, {REPAIRED_ID: engine.fact(REBUILD_ID)}))
+        until(engine, lambda: not list(table.parent.glob("table.db.*")))
+
+
+@pytest.mark.parametrize("passes", [True, False])
+def test_a_rebuild_waits_for_read_errors_that_would_cost_unnamed_rows(
+    passes, table, model, monkeypatch
+):
+    reads = Counter()
+
+    def is_bad(page):
+        reads[page] += 1
+        return page > 20 and (reads[page] < 4 or not passes)
+
+    monkeypatch.setattr(config, "REBUILD_RETRY_S", 0.01)
+    monkeypatch.setattr(config, "REBUILD_READ_PATIENCE_S", 0.1)
+    fail_reads(monkeypatch, is_bad)
+    with opening(table.parent, rot.NO_CACHE) as engine:
+        rebuild(engine)
+        assert bool(engine.fact(LOST_LEAVES)) == bool(rot.unreadable(engine, model)) != passes
+
+
+def test_commits_that_are_only_in_an_open_wal_are_rebuilt_and_kept(table, model, key):
+    """A reader keeps the checkpoints from copying them, and the log is trimmed."""
+    newest = register(b"only in the WAL", 1 << 41)
+    with opening(table.parent, rot.NO_CACHE) as engine:
+        with closing(directory.open_to_read(table)) as reader:
+            reader.execute("BEGIN")
+            reader.execute("SELECT count(*) FROM kv").fetchall()
+            rot.write(engine, model, rot.KEYS[::2], Random(2))
+            rot.flush(engine)
+            model.apply({}, Aside({}, {}, {key: newest}))
+            engine.submit(2, {}, Aside({}, {}, {key: newest}))
+            rot.flush(engine)
+            rebuild(engine)
+        assert b"only in the WAL" not in table.with_name("table.db.old1").read_bytes()
+        assert not rot.unreadable(engine, model) and not engine.fact(DAMAGED_LEAVES)
+        assert from_old_tables(engine, [key]).registers == {key: newest}
+    with opening(table.parent, rot.NO_CACHE) as engine:
+        assert not rot.unreadable(engine, model)
+
+
+@pytest.mark.parametrize(("count", "later"), [(5, b"new"), (5, None), (40, None)])
+def test_an_old_row_in_a_shared_leaf_is_not_served(count, later, tmp_path):
+    """The disk has lost its overwrite or its drop. The leaf was verified before that."""
+    key, *others = keys = neighbours(count)
+    old = register(b"old", 1)
+    with opening(tmp_path, rot.NO_CACHE) as engine:
+        engine.submit(1, {}, Aside({}, {}, dict.fromkeys(keys, old)))
         rot.flush(engine)
-        assert 0 < len(rot.unreadable(engine, model)) < 15, "the rows of the root page itself"
+        assert engine.register(others[0]) == old
+        engine.submit(2, {}, Aside({}, {}, {key: register(later, 2) if later else b""}))
+        rot.flush(engine)
+        row = encode_register_row(key, old)
+        edit(tmp_path / "table.db", "REPLACE INTO registers VALUES (?, ?)", key, row)
+        assert engine.registers_of([key]) == [None] and engine.health.damage
 
 
 def test_a_missing_row_in_a_shared_leaf_is_not_absent(table, model):
@@ -201,3 +285,17 @@ def test_a_missing_row_in_a_shared_leaf_is_not_absent(table, model):
     edit(table, "DELETE FROM kv WHERE key=?", key)
     with opening(table.parent) as engine, pytest.raises(Unreadable):
         engine.get(key)
+
+
+def test_a_key_whose_row_index_entry_and_hash_are_all_gone_is_not_absent(tmp_path):
+    with opening(tmp_path) as engine:
+        engine.submit(1, {}, Aside({}, {}, {b"k": register(b"v", 1)}))
+        rot.flush(engine)
+    table = tmp_path / "table.db"
+    kept = 2, root_of(table, "meta")
+    data = bytearray(table.read_bytes())
+    for page in set(range(2, len(data) // rot.PAGE + 1)).difference(kept):
+        data[(page - 1) * rot.PAGE : page * rot.PAGE] = bytes(rot.PAGE)
+    table.write_bytes(data)
+    with opening(tmp_path) as engine, pytest.raises(Unreadable):
+        engine.register(b"k")

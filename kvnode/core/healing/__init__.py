@@ -23,6 +23,7 @@ the first owner asks all others. If they hold exactly that tombstone, each erase
     roots.py         finds differences that nobody noticed, from a few bytes a partition
     agreement.py     since when all owners of a partition hold the same: what may be forgotten
     scrubber.py      reads everything now and then, so that no damage stays unseen
+    oldrows.py       repairs damaged rows from the table that a rebuild has replaced
     reaper.py        drops a tombstone once no copy of what it deleted can come back. Mode `strong`
                      has a reaper of its own, in `core/registers`
     wiring.py        hands each of these what it needs of the others

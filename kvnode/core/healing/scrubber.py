@@ -8,7 +8,7 @@ declaring a loss. Input: RunScrub, ticks.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from heapq import merge
 from itertools import chain, groupby, islice
 
@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.healing.oldrows import OldRows
 from kvnode.core.state.budget import Background
 from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
@@ -78,6 +79,7 @@ class Scrubber:
         self._unsaved = False
         self._damaged: dict[int, DamagedLeaf] = {}
         """In the order of their next visits."""
+        self._old_rows = OldRows(local, self._damaged_keys)
         self._rebuilds = -1
         self._told = "", ""
 
@@ -112,12 +114,17 @@ class Scrubber:
             local.damage.noticed.update(each_leaf(decode_leaves(local.store.fact(DAMAGED_LEAVES))))
         if self._damaged or local.damage.noticed:
             self._visit_damaged(now)
+        self._old_rows.on_tick(now)
         self._walk(now)
         urgent = self._pass.ordered or self._damaged
         pause = config.SCRUB_AGAIN_MS if urgent else config.SCRUB_SAVE_MS
         if self._unsaved and now >= self._saved_at + pause:
             self._save()
         return None
+
+    def _damaged_keys(self) -> Iterator[bytes]:
+        for leaf in self._damaged.values():
+            yield from sorted(leaf.keys)
 
     def _tell_of_rebuild(self) -> None:
         health = self._health
@@ -235,3 +242,4 @@ class Scrubber:
         """What must hold between turns. Raises AssertionError."""
         assert self._pass.leaf < LEAVES, "this pass would never end, and no other would begin"
         assert self._reached <= self._local.now, f"nothing is read before {self._reached}"
+        self._old_rows.check_invariants()

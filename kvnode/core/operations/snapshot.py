@@ -92,7 +92,7 @@ class OpenSnapshots:
             if len(self.open) >= config.SNAPSHOTS_MAX:
                 text = f"{config.SNAPSHOTS_MAX} backups are being taken"
                 return self._refuse(client, ask.rid, text)
-            lost = frozenset(standing.recovering | standing.voteless | standing.maybe_flipped)
+            lost = frozenset(standing.lacking | standing.maybe_flipped)
             snapshot = Snapshot(
                 local.outbox.number, local.cluster_wall, lost, local.now + ask.fence_ms
             )

@@ -127,6 +127,9 @@ class SingleCopies:
         """A page of this node's own copy; None if it has none, or a damaged one."""
         if not self._has_copy(partition):
             return None
+        incomplete = self._local.standing.incomplete
+        if partition in incomplete or (incomplete and partition == EVERY_PARTITION):
+            return None
         try:
             page = own_page(self._local, span, limit, live=not self._replaced)
         except Unreadable:

@@ -25,6 +25,7 @@ from kvnode.core.state.spans import LIVE_PROTOCOL, TABLE_TOMBSTONES, SpanPage, r
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine, Future
 from kvnode.core.values.consensus import ACCEPTED, HEAD_BYTES, LOCKED, NOT_ACCEPTED, VALUED
+from kvnode.core.values.damage import loss_text
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.rowpages import up_to
 from kvnode.core.values.store import HOLE, Unreadable
@@ -149,8 +150,7 @@ class Ranges:
             if local.now - began >= wait:
                 patience *= 2
             elif all(page.problem != OTHER_EPOCH for page in pages.values()):
-                out = [m for m in members if m not in pages or pages[m].problem or pages[m].lost]
-                raise core.unavailable(f"too few owners: {', '.join(out)} cannot answer")
+                raise core.unavailable(_shortage(routes, members, pages))
             yield core.sleep(config.TABLE_RETRY_MS)
         raise core.unavailable(local.standing.refusal)
 
@@ -201,7 +201,7 @@ class Ranges:
             page = own_page(local, span, request.limit, live=request.live)
         except Unreadable:
             return local.outbox.send(sender, RangeRead(request.rid, {}, problem="it is damaged"))
-        lost = tuple(sorted(standing.recovering | standing.voteless))
+        lost = tuple(sorted(standing.lacking))
         dead = {}
         if local.routes.others:  # else there is nobody to differ from
             ballots = map(itemgetter(ACCEPTED), page.dead_registers.values())
@@ -226,6 +226,15 @@ class Ranges:
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         assert all(poll.waiting for poll in self._polls.values()), "a range waits for nobody"
+
+
+def _shortage(routes: Routes, members: Iterable[NodeId], pages: Pages) -> str:
+    """Why these pages are not enough."""
+    for partition, owners in enumerate(routes.owners):
+        if len(owners) == 1 and owners[0] in pages and partition in pages[owners[0]].lost:
+            return loss_text(owners[0], partition)
+    out = [m for m in members if m not in pages or pages[m].problem or pages[m].lost]
+    return f"too few owners: {', '.join(out)} cannot answer"
 
 
 def _counted(routes: Routes, partition: int, pages: Pages) -> list[NodeId]:

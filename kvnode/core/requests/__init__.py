@@ -28,6 +28,7 @@ does not own.
     readrepair.py   owners that a read found stale are sent the merge
     forwarder.py    requests for keys of others
     scanner.py      scans; `pages.py` is one node's page of them
+    chosen.py       which registers of a scan are known to be chosen
     admission.py    refuses what is too much, early
     wiring.py       hands each of these what it needs of the others
 """

@@ -5,11 +5,11 @@ Promises: whatever is held up to the end of the page is in it. Never: merges the
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from itertools import starmap
 
 from msgspec.structs import replace
 
+from kvnode.core.requests.chosen import Parts
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import has_stray
 from kvnode.core.state.spans import TOMBSTONES, read_span
@@ -31,8 +31,8 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
     if ask.cursor:
         return ReplicaScanned(ask.rid, (), more=False, end=key_at(local.store, ask.cursor)), False
     standing = local.standing
-    lost = standing.recovering | standing.voteless
-    if lost and lost.issuperset(
+    lost = standing.lacking
+    if lost and (lost - standing.incomplete).issuperset(
         p for p, peers in enumerate(local.routes.peers) if peers is not None
     ):
         return None
@@ -59,18 +59,21 @@ def part_of(local: Local, ask: ScanReplica) -> tuple[ReplicaScanned, bool] | Non
     return told, volatile
 
 
-def with_tombstones(parts: Collection[ReplicaScanned]) -> Collection[ReplicaScanned]:
-    """The members' pages, in which the tombstones of keys that may have a value are rows again."""
-    if not any(part.dead_records or part.dead_registers for part in parts):
+def with_tombstones(parts: Parts, doubtful: set[bytes]) -> Parts:
+    """The members' pages, in which the tombstones of keys that may have a value are rows again.
+
+    doubtful: keys that may have a value although no page shows one.
+    """
+    if not any(part.dead_records or part.dead_registers for part in parts.values()):
         return parts
-    shown = {row.key for part in parts for row in part.rows}
-    shown.update(row.key for part in parts for row in part.registers)
-    completed = []
-    for part in parts:
+    shown = doubtful | {row.key for part in parts.values() for row in part.rows}
+    shown.update(row.key for part in parts.values() for row in part.registers)
+    completed = {}
+    for member, part in parts.items():
         rows = [Row(key, part.dead_records[key]) for key in part.dead_records.keys() & shown]
         registers = {key: part.dead_registers[key] for key in part.dead_registers.keys() & shown}
-        completed.append(
-            replace(part, rows=(*part.rows, *rows), registers=part.registers + _accepted(registers))
+        completed[member] = replace(
+            part, rows=(*part.rows, *rows), registers=part.registers + _accepted(registers)
         )
     return completed
 

@@ -1,7 +1,7 @@
 """Scans: pages of keys in byte order, each record merged from R owners.
 
 Promises: a page holds every key in its range that R owners of its partition could tell of,
-registers among them, named as such, with what those owners accepted last; where fewer than R owners
+registers among them, named as such, with chosen values if R is a majority; where fewer than R owners
 of any partition answer, the scan fails: nothing is silently missing. Never: a snapshot; writes made
 while it runs may or may not be in it. Input: Scan, ReplicaScanned, ReplicaRefused, lost peers,
 ticks.
@@ -13,34 +13,34 @@ ticks.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
-from itertools import chain
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
+from kvnode.core.requests.chosen import doubtful_tombstones, is_chosen, latest_registers
 from kvnode.core.requests.pages import part_of, with_tombstones
 from kvnode.core.requests.rules import with_time_left
 from kvnode.core.state.deadlines import NO_TIMER, Deadlines
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.spans import LIVE_PROTOCOL
+from kvnode.core.values.damage import loss_text
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
-from kvnode.protocol.consensus import RegisterRow
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
-from kvnode.protocol.replication import ReplicaRefused
+from kvnode.protocol.replication import UNREADABLE, ReplicaRefused
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
 
 SettleRows = Callable[
     [Address, Scanned, dict[bytes, Record], Callable[[Scanned], Scanned], Millis], None
 ]
-"""Sends a page once the rows that transactions have locked are read anew. It is given their keys, the
+"""Sends a page once its locked or unchosen registers are read anew. It is given their keys, the
 versions of other modes beside each register, what makes the client's page of the result, and the deadline."""
 
 
@@ -56,6 +56,8 @@ class ScanPage(Struct, gc=False):
     """Members that cannot tell, or did not."""
     deadline: Millis
     volatile: bool = False
+    damage: dict[NodeId, str] = {}
+    """What those of `silent` that have met damage cannot read."""
 
 
 class Scanner:
@@ -127,6 +129,7 @@ class Scanner:
             part = part_of(local, question)
         except Unreadable as error:
             part = None
+            page.damage[local.me] = repr(client_key(error.args[0])) if error.args else "a row"
             for key in error.args:
                 self._heal(key)
         if part is None:
@@ -145,6 +148,8 @@ class Scanner:
 
     def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
         """A member would not tell its part."""
+        if refused.reason == UNREADABLE and refused.rid in self._pages:
+            self._pages[refused.rid].damage[sender] = "a row"
         self._miss(sender, refused.rid)
 
     def _miss(self, member: NodeId, rid: int) -> None:
@@ -210,6 +215,8 @@ class Scanner:
         outbox, epoch = self._local.outbox, self._local.routes.epoch
         gap = self._gap(page)
         if gap:
+            for member, what in sorted(page.damage.items()):
+                gap += f"; {what} is damaged on {member}"
             failed = Failed(
                 rid=page.ask.rid,
                 epoch=epoch,
@@ -242,6 +249,8 @@ class Scanner:
         if page.silent or lost:
             for partition, owners in enumerate(owners_of):
                 need = _need(page.ask.r, owners)
+                if len(owners) == 1 and partition in lost.get(owners[0], ()):
+                    return loss_text(owners[0], partition)
                 out = [o for o in owners if o not in told or partition in lost.get(o, ())]
                 if len(owners) - len(out) < need:
                     return (
@@ -268,23 +277,33 @@ class Scanner:
         return ""
 
     def _merge(self, page: ScanPage) -> tuple[Scanned, dict[bytes, Record]]:
-        told = with_tombstones(page.told.values())
+        routes = self._local.routes
+        told = with_tombstones(page.told, doubtful_tombstones(routes, page.told))
         bound, beyond = _bound(page), scan_range(page.ask.db, b"", b"")[2]
         records: dict[bytes, Held] = {}
-        for part in told:
+        for part in told.values():
             for row in part.rows:
                 if bound and row.key > bound:
                     continue
                 held = records.get(row.key)
                 if held is None or held.blob != row.record:  # mostly all owners hold the same
                     records[row.key] = merge_held(held, row.record)
-        registers = _latest(part.registers for part in told)
+        latest = latest_registers(told)
+        registers = {key: merge_held(None, row.record) for key, (row, _) in latest.items()}
+        unchosen = {
+            key
+            for key, partition in zip(latest, routes.partitions(list(latest)), strict=True)
+            if not is_chosen(routes, partition, latest[key][1])
+            and _reads_majority(page.ask.r, routes.owners[partition])
+        }
         lives = {key for key, held in registers.items() if held.live_bytes}
         wall = self._local.expires_by
         locked: dict[bytes, Record] = {}
         for key, held in registers.items():
             if not bound or key <= bound:
-                if any(v.intent and not v.intent.committed for v in held.record()):
+                if key in unchosen or any(
+                    v.intent and not v.intent.committed for v in held.record()
+                ):
                     beside = as_read(records.get(key), wall)
                     locked[key] = decode_record(beside) if beside else ()
                 weak = records.get(key)
@@ -341,11 +360,5 @@ def _need(r: int, owners: tuple[NodeId, ...]) -> int:
     return len(owners) if r == ALL else majority(len(owners))
 
 
-def _latest(told: Iterable[tuple[RegisterRow, ...]]) -> dict[bytes, Held]:
-    """Of each register what was accepted last: all that was chosen is in it, and maybe more."""
-    latest: dict[bytes, RegisterRow] = {}
-    for row in chain.from_iterable(told):
-        known = latest.get(row.key)
-        if known is None or row.accepted > known.accepted:
-            latest[row.key] = row
-    return {key: merge_held(None, row.record) for key, row in latest.items()}
+def _reads_majority(r: int, owners: tuple[NodeId, ...]) -> bool:
+    return _need(r, owners) >= majority(len(owners))

@@ -6,6 +6,7 @@ each field has one mechanism that writes it.
     question            answered from         written by
     counts(partition)   recovering            liveness/recovery.py    may it count for a `quorum` read?
     votes(partition)    voteless              registers/recovery/rejoin.py     may it cast a ballot?
+    incomplete          itself                losses.py               has it lost the only copy of a row?
     refusal             the reasons given     liveness                may it coordinate requests?
     known               itself                liveness/tenures.py     may it bring others up to date?
     maybe_flipped       itself                topology/lostring.py    may its ring name former owners?
@@ -22,6 +23,7 @@ class Standing:
     __slots__ = (
         "_reasons",
         "heard_at",
+        "incomplete",
         "known",
         "lost_at",
         "maybe_flipped",
@@ -44,6 +46,8 @@ class Standing:
         """When the store was last rebuilt, or lost rows. An exchange that began by then proves nothing."""
         self.recovering: set[int] = set()
         """Partitions in which this node may lack acknowledged writes."""
+        self.incomplete: set[int] = set()
+        """Partitions without another owner that have lost leaves. Keys in other leaves are served."""
         self.refilling: set[int] = set()
         """Those whose files are yet to come. An exchange would bring the same rows, slowly."""
         self.voteless: set[int] = set()
@@ -72,6 +76,11 @@ class Standing:
     def votes(self, partition: int) -> bool:
         """Whether this node casts ballots: none that it cast can be contradicted."""
         return partition not in self.voteless
+
+    @property
+    def lacking(self) -> set[int]:
+        """Partitions for which this node's rows are no complete answer to a scan or a backup."""
+        return self.recovering | self.voteless | self.incomplete
 
     @property
     def lost_votes(self) -> set[int]:

@@ -18,6 +18,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.transfer.priority import task_of
 from kvnode.core.values.bulk import EngineJob, FileRequest, MadeFile
 from kvnode.core.values.consensus import pack_ballot
+from kvnode.core.values.damage import loss_text
 from kvnode.core.values.hashtree import (
     HASH_BYTES,
     PAGE_BYTES,
@@ -113,6 +114,8 @@ class Source:
             return "not an owner of that partition"
         if request.purpose is not Purpose.MOVE and sender not in peers:
             return f"that partition is not ours together at epoch {routes.epoch}"
+        if partition in standing.incomplete:
+            return loss_text(self._local.me, partition)
         if request.purpose is Purpose.VOTES:
             if partition in standing.unheard:
                 return RECOVERING
@@ -186,6 +189,8 @@ class Source:
                 self._outbox.on_hole(key)
             else:
                 complete = False
+        if made.damaged and len(local.routes.owners[request.partition]) == 1:
+            return f"the only copy of {made.damaged[0][:60]!r} is damaged"
         refill = request.purpose in (Purpose.REFILL, Purpose.RECORDS)
         return "" if made.data and (complete or refill) else UNREADABLE
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from kvnode.core.values.bulk import (
+    CheckedRows,
     EngineJob,
     FileRequest,
     HandedBack,
@@ -79,6 +80,10 @@ class Contents:
         if self.damaged and key in self.damaged:
             raise Unreadable(key)
         return self.records.get(key)
+
+    def read_old_tables(self, keys: Sequence[bytes]) -> EngineJob[CheckedRows]:
+        """No rows: there is no table."""
+        return EngineJob(CheckedRows({}, {}))
 
     def refresh(self) -> None:
         """Nothing to do: there is no table."""

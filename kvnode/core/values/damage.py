@@ -15,6 +15,10 @@ DAMAGED_LEAVES = "damaged-leaves"
 LOST_LEAVES = "lost-leaves"
 """The fact that names the leaves which may lack rows that nobody can name. Reads there fail until the
 core has removed them from it."""
+REBUILD_ID = "rebuild"
+"""A fact of a rebuilt table. Once the log has the same, it also has the leaves that this rebuild names."""
+REPAIRED_ID = "repaired"
+"""The fact with the last rebuild whose damage is all repaired or waived. The core notes it."""
 MARKED_RESTORED = "marked-restored"
 """The fact that an operator has put this disk back from a copy, until the core has acted on it."""
 
@@ -36,6 +40,11 @@ class TableHealth(Struct, eq=False):
     def report(self, why: str) -> None:
         """The structure of the table is damaged."""
         self.damage = self.damage or why[:200]
+
+
+def loss_text(node: str, partition: int) -> str:
+    """Why a partition that its only owner reports as lacking cannot be read as a whole."""
+    return f"{node} has lost the only copy of some keys in partition {partition}"
 
 
 def decode_leaves(fact: bytes) -> LeafSet:

@@ -216,6 +216,11 @@ class HashTree:
         page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
         return contribution(key, digest) == ((page[at], page[at + 1]) if page else (0, 0))
 
+    def has_exactly(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
+        """The same for any number of keys and digests."""
+        page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
+        return leaf_hash(entries) == (_pack(page[at], page[at + 1]) if page else NOTHING)
+
     def changed(self, span: Span) -> int:
         """The second in which a span of whole slots changed last. This computes no hash."""
         start, size = span

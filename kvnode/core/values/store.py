@@ -12,6 +12,7 @@ from typing import Protocol, TypeAlias
 from msgspec import Struct
 
 from kvnode.core.values.bulk import (
+    CheckedRows,
     EngineJob,
     FileRequest,
     HandedBack,
@@ -96,6 +97,10 @@ class Store(Protocol):
     @property
     def health(self) -> TableHealth:
         """Whether the table is being rebuilt. A rebuild ends between two turns."""
+        ...
+
+    def read_old_tables(self, keys: Sequence[bytes]) -> EngineJob[CheckedRows]:
+        """Look for the rows of these keys in the tables that rebuilds have replaced."""
         ...
 
     def refresh(self) -> None:

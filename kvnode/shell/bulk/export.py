@@ -59,7 +59,7 @@ class Exporter(Thread):
     """Makes one file after another. It starts with the first."""
 
     def __init__(self, open_table: Callable[[], Table], key_filter: KeyFilter) -> None:
-        """`key_filter`: the live one, which only gains keys."""
+        """`key_filter`: the live one, which loses no key that has a row."""
         super().__init__(name="exporter", daemon=True)
         self._open_table = open_table
         self._key_filter = key_filter

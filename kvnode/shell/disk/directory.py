@@ -35,6 +35,8 @@ LOG, TABLE = "log.db", "table.db"
 TABLES = {"sqlite": TABLE, "rocksdb": "table.rocks"}
 """Engine -> the name of its table. By that name a directory tells which engine made it."""
 NEW_TABLE, REBUILT_TABLE = "table.db.new", "table.db.rebuilt"
+OLD_TABLE = "table.db.old"
+"""With a number after it: a table that a rebuild has replaced (`rebuild/oldtables.py`)."""
 RESTORED_MARK = "restored"
 """The file that `kvnode mark-restored` leaves for the next start."""
 FACTS = "facts"
@@ -162,12 +164,21 @@ class Directory:
         checkpoint_if_room(table, "TRUNCATE")
 
     def install_rebuilt(self) -> None:
-        """Replace the table by a rebuilt one, if there is one. Nobody has it open. Raises `OSError`."""
-        if (self.path / REBUILT_TABLE).exists():
-            for ending in ("-wal", "-shm"):
-                (self.path / f"{TABLE}{ending}").unlink(missing_ok=True)
+        """Change to a rebuilt table, if there is one, and keep the old one, which nobody has open.
+        Raises `OSError`.
+        """
+        if not (self.path / REBUILT_TABLE).exists():
+            return
+        if self.table.exists():
+            number = max(map(_number_of, old_tables(self.path)), default=0) + 1
+            old = self.path / f"{OLD_TABLE}{number}"
+            (self.path / f"{TABLE}-shm").unlink(missing_ok=True)
+            with contextlib.suppress(FileNotFoundError):
+                (self.path / f"{TABLE}-wal").replace(f"{old}-wal")
             sync_path(self.path)  # the old WAL must never meet the new table
-            rename_durably(self.path / REBUILT_TABLE, self.table)
+            self.table.replace(old)
+            sync_path(self.path)
+        rename_durably(self.path / REBUILT_TABLE, self.table)
 
     def _open(self, name: str) -> sqlite3.Connection:
         """Create a file with its tables, or check the existing one."""
@@ -320,6 +331,16 @@ class Directory:
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
+
+
+def old_tables(directory: Path) -> list[Path]:
+    """The tables that rebuilds have replaced, the newest first."""
+    return sorted(filter(_number_of, directory.glob(f"{OLD_TABLE}*")), key=_number_of, reverse=True)
+
+
+def _number_of(old_table: Path) -> int:
+    ending = old_table.name.removeprefix(OLD_TABLE)
+    return int(ending) if ending.isdecimal() else 0
 
 
 def refuse_old_sqlite() -> None:

@@ -1,6 +1,7 @@
 """The key filter: tells without the disk that a key has no record, or no register.
 
-Promises: it never denies a row that was added. Never: forgets one that was dropped, or grows.
+Promises: it never denies a row that is there. Never: grows. `sqlite/filtersweep.py` clears the bits of
+dropped rows.
 
 Each leaf has one byte for its records and one for its registers. A key sets two bits of it, as in a
 blocked Bloom filter. Of new keys 9 % pass it at a million rows of a kind, and half at five million.
@@ -44,12 +45,12 @@ class KeyFilter:
         return KeyFilter(self.bits.copy())
 
     def may_have(self, kind: int, key: bytes, leaf: int) -> bool:
-        """False if this key never had a row of this kind."""
+        """False only if this key has no row of this kind."""
         bits = self.bits[kind + leaf]
         return bits != 0 and not mask_of(key) & ~bits
 
     def is_alone(self, key: bytes, leaf: int) -> bool:
-        """Whether this key is very likely the only one that its leaf ever had."""
+        """Whether this key is very likely the only one in its leaf."""
         return self.bits[RECORDS + leaf] | self.bits[REGISTERS + leaf] == mask_of(key)
 
     def add(self, kind: int, key: bytes, leaf: int) -> None:
@@ -63,9 +64,14 @@ class KeyFilter:
             bits[kind + leaves[key]] |= mask_of(key)
 
     def in_used_leaves(self, leaves: Mapping[bytes, int]) -> dict[bytes, int]:
-        """Those of these keys, each with its leaf, whose leaf ever had a row."""
+        """Those of these keys, each with its leaf, whose leaf may have a row."""
         bits = self.bits
         return {key: leaf for key, leaf in leaves.items() if bits[leaf] or bits[REGISTERS + leaf]}
+
+    def first_used(self, start: int, end: int) -> int | None:
+        """The offset of the first byte from `start` to before `end` that has a bit set."""
+        found = _USED.search(self.bits, start, end)
+        return found.start() if found else None
 
     def register_leaves(self, start: int, end: int) -> Iterator[int]:
         """The leaves from `start` to before `end` that may have a register, in order."""
@@ -75,12 +81,12 @@ class KeyFilter:
 
     @property
     def any_records(self) -> bool:
-        """False if there never was a record."""
+        """False only if there is no record."""
         return self.bits.count(0, RECORDS, REGISTERS) < LEAVES
 
     @property
     def any_registers(self) -> bool:
-        """False if there never was a register."""
+        """False only if there is no register."""
         return self.bits.count(0, REGISTERS) < LEAVES
 
     def chunk(self, number: int) -> bytearray:

@@ -26,7 +26,7 @@ from pathlib import Path
 import msgspec
 
 from kvnode import config
-from kvnode.core.values.store import Aside
+from kvnode.core.values.store import GONE, Aside
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.directory import FACTS, LOG_PAGE_BYTES, WAY_OUT, open_to_read, read_meta
 from kvnode.shell.disk.format import (
@@ -198,6 +198,20 @@ class CommitLog:
     def bytes_up_to(self, mark: int) -> int:
         """The size of the replayed batches up to this one."""
         return sum(size for number, size in self._sizes if number <= mark)
+
+    def remove_drops(self, number: int) -> None:
+        """Rewrite a batch without the rows that it drops, before the replay. Raises `StoreFailed`."""
+        with LogReader(self._path) as reader:
+            reader.check_ends(number - 1, number)
+            _, _, batch = next(reader.batches(number - 1))
+        writes = {key: held for key, held in batch.writes.items() if held is not GONE}
+        aside = batch.aside
+        if aside is not None:
+            registers = {key: register for key, register in aside.registers.items() if register}
+            aside = Aside(aside.hints, aside.facts, registers)
+        self._write_now(
+            "REPLACE INTO log VALUES (?, ?)", number, encode_batch(number, writes, aside)
+        )
 
     def note_now(self, facts: dict[str, bytes]) -> None:
         """Log facts outside any turn, and wait until they are durable. Raises `StoreFailed`."""

@@ -4,4 +4,5 @@ job.py       one rebuild: room, progress, its thread, and the change of files. R
 pages.py     reads the cells of a SQLite file without its B-trees
 salvage.py   copies the cells that pass a checksum into a new table
 accounts.py  compares each leaf's rows with the index and the saved hash
+oldtables.py reads the replaced tables again, and deletes them
 """

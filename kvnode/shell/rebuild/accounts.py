@@ -19,6 +19,7 @@ from kvnode.core.values.marks import unknown_mark
 from kvnode.protocol.ring import SLOTS
 from kvnode.shell.disk.format import DAMAGED_ROW, FILTER_SLOT, encode_filter, encode_page
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS, KeyFilter
+from kvnode.shell.rebuild.pages import PageFile
 from kvnode.shell.rebuild.salvage import BAD_ROW, PLACE, RECORD, REGISTER, Salvage
 
 FILTER_OF = {RECORD: RECORDS, REGISTER: REGISTERS}
@@ -58,10 +59,11 @@ class FoundLeaf:
 class LeafAccounts:
     """Completes the new table: its damaged rows, index, saved leaves and key filter."""
 
-    def __init__(self, salvage: Salvage, *, free_pages_known: bool) -> None:
+    def __init__(self, salvage: Salvage, source: PageFile) -> None:
         self._salvage = salvage
         self._db = salvage.db
-        self._free_pages_known = free_pages_known
+        self._free_pages_known = source.free_pages_known
+        self._blank_pages = source.blank_pages
         self._key_filter = KeyFilter()
         self._index_damaged = salvage.marks_lost
         self._doubtful: LeafSet = defaultdict(int)
@@ -69,14 +71,18 @@ class LeafAccounts:
         self.lost: LeafSet = defaultdict(int)
         self.damaged: LeafSet = defaultdict(int)
         self.good_rows = self.damaged_rows = 0
+        self.hashes_lost = False
+        """Whether a damaged row is in a leaf without its saved hash, so that no copy can be proved."""
 
     def run(self, progress: Callable[[float], None]) -> None:
         """Go through all leaves. `progress` is told the share that is done."""
         for slot in range(SLOTS):
             self._slot(slot)
             progress(slot / SLOTS)
-        if self._index_damaged:
-            for slot, mask in self._doubtful.items():
+        for slot, mask in self._doubtful.items():
+            # Row, index entry and saved hash are on three pages. If all are gone, nothing disagrees.
+            traceless = self._blank_pages >= 3 and self._salvage.pages.get(slot) is None
+            if self._index_damaged or traceless:
                 self.lost[slot] |= mask
         if self._salvage.outdated:
             self.lost = dict.fromkeys(range(SLOTS), (1 << SLOT_LEAVES) - 1)
@@ -150,6 +156,7 @@ class LeafAccounts:
             _add(self.lost, leaf.number)
         elif saved is not None:
             return saved
+        self.hashes_lost |= bool(leaf.damaged)
         unknown = [entry_of(key, unknown_mark(kind == REGISTER)) for kind, key in leaf.damaged]
         return reduce(xor, map(int.from_bytes, unknown), leaf.sum(leaf.good))
 

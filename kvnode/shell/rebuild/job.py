@@ -5,6 +5,7 @@ only the work. Never: writes to the damaged file, or takes the room that the log
 
     table.db.new       exists from when damage is known. A start that finds it begins again
     table.db.rebuilt   is complete. `Directory.install_rebuilt` renames it, also at a start
+    table.db.oldN      is the damaged file after that (`oldtables.py`)
 """
 
 from __future__ import annotations
@@ -18,7 +19,13 @@ from contextlib import ExitStack, closing, suppress
 from threading import Event, Thread
 
 from kvnode import config
-from kvnode.core.values.damage import DAMAGED_LEAVES, LOST_LEAVES, TableHealth, encode_leaves
+from kvnode.core.values.damage import (
+    DAMAGED_LEAVES,
+    LOST_LEAVES,
+    REBUILD_ID,
+    TableHealth,
+    encode_leaves,
+)
 from kvnode.shell.disk import directory as files
 from kvnode.shell.disk.format import FORMAT, encode_fact
 from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES, is_full
@@ -28,8 +35,6 @@ from kvnode.shell.rebuild.salvage import SCRATCH, Salvage
 from kvnode.shell.sqlite import migration
 from kvnode.shell.store import DiskFull, StoreFailed
 
-REBUILD_ID = "rebuild"
-"""A fact of the new table. Once the log has the same, it also has the leaves that this rebuild names."""
 SALVAGE_SHARE = 0.7
 """About this share of the time goes into reading the pages."""
 
@@ -38,6 +43,10 @@ log = logging.getLogger("kvnode")
 
 class RebuildStopped(Exception):
     """The node stops."""
+
+
+class PagesRecovered(Exception):
+    """The disk reads pages again that this attempt has gone without."""
 
 
 class Rebuild(Thread):
@@ -54,6 +63,7 @@ class Rebuild(Thread):
         self._stop_writer = stop_writer
         self._stopping = Event()
         self._next_look = self._next_log = 0.0
+        self._patience_s = config.REBUILD_READ_PATIENCE_S
         self.failure = "the rebuild of the table has stopped, for a bug in kvnode"
         """Why the thread has ended without a new table; empty once it has one."""
 
@@ -80,6 +90,20 @@ class Rebuild(Thread):
 
     def build(self) -> None:
         """Raises `DiskFull`, or another `StoreFailed`."""
+        while True:
+            with suppress(PagesRecovered):
+                return self._attempt()
+
+    def _wait_for_pages(self, source: PageFile) -> None:
+        """Give read errors some time to pass. Raises `PagesRecovered` or `RebuildStopped`."""
+        while source.unreadable and self._patience_s > 0:
+            self._patience_s -= config.REBUILD_RETRY_S
+            if self._stopping.wait(config.REBUILD_RETRY_S):
+                raise RebuildStopped("the node stops")
+            if source.has_recovered():
+                raise PagesRecovered
+
+    def _attempt(self) -> None:
         table = self._directory.table
         try:
             with ExitStack() as stack:
@@ -139,13 +163,16 @@ class Rebuild(Thread):
                 cells += 1
             self._progress(SALVAGE_SHARE * number / source.count)
         if not cells or salvage.meta.get("disk_id") not in (None, directory.disk_id):
+            self._wait_for_pages(source)
             raise StoreFailed(
                 f"{directory.table} is damaged (it has no row of this node). {files.WAY_OUT}"
             )
         salvage.join_pieces(lambda: self._progress(SALVAGE_SHARE))
         marks = salvage.follow_log(directory.path / files.LOG)
-        accounts = LeafAccounts(salvage, free_pages_known=source.free_pages_known)
+        accounts = LeafAccounts(salvage, source)
         accounts.run(lambda done: self._progress(SALVAGE_SHARE + (1 - SALVAGE_SHARE) * done))
+        if accounts.lost or accounts.hashes_lost:
+            self._wait_for_pages(source)
         for name, fact in (
             (DAMAGED_LEAVES, encode_leaves(accounts.damaged)),
             (LOST_LEAVES, encode_leaves(accounts.lost)),

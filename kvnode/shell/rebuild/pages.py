@@ -44,6 +44,10 @@ class PageFile:
     def __init__(self, path: Path, page_bytes: int, files: ExitStack) -> None:
         """`files` closes what this opens. Raises `OSError`."""
         self._page_bytes = page_bytes
+        self.unreadable: set[int] = set()
+        """The pages of which a read has failed."""
+        self.blank_pages = 0
+        """How many pages in use `cells` has found unreadable, zeroed or cut off."""
         self._file = files.enter_context(path.open("rb")).fileno()
         wal = path.with_name(f"{path.name}-wal")
         self._in_wal, pages = committed_pages(wal, page_bytes)
@@ -66,6 +70,16 @@ class PageFile:
 
     def page(self, number: int) -> bytes:
         """A page; zeros where the disk cannot read it."""
+        page = self._read(number)
+        if page is None:
+            self.unreadable.add(number)
+        return (page or b"").ljust(self._page_bytes, b"\0")
+
+    def has_recovered(self) -> bool:
+        """Whether the disk now reads any of the `unreadable` pages."""
+        return any(self._read(number) is not None for number in self.unreadable)
+
+    def _read(self, number: int) -> bytes | None:
         try:
             if number in self._in_wal:
                 page = os.pread(self._wal, self._page_bytes, self._in_wal[number])
@@ -74,8 +88,8 @@ class PageFile:
         except OSError as error:
             if error.errno not in (errno.EIO, errno.EBADMSG):
                 raise
-            page = b""
-        return page.ljust(self._page_bytes, b"\0")
+            return None
+        return page
 
     def _skip_free_list(self, header: bytes) -> bool:
         """Skip the pages of the free list. False if the list is damaged."""
@@ -124,6 +138,7 @@ class PageFile:
             return
         page = self.page(number)
         if page[0] not in WITH_ROWS:
+            self.blank_pages += page.count(0) == len(page)
             return
         header_bytes = 12 if page[0] == INDEX_INTERIOR else 8
         count = min(int.from_bytes(page[3:5]), (self._usable - header_bytes) // 6)

@@ -127,8 +127,10 @@ class RocksTable(Table):
         page = self._range(last[:3], last + b"\0", config.SWEEP_PAGE)
         return [(int.from_bytes(name[2:10]), name[10:]) for name, _ in page]
 
-    def keys_in(self, leaf: int) -> list[bytes]:
-        return list({name[NUMBER_BYTES + 1 :] for name, _ in self._range(numbered(PLACE, leaf))})
+    def keys_in(self, leaf: int, limit: int | None = None) -> list[bytes]:
+        # A key has a place for each of its two rows.
+        places = self._range(numbered(PLACE, leaf), limit=limit and 2 * limit)
+        return list({name[NUMBER_BYTES + 1 :] for name, _ in places})
 
     def _range(
         self, prefix: bytes, first: bytes = b"", limit: int | None = None

@@ -10,5 +10,6 @@ table.py       reads the table
 duekeys.py     finds the keys that are due to expire or to be reaped
 migration.py   gives a table of an older format its index of due rows
 repack.py      fills half-empty pages again, so that the file can shrink
+filtersweep.py clears the bits of dropped rows in the key filter
 recount.py     corrects the counters while the store serves
 """

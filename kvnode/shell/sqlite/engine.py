@@ -25,6 +25,7 @@ import msgspec
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.bulk import (
+    CheckedRows,
     EngineJob,
     FileRequest,
     HandedBack,
@@ -35,6 +36,8 @@ from kvnode.core.values.damage import (
     DAMAGED_LEAVES,
     LOST_LEAVES,
     MARKED_RESTORED,
+    REBUILD_ID,
+    REPAIRED_ID,
     TableHealth,
     decode_leaves,
     encode_leaves,
@@ -57,6 +60,7 @@ from kvnode.shell.disk.directory import (
     UNESCAPED,
     WAY_OUT,
     Directory,
+    old_tables,
     refusing_damage,
 )
 from kvnode.shell.disk.format import SavedFacts
@@ -64,8 +68,10 @@ from kvnode.shell.disk.keyfilter import REGISTERS
 from kvnode.shell.disk.log import CommitLog
 from kvnode.shell.disk.memtable import EMPTY
 from kvnode.shell.disk.scratch import FileScratch
-from kvnode.shell.rebuild.job import REBUILD_ID, Rebuild
+from kvnode.shell.rebuild.job import Rebuild
+from kvnode.shell.rebuild.oldtables import OldTables
 from kvnode.shell.sqlite.duekeys import due_keys
+from kvnode.shell.sqlite.filtersweep import FilterSweep
 from kvnode.shell.sqlite.flusher import Flusher
 from kvnode.shell.sqlite.flushthread import Flush, FlushThread
 from kvnode.shell.sqlite.layers import UNUSABLE, Layers
@@ -100,6 +106,8 @@ class SqliteEngine:
         self.health = TableHealth()
         self._rebuild: Rebuild | None = None
         self._rebuilt_at: deque[float] = deque(maxlen=config.REBUILDS_MAX)
+        self._repaired_turn: int | None = None
+        """A turn by which the core had repaired all that the last rebuild left."""
         self._freeze_wanted = False
         self._frozen_mark = 0
         self._frozen_bytes = 0
@@ -126,6 +134,7 @@ class SqliteEngine:
             undo.callback(self._log.close, config.STOP_S_MAX)
             if (path / NEW_TABLE).exists() and self.can_rebuild:
                 self.health.report("its last rebuild did not end")
+            self._old_tables = OldTables(path)
             self._open_or_rebuild()
             undo.pop_all()
 
@@ -172,6 +181,7 @@ class SqliteEngine:
                 raise FileDamaged(f"{path} cannot be read ({error}). {WAY_OUT}") from error
             self._exporter = Exporter(self._open_table, self._layers.key_filter)
             self._recount = Recount(self._layers)
+            self._filter_sweep = FilterSweep(self._layers, self.identity.boot)
             self._frozen_data_bytes = self._peak_data_bytes = self._layers.data_bytes
             self._look_at_disk()
             self._flusher.start()
@@ -210,6 +220,10 @@ class SqliteEngine:
                 f"{self._directory.table} is damaged: what was noted as "
                 f"{', '.join(sorted(lost))!r} cannot be read. {WAY_OUT}"
             )
+        if table.meta("logged") > mark and not table.meta("flushing"):
+            # These formats froze a memtable inside a batch. The table has had its drops, and may have
+            # imported the same keys since. Cleanup and reaping repeat any drop that it has not had.
+            self._log.remove_drops(mark + 1)
         saved = SavedFacts(mark, facts)
         self._log.save_meta(FACTS, msgspec.msgpack.encode(saved))
         return saved
@@ -265,10 +279,26 @@ class SqliteEngine:
     def _attach_rebuilt(self) -> None:
         with refusing_damage(self._directory.table):
             self._directory.install_rebuilt()
+        self._old_tables.files = old_tables(self._directory.path)
+        self._repaired_turn = None
         self.health.damage = ""
         self.health.percent = 0
         self.health.rebuilds += 1
         self._attach_table()
+
+    def read_old_tables(self, keys: Sequence[bytes]) -> EngineJob[CheckedRows]:
+        """Look for the rows of these keys in the tables that rebuilds have replaced."""
+        return self._old_tables.read(keys)
+
+    def _delete_old_tables(self) -> None:
+        """Delete the replaced tables once the last repair is durable."""
+        fact = self._layers.fact
+        if self.health.damage or not fact(REBUILD_ID) or fact(REBUILD_ID) != fact(REPAIRED_ID):
+            return
+        if self._repaired_turn is None:
+            self._repaired_turn = self._last_turn
+        if self._log.durable_turn >= self._repaired_turn:
+            self._old_tables.delete()
 
     def refresh(self) -> None:
         """Flush recent writes soon, and read the table from the disk again."""
@@ -348,7 +378,7 @@ class SqliteEngine:
         return self._layers.register(key)
 
     def may_have_register(self, key: bytes) -> bool:
-        """False if this key never had a register."""
+        """False only if this key has no register."""
         return self._layers.key_filter.may_have(REGISTERS, key, leaf_of(key))
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
@@ -479,6 +509,8 @@ class SqliteEngine:
             layers.apply(writes)
         if aside is not None:
             layers.set_aside(aside)
+        if layers.dropped_rows and self._ingest is None:
+            self._filter_sweep.step()
         self._flusher.served = True
         self._flusher.fill = fill = self._haste * max(
             layers.memtable.bytes / (self._settings.memtable_bytes or 1),
@@ -520,6 +552,8 @@ class SqliteEngine:
         space, layers, now = self._space, self._layers, time.monotonic()
         if layers.count_doubts:
             self._recount.step()
+        if self._old_tables.files:
+            self._delete_old_tables()
         space.look(self._bytes_to_come(), layers.value_bytes)
         self.fullness = space.fullness
         room = max(config.FLUSH_BYTES_MIN, space.free // config.FLUSH_FREE_SHARE)
@@ -672,6 +706,7 @@ class SqliteEngine:
         with contextlib.suppress(StoreFailed):  # it was reported when it happened
             self._finish()
         self._layers.close()
+        self._old_tables.stop(config.STOP_S_MAX)
         rebuild_ended = self._rebuild is None or self._rebuild.stop(config.STOP_S_MAX)
         flusher_ended = self._flusher.stop(config.STOP_S_MAX) and rebuild_ended
         log_ended = self._log.close(config.STOP_S_MAX)

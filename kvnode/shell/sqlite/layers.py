@@ -123,6 +123,12 @@ class Layers:
         self._registers_kept = self.key_filter.any_registers
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
+        self._verified: set[int] = set()
+        """Hashes of key and digest of rows whose leaf has added up since the last flush."""
+        self._crowded: set[int] = set()
+        """Leaves that were found too large for that since then."""
+        self.dropped_rows = 0
+        """Rows that were dropped since the last step of `filtersweep.py`."""
 
     def load_counters(self) -> None:
         """Take the counters that the last flush has saved."""
@@ -195,7 +201,7 @@ class Layers:
         if key in self._absent or not self.key_filter.may_have(RECORDS, key, leaf := leaf_of(key)):
             return None
         held = self.table.get(key)
-        self._verify(key, leaf, (held or GONE).digest)
+        self._verify(key, leaf, (held or GONE).digest, found=held is not None)
         if held is not None:
             self.cache.put(key, held)
         else:
@@ -217,7 +223,7 @@ class Layers:
             absent.clear()
         for leaf, (key, held) in zip(leaves_of(list(found)), found.items(), strict=True):
             try:
-                self._verify(key, leaf, (held or GONE).digest)
+                self._verify(key, leaf, (held or GONE).digest, found=held is not None)
             except Unreadable:
                 continue
             if held is not None:
@@ -225,22 +231,57 @@ class Layers:
             else:
                 absent.add(key)
 
-    def _verify(self, key: bytes, leaf: int, digest: bytes) -> None:
-        """Compare what the table has for a key with the hash tree, where that needs no further read.
-        An old version passes its checksum. Raises `Unreadable`.
+    def is_lost(self, leaf: int) -> bool:
+        """Whether a leaf may lack rows that nobody can name."""
+        return has_leaf(self._lost, leaf)
+
+    def _verify(self, key: bytes, leaf: int, digest: bytes, *, found: bool) -> None:
+        """Compare what the table has for a key with the hash tree, because an old version passes its
+        checksum. Raises `Unreadable`. docs/internals/damage.md "Verifying a read" has the cases.
         """
-        if self._lost and has_leaf(self._lost, leaf):
+        if self._lost and self.is_lost(leaf):
             raise Unreadable(key)
-        if self.table.checks_pages or not self.key_filter.is_alone(key, leaf):
+        if self.table.checks_pages or self.tree.is_only(leaf, key, digest):
             return
-        if self.tree.is_only(leaf, key, digest):
+        if not found and not self.key_filter.is_alone(key, leaf):
+            return  # the table has asked its index
+        if hash((key, digest)) in self._verified:
             return
         try:
-            entries = self.rows_in(leaf).entries()
+            keys = self.keys_unless_crowded(leaf)
+            if keys is None:
+                named = self.table.is_indexed(key, leaf)
+            else:
+                named = key in keys
+                if not self.adds_up(leaf, keys - {key}, (key, digest)):
+                    self.rows_in(leaf)  # raises, unless a second or a damaged row explains it
         except Unreadable as error:
             raise Unreadable(key) from error
-        if digest and (key, digest) not in entries:
+        if found and not named:
             raise self.table.broken(Damaged("the index does not name a row"), key)
+
+    def keys_unless_crowded(self, leaf: int) -> set[bytes] | None:
+        """`keys_in`; None if the keys are too many to read for one request. Raises `Unreadable`."""
+        if leaf in self._crowded:
+            return None
+        keys = set(self.table.keys_in(leaf, config.VERIFY_KEYS_MAX + 1))
+        keys.update(self.frozen.keys_in(leaf), self.memtable.keys_in(leaf))
+        if len(keys) <= config.VERIFY_KEYS_MAX:
+            return keys
+        if len(self._crowded) < config.VERIFIED_REMEMBERED:
+            self._crowded.add(leaf)
+        return None
+
+    def adds_up(self, leaf: int, keys: Iterable[bytes], *known: tuple[bytes, bytes]) -> bool:
+        """Whether a leaf consists of the rows of these keys, and of the `known` keys and digests."""
+        rows = self._read_rows(leaf, keys)
+        entries = rows.entries()
+        if rows.damaged() or not self.tree.has_exactly(leaf, (*entries, *known)):
+            return False
+        if len(self._verified) >= config.VERIFIED_REMEMBERED:
+            self._verified.clear()
+        self._verified.update(map(hash, entries))
+        return True
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
         """Up to `limit` records above `after` whose key starts with `prefix`, in byte order. Raises
@@ -310,8 +351,11 @@ class Layers:
         return rows
 
     def _read_leaf(self, leaf: int) -> LeafRows:
+        return self._read_rows(leaf, self.keys_in(leaf))
+
+    def _read_rows(self, leaf: int, keys: Iterable[bytes]) -> LeafRows:
         rows, may_have = LeafRows([], []), self.key_filter.may_have
-        for key in self.keys_in(leaf):
+        for key in keys:
             try:
                 held = self._held.get(key) or self.frozen.records.get(key)
                 if held is None and may_have(RECORDS, key, leaf):
@@ -364,7 +408,7 @@ class Layers:
         (found,) = self.cache.registers((key,))
         if found is None:
             found = self.table.register(key)
-            self._verify(key, leaf_of(key), weigh(found).mark)
+            self._verify(key, leaf_of(key), weigh(found).mark, found=bool(found))
             self.cache.put_register(key, found)
         return found
 
@@ -447,6 +491,7 @@ class Layers:
         memtable.bytes += sum(map(len, news)) - sum(map(len, olds))
         if not (all(olds) and all(news)):
             self.register_rows += olds.count(b"") - news.count(b"")
+            self.dropped_rows += news.count(b"")
         flips, from_bytes, grown = [], int.from_bytes, 0
         for leaf, key, (was_first, was_second, was), (first, second, size) in zip(
             leaves, keys, terms_of(keys, olds), terms_of(keys, news), strict=True
@@ -542,7 +587,9 @@ class Layers:
                 value_bytes += more * len(key) + live - old.live_bytes
                 if more and old is not GONE:
                     self.tombstones.replace(key, old, held)
+                    self.dropped_rows += held is GONE
             elif not live:
+                self.dropped_rows += held is GONE
                 self.tombstones.replace(key, old, held)
         self.tree.change_all(changes)
         self.memtable.order.seal()
@@ -647,6 +694,8 @@ class Layers:
         thawed, self.frozen = self.frozen, EMPTY
         self.summary = None
         self.table.placed_early = ()
+        self._verified.clear()
+        self._crowded.clear()
         return self.cache.inherit(thawed) + thawed.dismantle()
 
     def close(self) -> None:

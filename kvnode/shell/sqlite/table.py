@@ -230,8 +230,14 @@ class Table(ABC):
         """Every key with a register. Raises `Unreadable` or `sqlite3.Error`."""
 
     @abstractmethod
-    def keys_in(self, leaf: int) -> list[bytes]:
-        """The keys of a leaf. Some of them may have no row any more. Raises `Unreadable`."""
+    def keys_in(self, leaf: int, limit: int | None = None) -> list[bytes]:
+        """The keys of a leaf; it may stop after `limit`. Some of them may have no row any more.
+        Raises `Unreadable`.
+        """
+
+    def is_indexed(self, key: bytes, leaf: int) -> bool:
+        """Whether the index names a key. Raises `Unreadable`."""
+        return key in self.keys_in(leaf)
 
     @abstractmethod
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
@@ -451,8 +457,12 @@ class TableReader(Table):
                 raise Damaged("a key is no bytes")
             yield key
 
-    def keys_in(self, leaf: int) -> list[bytes]:
-        keys = [key for (key,) in self._select("SELECT key FROM places WHERE leaf=?", (leaf,))]
+    def is_indexed(self, key: bytes, leaf: int) -> bool:
+        return bool(self._select("SELECT 1 FROM places WHERE leaf=? AND key=?", (leaf, key)))
+
+    def keys_in(self, leaf: int, limit: int | None = None) -> list[bytes]:
+        rows = self._select("SELECT key FROM places WHERE leaf=? LIMIT ?", (leaf, limit or -1))
+        keys = [key for (key,) in rows]
         if any(type(key) is not bytes or leaf_of(key) != leaf for key in keys):
             raise self.broken(Damaged("the index has a key under the wrong leaf"))
         return keys

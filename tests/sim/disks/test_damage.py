@@ -5,8 +5,15 @@ import pytest
 from kvctl.facts.rules import findings
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.values.bulk import CheckedRows, EngineJob
 from kvnode.core.values.consensus import decode_register
-from kvnode.core.values.damage import LOST_LEAVES, MARKED_RESTORED, encode_leaves
+from kvnode.core.values.damage import (
+    LOST_LEAVES,
+    MARKED_RESTORED,
+    REBUILD_ID,
+    REPAIRED_ID,
+    encode_leaves,
+)
 from kvnode.core.values.hashtree import leaf_of
 from kvnode.core.values.leafsets import leaf_set
 from kvnode.protocol.messages import ChangeKind, Failed, RunScrub, Status, WaiveVotes
@@ -163,16 +170,71 @@ def test_a_reported_loss_costs_the_vote_until_a_majority_has_told(fact):
     assert get(world, "new", "strong", "n2") == [b"v"]
 
 
-def test_a_loss_without_another_owner_fails_the_check_until_it_is_waived():
+def with_lost_leaf():
     world = with_keys("strong", nodes=1)
     world.crash("n1")
     world.disk("n1")._platter_facts[LOST_LEAVES] = encode_leaves(leaf_set([leaf_of(b"k")]))
     world.restart("n1")
     world.run(1_000)
+    return world
+
+
+def test_a_loss_without_another_owner_fails_check_and_scans_until_it_is_waived():
+    world = with_lost_leaf()
     assert "has lost the only copy" in finding(world).detail
+    assert "n1 has lost the only copy" in world.wait(world.scan("n1")).result.message
+    assert get(world, "other", "strong") == [b"v"]
     world.order("n1", WaiveVotes(1))
     world.run(100)
-    assert finding(world).state == "OK"
+    assert finding(world).state == "OK" and world.wait(world.scan("n1")).result.rows
+
+
+@BOTH_MODES
+def test_a_scan_names_the_damaged_key_of_which_there_is_no_other_copy(mode):
+    world = with_keys(mode, nodes=1)
+    damage(world, "n1", "k", mode)
+    assert "'k'" in world.wait(world.scan("n1")).result.message
+
+
+@pytest.mark.parametrize("named", [False, True])
+def test_a_partition_that_has_lost_its_only_copy_of_a_row_moves_after_a_waiver(named):
+    world = with_keys("strong", nodes=1) if named else with_lost_leaf()
+    if named:
+        damage(world, "n1", "k", "strong")
+    world.add("n2")
+    world.run(2_000)
+    world.reshape("n1", (ChangeKind.JOIN, "n2", ""))
+    world.run_until(lambda: len(world.ring.moves) == 1, 120_000)
+    world.run(20_000)
+    assert len(world.ring.moves) == 1
+    assert "the only copy" in str([r.moves for r in world.ask("n1", Status(99, 500)).reports])
+    world.order("n1", WaiveVotes(1))
+    world.run_until(lambda: not world.ring.moves, 120_000)
+
+
+@BOTH_MODES
+@pytest.mark.parametrize("current", [True, False])
+def test_the_old_table_repairs_a_row_only_with_the_version_that_was_lost(mode, current):
+    world = with_keys(mode, nodes=1)
+    disk = world.disk("n1")
+    old_table = CheckedRows(dict(disk.records), dict(disk.kept_registers))
+    if not current:
+        put(world, "k", "newer", mode)
+    damage(world, "n1", "k", mode)
+    world.run(2_000)
+    world.node("n1").local.outbox.note(REBUILD_ID, b"id")
+    world.run(2_000)
+    disk.read_old_tables = lambda keys: EngineJob(old_table)
+    readable_at = world.node("n1").local.wall
+    world.run(DEAD_MS - 1_500)
+    assert get(world, "k", mode) is None
+    world.run(2 * DEAD_MS)
+    assert bool(disk.fact(REPAIRED_ID)) == current
+    if current and mode == "strong":
+        assert time_to_wall(decode_register(disk.register(b"k")).promised.time) > readable_at
+    assert get(world, "k", mode) == ([b"v"] if current else None)
+    world.order("n1", WaiveVotes(1))
+    world.run_until(lambda: disk.fact(REPAIRED_ID) == b"id")
 
 
 def test_a_row_that_is_older_than_the_tree_is_a_loss():

@@ -1,0 +1,49 @@
+"""A scan believes a register only if its value is chosen."""
+
+import pytest
+
+from kvnode.core.values.consensus import Register, decode_register, encode_register
+from kvnode.protocol.types import Ballot, Version, encode_record
+from kvnode.sim.world.world import World
+from tests.harness.sim.guarding import down
+
+
+def redis(world, node, *words):
+    replies = []
+    world.node(node).door.connect().send([words], replies.append)
+    world.run_until(lambda: bool(replies))
+    return replies[0]
+
+
+def with_unchosen_delete(*, missed):
+    """n2 alone has accepted the deletion of a key. `missed`: n3 has never had its value."""
+    world = World(seed=1)
+    assert redis(world, "n1", b"SET", b"k", b"old") == b"OK"
+    world.settle()
+    if missed:
+        down(world, "n1")
+        world.node("n3").local.outbox.keep_register(b"k", b"")
+    ballot = Ballot(decode_register(world.disk("n2").register(b"k")).promised.time + 1, 7)
+    record = encode_record((Version(7, ballot.time, {}, None),))
+    world.node("n2").local.outbox.keep_register(
+        b"k", encode_register(Register(ballot, ballot, record))
+    )
+    return world
+
+
+@pytest.mark.parametrize("missed", [False, True])
+def test_a_key_whose_delete_was_not_chosen_is_gone_after_a_flush(missed):
+    world = with_unchosen_delete(missed=missed)
+    assert redis(world, "n3", b"FLUSHALL") == b"OK"
+    world.crash("n2")
+    if missed:
+        world.restart("n1")
+    world.run(3_000)
+    assert redis(world, "n3", b"GET", b"k") is None
+
+
+def test_a_scan_of_one_copy_needs_no_majority():
+    world = with_unchosen_delete(missed=False)
+    world.crash("n2")
+    world.crash("n3")
+    assert [row.key for row in world.wait(world.scan("n1", r=1)).result.rows] == [b"k"]
