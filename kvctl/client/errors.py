@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any, ClassVar, Self
 
+from kvnode.protocol.limits import PAIR_HINT, PAIR_TOO_LARGE
 from kvnode.protocol.requests import Failed, Story
 from kvnode.protocol.wire import Error
 
@@ -134,7 +135,7 @@ def error_of(failed: Failed) -> KvError:
         kind = Indeterminate
     return kind(
         failed.message,
-        failed.hint,
+        PAIR_HINT if PAIR_TOO_LARGE in failed.message else failed.hint,
         maybe_applied=failed.maybe_applied,
         acked=failed.acked,
         story=failed.story,

@@ -17,7 +17,7 @@ from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
-from kvnode.protocol.limits import meta_problem, pair_problem
+from kvnode.protocol.limits import PAIR_HINT, meta_problem, pair_problem
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
@@ -293,11 +293,11 @@ def put(
         follow=mode is None and count in (DEFAULT, MAJORITY) and not siblings,
         db=session.db,
     )
-    problem = session.welcome and pair_problem(ask, session.welcome.max_pair_bytes)
-    if problem and meta and problem == meta_problem(ask.value, meta):
+    # Below the ceiling only an owner can judge the size: the key may hold as much already.
+    if session.welcome and len(ask.value or b"") > config.PAIR_BYTES_CEILING:
+        raise Invalid(pair_problem(ask, session.welcome.max_pair_bytes), PAIR_HINT)
+    if meta and (problem := meta_problem(ask.value, meta)):
         raise Invalid(problem)
-    if problem:
-        raise Invalid(problem, "cut it into parts, under a key each, or raise that limit")
     return ask
 
 

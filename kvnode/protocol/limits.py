@@ -15,6 +15,7 @@ from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
 PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 """Where the limit of a pair is set. Every error for a size says so."""
 PAIR_TOO_LARGE = "bytes together, the most is"
+PAIR_HINT = "cut it into parts, under a key each, or raise that limit"
 
 
 def pair_problem(ask: Put, limit: int) -> str:

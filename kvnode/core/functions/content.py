@@ -182,7 +182,16 @@ def version_of(content: Content) -> bytes:
     return version_token(content.cas, exists=content.value is not None)
 
 
-def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
+def enlarges(before: Content, after: Content) -> bool:
+    """Whether a write makes a value larger. One that does not is within any limit, also a lowered one."""
+    if after.value is None:
+        return False
+    return before.value is None or len(after.value) > len(before.value)
+
+
+def size_problem(
+    key: bytes, content: Content, limit: int, before: Content = GONE
+) -> Problem | None:
     """What is wrong with the size of a key and its new value; None when they fit.
 
     A function knows neither the key nor the node's setting `max_pair_bytes`, so whoever proposes its
@@ -190,7 +199,7 @@ def size_problem(key: bytes, content: Content, limit: int) -> Problem | None:
     """
     size = len(client_key(key)) + len(content.value or b"")
     fits = size <= limit or key.startswith(TABLES_HEADER)  # items have a limit of their own
-    return None if fits else too_large(limit, content.kind)
+    return None if fits or not enlarges(before, content) else too_large(limit, content.kind)
 
 
 def too_large(limit: int, kind: int = STRING) -> Problem:

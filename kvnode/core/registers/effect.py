@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvnode.core.functions import GONE, Outcome, size_problem
+from kvnode.core.functions import GONE, Content, Outcome, size_problem
 from kvnode.core.functions.content import TOO_LARGE, too_large
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.registry import Functions
@@ -54,7 +54,7 @@ def effect_of(
         if content.kind and len(asks) > 1:
             content = functions.ready_for(ask.function, ask.args, content, limit - len(ask.key))
         outcome = within(
-            limit, ask.key, functions.apply(ask.function, ask.args, content, wall, time)
+            limit, ask.key, content, functions.apply(ask.function, ask.args, content, wall, time)
         )
         if outcome.content is not None:
             written = content = outcome.content
@@ -64,12 +64,12 @@ def effect_of(
     return None if written is None else version_of(ballot, stored(written)), tuple(replies)
 
 
-def within(limit: int, key: bytes, outcome: Outcome) -> Outcome:
+def within(limit: int, key: bytes, before: Content, outcome: Outcome) -> Outcome:
     """The outcome of a function, or the error that its value is too large for this key."""
     if outcome.content is None:
         return Outcome(too_large(limit)) if outcome.reply is TOO_LARGE else outcome
     large = len(key) + len(outcome.content.value or b"") > limit
-    problem = size_problem(key, outcome.content, limit) if large else None
+    problem = size_problem(key, outcome.content, limit, before) if large else None
     return outcome if problem is None else Outcome(problem)
 
 

@@ -13,6 +13,7 @@ from kvnode.core.registers.rules import name_problem, strong_problem
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import eventual_here
 from kvnode.core.state.ports import Redirect
+from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.consensus import Poll
 from kvnode.protocol.messages import Error, Get, Put
 from kvnode.protocol.types import Address, NodeId
@@ -68,7 +69,7 @@ class Intake:
     def _problem(self, ask: Get | Put) -> Refusal | None:
         """What is wrong with the request, or with this node."""
         local = self._local
-        problem = strong_problem(ask, local.settings.max_pair_bytes)
+        problem = strong_problem(ask, pair_limit(local, ask))
         if problem:
             return Refusal(Error.INVALID, problem, "")
         named = isinstance(ask, Put) and (ask.deadline or ask.author)

@@ -134,7 +134,7 @@ def _run(
     """The replies of a transaction's commands on this key, and what they write."""
     content = GONE if old is MISSING else content_of(old)
     now = 0 if COMPUTED.issuperset(names_in(args[1:])) else wall
-    outcome: Outcome = within(limit, key, functions.apply(b"kv:exec", args, content, now))
+    outcome: Outcome = within(limit, key, content, functions.apply(b"kv:exec", args, content, now))
     return outcome.reply, None if outcome.content is None else stored(outcome.content)
 
 

@@ -46,6 +46,7 @@ from kvnode.core.requests.standins import StandIns
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper, Reads, Redirect
+from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
 from kvnode.protocol.context import decode_context, join
@@ -162,7 +163,7 @@ class Writer:
             problem = "the name of this write is dated minutes ahead, by this node's clock"
         if ask.function:
             problem = "a function needs mode strong, in which a key has one value"
-        return need, past, problem or pair_problem(ask, self._local.settings.max_pair_bytes)
+        return need, past, problem or pair_problem(ask, pair_limit(self._local, ask))
 
     def on_read(self, read: GetQuorum, ask: Put) -> None:
         """The read that a put asked for is in: judge its condition, then write over what was

@@ -13,7 +13,7 @@ from functools import partial
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
-from kvnode.core.functions.content import Refused, too_large
+from kvnode.core.functions.content import Refused, is_too_large, too_large
 from kvnode.fronts.common.asking import (
     Ask,
     Fan,
@@ -177,11 +177,26 @@ def _within(limit: int, request: Request, oversized: Oversized) -> Request:
     function, *args = run.args if run.function == WITH_STORED else (run.function, *run.args)
     if function not in STORING or len(run.key) + len(args[0]) <= limit:
         return request
-    oversized.note(run.key)
-    if function != b"mc:set" or not FUNCTIONS.is_blind(function, args):
-        return Known(too_large(limit))
-    delete = Run(run.key, b"mc:delete")
-    return Then(delete, lambda reply: Known(first_problem([reply]) or too_large(limit)))
+
+    def refusal() -> Request:
+        if function != b"mc:set" or not FUNCTIONS.is_blind(function, args):
+            return Known(too_large(limit))
+        delete = Run(run.key, b"mc:delete")
+        return Then(delete, lambda reply: Known(first_problem([reply]) or too_large(limit)))
+
+    def after_write(reply: Reply) -> Request:
+        shrunk_meanwhile = isinstance(reply, Problem) and is_too_large(reply)
+        return refusal() if shrunk_meanwhile else Known(reply)
+
+    def after_read(found: Reply) -> Request:
+        match found:
+            case (bytes(old), *_) if len(old) >= len(args[0]):  # stored under a higher limit
+                return Then(request, after_write)
+            case _:
+                oversized.note(run.key)
+                return refusal()
+
+    return Then(Run(run.key, b"mc:get"), after_read)
 
 
 def _is_http(line: CommandLine) -> bool:

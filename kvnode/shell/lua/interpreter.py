@@ -174,6 +174,7 @@ class Interpreter:
     ) -> tuple[Reply, Changes]:
         replies: list[Reply] = []
         changed: Changes = {}
+        before = held
         for number, step in steps:
             reply: Reply
             if not begins(job, number):
@@ -189,7 +190,7 @@ class Interpreter:
                     lambda own, of: FUNCTIONS.apply(own.function, own.args, of, job.wall),
                 )
                 for key, new in changes.items():
-                    if problem := size_problem(key, new, job.pair_bytes_max):
+                    if problem := size_problem(key, new, job.pair_bytes_max, before[key]):
                         self._oversized.append(client_key(key))
                         return problem, {}
             replies.append(reply)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply
-from kvnode.core.functions.content import STRING, Refused, too_large
+from kvnode.core.functions.content import STRING, Refused, enlarges, too_large
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.fronts.common.asking import Fan, Known, Request, Run
 from kvnode.fronts.redis import answers, blocking, pubsub
@@ -37,6 +37,7 @@ class ScriptKeys:
     ) -> None:
         self._held = held
         self._wall = wall
+        self._before = self._held.copy()
         self._limit = pair_bytes_max
         self._seeds = seeds
         self.read_only = False
@@ -142,7 +143,8 @@ class ScriptKeys:
 
     def _write(self, changes: dict[bytes, Content]) -> Problem | None:
         for key, content in changes.items():
-            if len(key) + len(content.value or b"") > self._limit:
+            large = len(key) + len(content.value or b"") > self._limit
+            if large and enlarges(self._before[key], content):
                 return self._too_large(key, content.kind)
         self._held |= changes
         self._changes |= changes
