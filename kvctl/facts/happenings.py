@@ -91,6 +91,7 @@ KIND_LEVELS = dict.fromkeys(
         "overloaded",
         "oversized",
         "unread",
+        "connections",
         "script",
         "votes",
         "clock",

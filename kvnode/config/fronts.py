@@ -39,6 +39,22 @@ COMMANDS_LATELY_MS = 1_000
 GUESTS_MAX = 20_000
 """Connections to the front doors of one node. Further ones are closed at once."""
 
+RESERVED_FILES_SHARE, RESERVED_FILES_MIN = 0.25, 48
+"""The part of the limit of open files that those connections leave to everything else."""
+
+CONNECTIONS_WARNING_SHARE = 0.8
+"""From this share of either limit on, new connections are logged as a warning, once in `WARNING_S`."""
+
+ACCEPT_PAUSE_MS = 100
+"""How long a port accepts nothing after the process had no descriptor at all."""
+
+CHUNK_BYTES, CHUNK_OVERHEAD_BYTES, CHUNK_REFERENCE_BYTES = 32 * 1024, 160, 8
+"""The pieces in which subscribers share unread messages; and what Python needs beside one, and for each
+subscriber of it."""
+
+SHED_TO_SHARE = 0.9
+"""Beyond `PIPELINE_BYTES_MAX`, subscribers are disconnected until this share of it is left."""
+
 READ_BYTES = 64 * 1024
 """Read from a connection at a time."""
 

@@ -15,7 +15,6 @@ than its replies: it costs at most twice what the cheaper way would.
 from __future__ import annotations
 
 import errno
-import os
 import selectors
 import socket
 from collections.abc import Callable, Iterator
@@ -31,12 +30,19 @@ from kvnode.fronts.dynamodb.connection import HttpDesk
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
+from kvnode.shell.descriptors import DescriptorLimit
+from kvnode.shell.fanout import ChunkQueue, SharedChunks
 from kvnode.shell.guests import IN, OUT, Door, Guest, address_text
 
 MARK = b"front:"
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
 SHARED = ClientId(MARK + b"0")
 """The name under which the lone commands of all connections are asked, one list in each turn."""
+TOO_MANY_CLIENTS = {
+    "redis": b"-ERR max number of clients reached\r\n",
+    "memcached": b"ERROR Too many open connections\r\n",
+    "dynamodb": b"HTTP/1.1 503 Too many open connections\r\nContent-Length: 0\r\n\r\n",
+}
 Admit = Callable[[str, socket.socket, Connection], socket.socket]
 """Gives a new connection of a protocol its login, and returns the socket to use: TLS, perhaps."""
 
@@ -88,8 +94,8 @@ class Doors:
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
         self.oversized = Oversized()
-        self.warnings: list[str] = []
-        """About slow subscribers. The loop takes them out, and logs them."""
+        self.warnings: list[tuple[str, str]] = []
+        """Kinds and texts of events. The loop takes them out, and logs them."""
         self._rng = rng
         self._admit = admit
         self._tell = tell
@@ -98,8 +104,15 @@ class Doors:
         self._wall: WallMillis = 0
         self._asked: list[tuple[ClientId, list[Message]]] = []
         """What follows from answers, for the node's next turn."""
-        self._spare = os.open(os.devnull, os.O_RDONLY)
-        """Given up for a moment to turn somebody away when no descriptor is left."""
+        self._limit = DescriptorLimit()
+        self._warn_at: Millis = 0
+        """Before this time no further warning about connections is given."""
+        self._resting: dict[int, Millis] = {}
+        """Descriptor of a listener that is not watched -> until when."""
+        self._chunks = SharedChunks()
+        self._buffered = 0
+        """The bytes in all connections' own buffers when they were counted, once in a turn, plus what
+        subscribers have got since."""
         self._dismissed: list[Guest] = []
         """Connections that somebody has ended. They may be in use until the turn is over."""
         self._unread: set[int] = set()
@@ -184,8 +197,9 @@ class Doors:
         """The node stops: accept no connection or command, and close each one after its last reply."""
         self._stopping = True
         self._selected = []
-        for door in self._doors.values():
-            self._selector.unregister(door.listener.fileno())
+        for fd, door in self._doors.items():
+            if self._resting.pop(fd, None) is None:
+                self._selector.unregister(fd)
             door.listener.close()
         for guest in self._guests.values():
             guest.backlog.clear()
@@ -206,21 +220,29 @@ class Doors:
             self._close(self._dismissed.pop())
         if self._stopping:
             self._lingering.tend(now)
+        if self._resting:
+            for fd in [fd for fd, until in self._resting.items() if until <= now]:
+                del self._resting[fd]
+                self._selector.register(fd, IN)
         passed = now - self._counted_at
         if passed >= config.COMMANDS_LATELY_MS:
             self._counted_at = now
             for door in self._doors.values():
                 door.count(passed)
 
+    @property
+    def _kept_bytes(self) -> int:
+        return self._buffered + self._chunks.size
+
     def cut_deaf(self, now: Millis) -> list[str]:
         """Keep what clients leave unread within its limit. Disconnect those that do nothing at all,
         and return who they were.
         """
-        if not (self._unread or self._crowded):
+        if not (self._unread or self._crowded or self._buffered):
             return []
         guests = [self._guests[fd] for fd in self._unread]
-        kept = sum([len(guest.out) + len(guest.backlog) for guest in guests])
-        was, self._crowded = self._crowded, kept >= config.PIPELINE_BYTES_MAX
+        self._buffered = sum([len(guest.out) + len(guest.backlog) for guest in guests])
+        was, self._crowded = self._crowded, self._kept_bytes >= config.PIPELINE_BYTES_MAX
         for guest in guests if was or self._crowded else ():
             if self._crowded and guest.behind and now - guest.moved_at > config.PIPELINE_STALL_MS:
                 guest.desk.connection.refuse()
@@ -286,11 +308,12 @@ class Doors:
                 connection, address = door.listener.accept()
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
-                    self._turn_away(door.listener)
+                    # The waiting connection would wake the loop without end.
+                    self._selector.unregister(door.listener.fileno())
+                    self._resting[door.listener.fileno()] = self._now + config.ACCEPT_PAUSE_MS
                 return  # nobody else is there
-            if len(self._guests) >= config.GUESTS_MAX:
-                door.rejected += 1
-                connection.close()
+            if not self._has_room(connection):
+                self._turn_away(door, connection)
                 continue
             with suppress(OSError):  # macOS refuses options once the client has reset it
                 tune(connection)
@@ -312,14 +335,20 @@ class Doors:
             self._guests[connection.fileno()] = self.guests[name] = guest
             self._selector.register(connection.fileno(), IN, guest)
 
-    def _turn_away(self, listener: socket.socket) -> None:
-        """Close a connection for which there is no descriptor. If it stayed, it would wake the loop for
-        ever.
-        """
-        os.close(self._spare)
-        with suppress(OSError):
-            listener.accept()[0].close()
-        self._spare = os.open(os.devnull, os.O_RDONLY)
+    def _has_room(self, connection: socket.socket) -> bool:
+        """Whether a new connection may stay. Warns near the limit."""
+        usage = connection.fileno(), len(self._guests)
+        if self._now >= self._warn_at and (warning := self._limit.warning(*usage)):
+            self._warn_at = self._now + config.WARNING_S * 1000
+            self.warnings.append(("connections", warning))
+        return self._limit.admits(*usage)
+
+    def _turn_away(self, door: Door, connection: socket.socket) -> None:
+        """Close a new connection, and say why unless its client may expect TLS."""
+        door.rejected += 1
+        with connection, suppress(OSError):
+            if self._admit is None:
+                connection.send(TOO_MANY_CLIENTS[door.protocol], socket.MSG_DONTWAIT)
 
     def _take_in(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
         """Parse what a client has sent. The command of one that waits for each reply goes past its
@@ -364,7 +393,7 @@ class Doors:
 
     def _pauses(self, guest: Guest) -> bool:
         """Whether a client's commands must wait until it reads."""
-        return guest.behind and (self._crowded or len(guest.out) > len(guest.backlog))
+        return guest.behind and (self._crowded or guest.unsent > len(guest.backlog))
 
     def _parses(self, guest: Guest) -> bool:
         """Whether more of a client's backlog can be parsed. Refused commands are only counted."""
@@ -397,8 +426,7 @@ class Doors:
         if errand.output:
             if not guest.out:
                 guest.moved_at = now
-            guest.out += errand.output
-            self._flush(guest, now)
+            self._send(guest, errand.output, now)
         elif guest.closes and not guest.out:
             self._close(guest)
         elif guest.changes:
@@ -410,18 +438,31 @@ class Doors:
     def _keeps_listener(self, guest: Guest) -> bool:
         """Close a subscriber that reads too slowly, or a waiter that has left. False if it is closed."""
         connection = guest.desk.connection
-        limit = config.UNSENT_BYTES_MAX if self._crowded else config.SUBSCRIBER_BUFFER_BYTES
-        if len(guest.out) > limit and any(connection.subscribed):
-            self.warnings.append(
-                f"the subscriber at {address_text(*guest.peer)} left more than {limit >> 20} MB "
-                "unread, and was disconnected"
-            )
+        limit = config.SUBSCRIBER_BUFFER_BYTES
+        if guest.unsent > limit and any(connection.subscribed):
+            who = f"the subscriber at {address_text(*guest.peer)}"
+            text = f"{who} left more than {limit >> 20} MB unread, and was disconnected"
+            self.warnings.append(("pubsub", text))
             self._close(guest)
         elif connection.listener is not None and connection.listener.abandoned:
             owes_replies = self._stopping and guest.out
             if not owes_replies:
                 self._close(guest)
         return guest.name in self.guests
+
+    def _shed_subscribers(self) -> None:
+        """All clients together have too much unread: close the subscribers that are furthest behind."""
+        guests = [self._guests[fd] for fd in self._unread]
+        subscribers = [guest for guest in guests if any(guest.desk.connection.subscribed)]
+        subscribers.sort(key=lambda guest: guest.unsent)
+        limit, closed = config.PIPELINE_BYTES_MAX, 0
+        while subscribers and self._kept_bytes > limit * config.SHED_TO_SHARE:
+            guest = subscribers.pop()
+            self._buffered -= len(guest.out) + len(guest.backlog)
+            self._close(guest)
+            closed += 1
+        text = f"clients left {limit >> 20} MB unread: disconnected {closed} of the subscribers"
+        self.warnings.append(("pubsub", text))
 
     # ---- answering -------------------------------------------------------------------------
 
@@ -434,8 +475,8 @@ class Doors:
         guest = self.guests.get(name)
         if guest is None:
             return  # it has left
+        speaker = guest.desk.connection
         try:
-            speaker = guest.desk.connection
             if speaker.listener is not None and not speaker.idle and has_hung_up(guest.socket):
                 speaker.hang_up()  # a pop may follow, and this socket's turn to be read may be far
             guest.desk.hear(messages, wall)
@@ -444,6 +485,8 @@ class Doors:
             following = self._drop(guest, bug)
         if following:
             self._asked.append((name, following))
+        if guest.out and self._kept_bytes > config.PIPELINE_BYTES_MAX and any(speaker.subscribed):
+            self._shed_subscribers()
 
     def _hear_lone(self, messages: list[Any], now: Millis, wall: WallMillis) -> None:
         """Pack all replies to lone commands, and then send them."""
@@ -471,24 +514,42 @@ class Doors:
             guest.door.sent_bytes += sent
             guest.moved_at = now
             if sent < len(reply) or guest.backlog or guest.closes or guest.events != IN:
-                guest.out += reply[sent:]
-                self._flush(guest, now)
+                self._send(guest, reply[sent:], now)
+
+    def _send(self, guest: Guest, output: bytes, now: Millis) -> None:
+        """Send output behind what waits. Subscribers share what does not fit into one chunk."""
+        speaker = guest.desk.connection
+        if speaker.listener is None or not (guest.queue or any(speaker.subscribed)):
+            guest.out += output
+            self._flush(guest, now)
+            return
+        before = len(guest.out)
+        if guest.queue or before + len(output) > config.CHUNK_BYTES:
+            guest.queue = guest.queue or ChunkQueue(self._chunks)
+            guest.queue.extend(output)
+            guest.refill()
+        else:
+            guest.out += output
+        self._flush(guest, now)
+        self._buffered += len(guest.out) - before
 
     def _flush(self, guest: Guest, now: Millis) -> None:
         try:
-            sent = guest.socket.send(guest.out) if guest.out else 0
+            while guest.out and (sent := guest.socket.send(guest.out)):
+                del guest.out[:sent]
+                guest.door.sent_bytes += sent
+                guest.moved_at = now
+                if guest.out or guest.queue is None:
+                    break
+                guest.refill()
         except BlockingIOError:
-            sent = 0
-        except OSError:
-            sent = len(guest.out)  # the client has gone: its replies are dropped, its commands not
+            return self._watch(guest)
+        except OSError:  # the client has gone: its replies are dropped, its commands not
             if guest.behind:  # but for those that waited for it to read
                 guest.backlog.clear()
                 guest.ended = True
                 self._resumed[guest] = None
-        if sent:
-            del guest.out[:sent]
-            guest.door.sent_bytes += sent
-            guest.moved_at = now
+            guest.drop_output()
         if guest.closes and not guest.out:
             return self._close(guest)
         return self._watch(guest) if guest.changes else None
@@ -539,6 +600,7 @@ class Doors:
             if farewell := guest.desk.close():
                 self._asked.append((guest.name, farewell))
             self._unread.discard(fd)
+            guest.drop_output()
             self._select(guest, 0)
             if self._stopping:
                 self._lingering.add(guest.socket, self._now)
@@ -553,4 +615,3 @@ class Doors:
             door.listener.close()
         self._lingering.close()
         self._selector.close()
-        os.close(self._spare)

@@ -14,6 +14,7 @@ from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Lookups
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
+from kvnode.shell.fanout import ChunkQueue
 
 IN, OUT = selectors.EVENT_READ, selectors.EVENT_WRITE
 """The same numbers as ZeroMQ's POLLIN and POLLOUT."""
@@ -74,7 +75,7 @@ class Guest:
 
     __slots__ = (
         "backlog", "closes", "desk", "door", "ended", "events", "moved_at", "name", "out", "paused",
-        "peer", "since", "socket",
+        "peer", "queue", "since", "socket",
     )  # fmt: skip
 
     def __init__(
@@ -89,6 +90,8 @@ class Guest:
         self.door = door
         self.out = bytearray()
         """Replies that the client has not taken yet."""
+        self.queue: ChunkQueue | None = None
+        """The output of a subscriber that follows `out`. Invariant: None while `out` is empty."""
         self.backlog = bytearray()
         """What it has sent while it had too many of them, and is not parsed yet."""
         self.paused = False
@@ -110,9 +113,28 @@ class Guest:
         return self.desk.connection.full or self.desk.connection.refused
 
     @property
+    def unsent(self) -> int:
+        """The bytes that the client has not taken yet."""
+        return len(self.out) + (self.queue.size if self.queue else 0)
+
+    def refill(self) -> None:
+        """Move the next queued output into `out`."""
+        assert self.queue is not None
+        self.queue.move_to(self.out)
+        if not self.queue.size:
+            self.queue = None
+
+    def drop_output(self) -> None:
+        """The client takes nothing more."""
+        self.out.clear()
+        if self.queue is not None:
+            self.queue.clear()
+            self.queue = None
+
+    @property
     def behind(self) -> bool:
         """Whether it has more replies to take than a client that reads has."""
-        return len(self.out) > config.UNSENT_BYTES_MAX
+        return self.unsent > config.UNSENT_BYTES_MAX
 
     def visitor(self, now: Millis) -> Visitor:
         """This connection, for CLIENT LIST."""
@@ -127,5 +149,5 @@ class Guest:
             descriptor=self.socket.fileno(),
             age_ms=int(now - self.since),
             idle_ms=int(max(0, now - self.moved_at)),
-            unsent_bytes=len(self.out),
+            unsent_bytes=self.unsent,
         )

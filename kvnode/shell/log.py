@@ -39,7 +39,9 @@ EVENT_LEVELS = (
     ),
     (
         logging.WARNING,
-        re.compile(r"(address|amnesia|branch|damage|decree|nonsense|overloaded|scrub|table):"),
+        re.compile(
+            r"(address|amnesia|branch|connections|damage|decree|nonsense|overloaded|scrub|table):"
+        ),
     ),
     (
         logging.WARNING,

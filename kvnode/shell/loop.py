@@ -218,7 +218,7 @@ class Loop:
                     "nonsense", f"a client was disconnected for a bug in kvnode, {why}"
                 )
             while self._doors.warnings:
-                self._local.event("pubsub", self._doors.warnings.pop(0))
+                self._local.event(*self._doors.warnings.pop(0))
             while self._doors.oversized.warnings:
                 self._local.event("oversized", self._doors.oversized.warnings.pop(0))
             if cut := self._doors.cut_deaf(self._local.now):

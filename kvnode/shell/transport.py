@@ -46,6 +46,7 @@ from kvnode.protocol.names import dialable
 from kvnode.protocol.reports import Stranger
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.types import Address, NodeId
+from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.doors import MARK, SHARED, Doors
 from kvnode.shell.security import Security
 from kvnode.shell.sharing import Received, Sharing
@@ -106,6 +107,7 @@ class Transport:
         self._decoder: Decoder[Message] = Decoder(Message, of_nodes=MEMBER_PROTOCOL)
         self._tend_at = 0.0
         self._forget_at = 0.0
+        self._limit = DescriptorLimit()
         self.strangers = Strangers()
         self.returned: list[Received] = []
         """What came back on connections that this node has dialled, for the next `receive`."""
@@ -310,6 +312,8 @@ class Transport:
         if connection not in self.unread.lines:
             who = self._guard.identities.by_key.get(frame.get("User-Id")) if self._guard else None
             self.unread.begin(connection, int(frame.get("__fd")), who.name if who else "")
+            if warning := self._limit.warning(self.unread.lines[connection].fd):
+                self.strangers.warn(warning, time.monotonic())
         return frame.bytes, "" if self._guard is None else frame.get("User-Id")
 
     def _accept(self, connection: bytes, frame: bytes, user: str) -> Received | None:

@@ -566,7 +566,7 @@ class RedisConnection(Connection):
         listener, subscriptions = self._listen(), self._subscriptions
         if subscriptions is not None and not listener.missed:
             listener.output += subscriptions.output_for(push, self.version)
-            waiting = len(listener.output) + len(subscriptions.early)
+            waiting = len(listener.output) + subscriptions.early_bytes
             listener.missed = waiting > config.SUBSCRIBER_BUFFER_BYTES
 
     def _blocking(self, spec: Spec, command: Command, *, waits: bool) -> Request:

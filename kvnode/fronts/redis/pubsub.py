@@ -102,14 +102,22 @@ def _pack_push(items: tuple[Reply, ...], version: int) -> bytes:
     return packed if version == 2 else b">" + packed[1:]
 
 
+def _pack_message(push: Push, version: int) -> bytes:
+    topic, message = push.topic, push.message
+    pattern = (topic.name,) if topic.kind == TopicKind.PATTERN else ()
+    word = f"{LETTERS[topic.kind]}message".encode()
+    return _pack_push((word, *pattern, message.channel, message.payload), version)
+
+
 class Subscriptions:
     """The confirmed subscriptions of one connection. Only one command may change them at a time."""
 
     def __init__(self) -> None:
         self.topics: dict[Topic, None] = {}
         self.counts: Counter[TopicKind] = Counter()
-        self.early = bytearray()
-        """Messages that wait for the confirmation of a subscription."""
+        self._early: list[Push] = []
+        """Messages that wait for the confirmation of a subscription. Connections share them."""
+        self.early_bytes = 0
 
     def request(self, name: str, args: Args, version: int) -> Request:
         """What one of `SUBSCRIBING` asks of the node. Raises `Refused`."""
@@ -137,8 +145,10 @@ class Subscriptions:
                 self.topics[topic] = None
             self.counts[topic.kind] += len(self.topics) - before
             lines.append(_pack_push((name.encode(), topic.name, self._total(topic.kind)), version))
-        early, self.early = self.early, bytearray()
-        return Known(Packed(b"".join(lines) + early))
+        lines += [_pack_message(push, version) for push in self._early]
+        self._early = []
+        self.early_bytes = 0
+        return Known(Packed(b"".join(lines)))
 
     def _total(self, kind: TopicKind) -> int:
         """The number in a confirmation. Redis counts shard channels apart."""
@@ -147,11 +157,9 @@ class Subscriptions:
 
     def output_for(self, push: Push, version: int) -> bytes:
         """A message as it is sent now; nothing if it has to wait for a confirmation."""
-        topic, message = push.topic, push.message
-        pattern = (topic.name,) if topic.kind == TopicKind.PATTERN else ()
-        word = f"{LETTERS[topic.kind]}message".encode()
-        packed = _pack_push((word, *pattern, message.channel, message.payload), version)
-        if topic in self.topics and not self.early:
+        packed = _pack_message(push, version)
+        if push.topic in self.topics and not self._early:
             return packed
-        self.early += packed
+        self._early.append(push)
+        self.early_bytes += len(packed)
         return b""
