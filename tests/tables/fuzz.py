@@ -18,7 +18,13 @@ from kvnode.fronts.dynamodb.items.expressions import Placeholders
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.values import normalize_all
 from kvnode.sim.world.sdk import SdkCall, http_request
-from tests.tables.shapes import RECOVERY, SETTINGS, definition, index
+from tests.tables.shapes import (
+    RECOVERY,
+    SETTINGS,
+    definition,
+    index,
+    new_index,
+)
 from tests.tables.simulated import SimTable, typed, values
 
 ITEM = {"a": 1, "b": "text", "l": [1, [2], {"a": 3}], "m": {"a": {1, 2}, "l": []}, "t": True}
@@ -139,7 +145,7 @@ def requests() -> dict[str, dict]:
         "CreateTable": other | SETTINGS | {"Tags": [{"Key": "a", "Value": "b"}]},
         "UpdateTable": {
             "TableName": "other",
-            "GlobalSecondaryIndexUpdates": [{"Create": index("new", "n:N")[2]}],
+            **new_index("new", "n:N"),
         },
         "DescribeTable": table,
         "DeleteTable": {"TableName": "other"},
@@ -216,6 +222,8 @@ def mutated_http(rng: Random) -> None:
         b"Connection: Upgrade\r\nUpgrade: h2c\r\n",
         b"Date: 1 Jan 99999 0:0\r\n",
         b"Connection: close\r\n",
+        b"Expect: 100-continue\r\n",
+        b"Transfer-Encoding: chunked\r\n\r\n0\r\n",
         b"",
     )
     for _ in range(rng.randint(1, 3)):

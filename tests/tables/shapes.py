@@ -35,3 +35,11 @@ def definition(name, key, *indexes):
     for group, _, shape in indexes:
         table.setdefault(group, []).append(shape)
     return table | {"AttributeDefinitions": attribute_definitions(key, *(i[1] for i in indexes))}
+
+
+def new_index(name, key):
+    """The parameters of UpdateTable that add a global index."""
+    return {
+        "AttributeDefinitions": attribute_definitions(key),
+        "GlobalSecondaryIndexUpdates": [{"Create": index(name, key)[2]}],
+    }

@@ -11,7 +11,7 @@ import pytest
 from kvnode import config
 from kvnode.fronts.dynamodb import parameters
 from kvnode.protocol.dynamodb.errors import ApiError
-from tests.tables.shapes import attribute_definitions, definition, index
+from tests.tables.shapes import attribute_definitions, definition, index, new_index
 from tests.tables.simulated import SimTable, plain, typed, values
 
 ITEM = {"pk": "a", "n": 3, "a.b": "a😀", "l": [1, 2], "size": {1, 2}, "nil": None}
@@ -153,3 +153,47 @@ def test_null_is_absent_and_a_description_serves_as_a_definition():
 def test_half_an_emoji_is_named():
     with pytest.raises(ApiError, match="byte 27 begins half of a surrogate pair"):
         parameters.decode(parameters.TableInput, rb'{"TableName": "\ud83d\ude00\ud83d"}')
+
+
+def test_update_table_changes_one_thing_at_a_time():
+    table = SimTable("pk:S", index("old", "pk:S"), nodes=1)
+    new, updates = new_index("new", "pk:S"), "GlobalSecondaryIndexUpdates"
+    create, delete = new[updates][0], {"Delete": {"IndexName": "old"}}
+    units = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
+    for change, cause in (
+        ({updates: [create, delete]}, "LimitExceededException"),
+        ({updates: [create | delete]}, "one of Create"),
+        ({updates: [create, {}]}, "one of Create"),
+        ({updates: [delete, delete]}, "one update per index"),
+        ({"ProvisionedThroughput": units}, "throughput changes"),
+        ({"AttributeDefinitions": None}, "no definition"),
+        ({"StreamSpecification": {"StreamEnabled": False}}, "no stream"),
+        ({"OnDemandThroughput": {}}, "MaxReadRequestUnits"),
+    ):
+        assert cause in str(table.call("UpdateTable", **new | change).reply)
+    table.ok("UpdateTable", **new)
+
+
+def test_a_key_that_does_not_fit_the_schema_cancels_a_transaction():
+    table = SimTable("pk:S", index("byN", "n:N"), nodes=1)
+    items = [{"pk": "a"}, {"pk": 1}, {"n": 1}, {"pk": "b", "n": "text"}]
+    writes = [{"Put": {"TableName": "things", "Item": typed(**item)}} for item in items]
+    writes.append({"Delete": {"TableName": "things", "Key": typed(pk="c", n=1)}})
+    reasons = table.call("TransactWriteItems", TransactItems=writes).reply["CancellationReasons"]
+    assert [reason["Code"] for reason in reasons] == ["None"] + ["ValidationError"] * 4
+    bare = [{"Update": {"TableName": "things", "Key": KEY}}]
+    assert "updateExpression" in str(table.call("TransactWriteItems", TransactItems=bare).reply)
+    assert table.all() == []
+
+
+def test_a_transaction_tells_reads_from_writes_and_its_repetition_only_reads(table):
+    put = {"TransactItems": [{"Put": {"TableName": "things", "Item": KEY}}]}
+    get = {"TransactItems": [{"Get": {"TableName": "things", "Key": KEY}}]}
+    for operation, given, kind in (
+        ("TransactWriteItems", put | {"ClientRequestToken": "t"}, "Write"),
+        ("TransactWriteItems", put | {"ClientRequestToken": "t"}, "Read"),
+        ("TransactGetItems", get, "Read"),
+    ):
+        units = {"CapacityUnits": 2, f"{kind}CapacityUnits": 2}
+        reply = table.ok(operation, ReturnConsumedCapacity="INDEXES", **given)
+        assert reply["ConsumedCapacity"] == [{"TableName": "things", "Table": units, **units}]

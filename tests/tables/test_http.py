@@ -22,6 +22,7 @@ from tests.tables import fuzz
 
 HEAD = b"POST / HTTP/1.1\r\nX-Amz-Target: DynamoDB_20120810.PutItem\r\n"
 PUT = HEAD + b"Content-Length: 2\r\n\r\n{}"
+CHUNKS = b"Transfer-Encoding: chunked\r\n\r\n2;name=value\r\n{}\r\n0\r\n"
 CLUSTER, NEW, OLD = b"c" * 32, b"n" * 32, b"o" * 32
 
 
@@ -63,8 +64,13 @@ def test_pipelined_requests_are_carried_out_one_after_the_other():
         (HEAD + b"A: " + b"a" * 20_000, 431, b"16384 bytes"),
         (HEAD + b"A: " + b"a" * 20_000 + b"\r\n\r\n", 431, b"16384 bytes"),
         (b"*1\r\n$4\r\nPING\r\n", 400, b"no HTTP"),
+        (HEAD + b"Host: a\r\nHost: b\r\n\r\n", 400, b"one Host"),
+        (HEAD + b"Transfer-Encoding: gzip, chunked\r\n\r\n", 400, b"other than chunked"),
+        (HEAD + b"Content-Length: 2\r\n" + CHUNKS + b"\r\n", 400, b"no HTTP"),
+        (HEAD + b"Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}", 400, b"no HTTP"),
+        (HEAD + b"A : b\r\n\r\n", 400, b"no HTTP"),
     ],
-    ids=range(10),
+    ids=range(15),
 )
 def test_what_the_head_rules_out_never_reaches_the_node(data, status, cause):
     errand = told(data)
@@ -184,3 +190,34 @@ def test_the_health_check_needs_no_signature_and_a_response_has_the_date():
     output = connection.errand(10**12, paused=False).output
     assert output.startswith(b"HTTP/1.1 200") and output.endswith(b"healthy: x ")
     assert b"\r\nDate: Sun, 09 Sep 2001 01:46:40 GMT\r\n" in output
+
+
+def test_trailers_and_blanks_after_a_value_change_nothing():
+    data = HEAD.replace(b"Item", b"Item \t") + CHUNKS + b"X-Amz-Target: other\r\n\r\n"
+    assert [request.operation for request in told(b"\r\n" + data).messages] == ["PutItem"]
+
+
+def test_a_target_may_name_the_host():
+    assert told(signed().replace(b"POST /", b"POST http://127.0.0.1:1/"), keyed()).messages
+
+
+@pytest.mark.parametrize(("path", "status"), [(b"/", b"200"), (b"/other", b"400")])
+def test_a_response_to_head_has_no_body(path, status):
+    output = told(b"HEAD %b HTTP/1.1\r\n\r\n" % path).output
+    assert output[9:12] == status and output.endswith(b"GMT\r\n\r\n")
+
+
+def test_continue_follows_the_earlier_responses_and_is_not_sent_to_http_10():
+    asking = HEAD + b"Expect: 100-Continue\r\nContent-Length: 2\r\n\r\n"
+    assert not told(asking.replace(b"1.1", b"1.0")).output
+    connection = HttpConnection(1, HttpDoor(b"n1"))
+    assert not told(PUT + asking, connection).output
+    connection.respond(200, b"first")
+    assert told(b"", connection).output.endswith(b"firstHTTP/1.1 100 Continue\r\n\r\n")
+
+
+@pytest.mark.parametrize(("body", "stays"), [(b"", True), (CHUNKS, False)])
+def test_http_10_is_kept_alive_on_request_but_not_after_chunks(body, stays):
+    errand = told(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n" + body + b"\r\n" + PUT)
+    assert (b"Connection: keep-alive" in errand.output) == bool(errand.messages) == stays
+    assert errand.closes != stays

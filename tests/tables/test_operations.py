@@ -17,7 +17,7 @@ from kvnode.protocol.redis.databases import STORED, TABLES
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import STRONG
 from tests.tables import fuzz
-from tests.tables.shapes import attribute_definitions, definition, index
+from tests.tables.shapes import attribute_definitions, definition, index, new_index
 from tests.tables.simulated import SimTable, typed, values
 
 
@@ -201,11 +201,11 @@ def test_one_node_makes_a_table_again_and_indexes_an_empty_one_without_waiting()
     table.ok("DeleteTable")
     assert table.call("PutItem", Item=typed(pk="a")).error == "ResourceNotFoundException"
     table.ok("CreateTable", **definition("things", "pk:S"))
-    table.ok("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("first", "pk:S")[2]}])
+    table.ok("UpdateTable", **new_index("first", "pk:S"))
     table.put({"pk": "new"})
     assert table.all(IndexName="first") == table.all() == [{"pk": "new"}]
     assert table.world.now_ms - began < config.TABLE_LEASE_MS
-    table.ok("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("second", "pk:S")[2]}])
+    table.ok("UpdateTable", **new_index("second", "pk:S"))
     assert "backfilling" in table.call("Scan", IndexName="second").reply["message"]
 
 
@@ -213,7 +213,7 @@ def test_one_node_makes_a_table_again_and_indexes_an_empty_one_without_waiting()
 def test_an_index_of_an_empty_table_has_the_writes_that_raced_with_it(seed):
     table = SimTable(nodes=1, seed=seed)
     table.get(pk="a")
-    table.begin("UpdateTable", GlobalSecondaryIndexUpdates=[{"Create": index("all", "pk:S")[2]}])
+    table.begin("UpdateTable", **new_index("all", "pk:S"))
     table.world.run(seed / 2)
     table.ok(
         "TransactWriteItems",

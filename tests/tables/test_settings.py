@@ -6,7 +6,13 @@ import msgspec
 
 from kvnode.fronts.dynamodb import definitions
 from kvnode.protocol.dynamodb.stored import pack, unpack_table
-from tests.tables.shapes import RECOVERY, SETTINGS, definition, index
+from tests.tables.shapes import (
+    RECOVERY,
+    SETTINGS,
+    attribute_definitions,
+    definition,
+    index,
+)
 from tests.tables.simulated import SimTable
 
 PROD, ARN = {"TableName": "prod"}, {"ResourceArn": definitions.ARN + "things"}
@@ -44,7 +50,11 @@ def test_an_index_has_its_own_throughput_which_goes_with_it():
     table, maximum = SimTable("pk:S", index("all", "pk:S"), nodes=1), {"MaxWriteRequestUnits": 7}
 
     def after(**update):
-        reply = table.ok("UpdateTable", GlobalSecondaryIndexUpdates=[update])
+        reply = table.ok(
+            "UpdateTable",
+            AttributeDefinitions=attribute_definitions("pk:S"),
+            GlobalSecondaryIndexUpdates=[update],
+        )
         return reply["TableDescription"].get("GlobalSecondaryIndexes")
 
     (found,) = after(Update={"IndexName": "all", "OnDemandThroughput": maximum})

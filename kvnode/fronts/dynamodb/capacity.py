@@ -29,21 +29,27 @@ def write_units(size: int) -> float:
     return float(max(1, -(-size // WRITE_UNIT_BYTES)))
 
 
-def consumed(wanted: str | None, charges: Iterable[Charge], *, several: bool) -> dict[str, Any]:
-    """The part of a reply that `ReturnConsumedCapacity` asks for. `several`: as a list by table."""
+def consumed(
+    wanted: str | None, charges: Iterable[Charge], *, several: bool, also: str = ""
+) -> dict[str, Any]:
+    """The part of a reply that `ReturnConsumedCapacity` asks for. `several`: as a list by table.
+
+    `also` is `Read` or `Write` for a transaction, which has each figure under a second name.
+    """
     if wanted in (None, "NONE"):
         return {}
+    names = ("CapacityUnits", f"{also}CapacityUnits")
     tables: dict[str, tuple[StoredTable, Any]] = {}
     for table, name, charged in charges:
         tables.setdefault(table.name, (table, Counter()))[1][name] += charged
     reports = []
     for table, units in tables.values():
-        report = {"TableName": table.name, "CapacityUnits": units.total()}
+        report = {"TableName": table.name, **dict.fromkeys(names, units.total())}
         if wanted == "INDEXES":
-            report["Table"] = {"CapacityUnits": float(units[""])}
+            report["Table"] = dict.fromkeys(names, float(units[""]))
             for index in (index for index in table.schema.indexes if index.name in units):
                 group = "LocalSecondaryIndexes" if index.local else "GlobalSecondaryIndexes"
-                report.setdefault(group, {})[index.name] = {"CapacityUnits": units[index.name]}
+                report.setdefault(group, {})[index.name] = dict.fromkeys(names, units[index.name])
         reports.append(report)
     return {"ConsumedCapacity": reports if several else reports[0]}
 

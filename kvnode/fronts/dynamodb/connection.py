@@ -7,6 +7,7 @@ bodies. Never: serves a web page: browsers send `Origin` with every POST, also a
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Sequence
 from http import HTTPStatus
@@ -34,6 +35,8 @@ RESPONSES = {
     b"x-amz-crc32: %d\r\nContent-Length: %d\r\nDate: %b\r\n%b\r\n%b"
     for status in (200, 400, *errors.STATUS.values())
 }
+AUTHORITY = re.compile(rb"^https?://[^/?]*/?", re.IGNORECASE)
+"""What comes before the path in the absolute form of a request's target."""
 PARTIQL = (b"ExecuteStatement", b"ExecuteTransaction")
 
 
@@ -55,11 +58,14 @@ class HttpConnection(Guarded):
         self._door = door
         self._parser = httptools.HttpRequestParser(self)
         self._url, self._headers, self._body = b"", dict[bytes, bytes](), bytearray()
+        self._request: HttpRequest | None = None
+        """The request whose head has come, until the end of its body."""
+        self._awaits_continue = False
         self._skips = False
         """Whether the request that is being received is refused already."""
         self._head_bytes = 0
         """Bytes since the last end of a head or part of a body."""
-        self._waiting: deque[HttpRequest | ApiError] = deque()
+        self._waiting: deque[HttpRequest] = deque()
         self._asked: HttpRequest | None = None
         self._kept_bytes = self._received = self._answered = 0
         self._output = self._date = b""
@@ -144,18 +150,28 @@ class HttpConnection(Guarded):
         self._url += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
+        if self._request is not None:
+            return  # a trailer must not change a head that has passed its checks
         name = name.lower()
+        value = value.rstrip(b" \t")
         if name in self._headers:
-            value = self._headers[name].rstrip() + b"," + value
+            value = self._headers[name] + b"," + value
         self._headers[name] = value
 
     def on_headers_complete(self) -> None:
         if self._parser.should_upgrade():
             return
-        if error := self._head_problem():
+        method = self._parser.get_method()
+        path = self._url if self._url == b"/" else AUTHORITY.sub(b"/", self._url)
+        request = self._request = HttpRequest(path, self._headers, b"")
+        request.is_http_10 = self._parser.get_http_version() == "1.0"
+        if method in (b"GET", b"HEAD"):
+            request.head_only = method == b"HEAD"
+            request.is_health_check = path == b"/" and b"x-amz-target" not in self._headers
+        if error := self._head_problem(request):
             self._reject(error)
-        elif b"expect" in self._headers and self.idle:
-            self._output += b"HTTP/1.1 100 Continue\r\n\r\n"
+        elif b"expect" in self._headers and not (request.is_http_10 or self._skips):
+            self._awaits_continue = b"100-continue" in self._headers[b"expect"].lower()
         self._head_bytes = 0
         self._received += 1
 
@@ -175,21 +191,21 @@ class HttpConnection(Guarded):
     def on_message_complete(self) -> None:
         if self._parser.should_upgrade():
             return
+        request = self._request
+        assert request is not None
         if not self._skips:
-            self._waiting.append(
-                HttpRequest(self._url, self._headers, bytes(self._body), self._is_health_check())
-            )
-        self._url, self._headers, self._body, self._skips = b"", {}, bytearray(), False
-        self._closing = self._closing or not self._parser.should_keep_alive()
+            request.body = bytes(self._body)
+            self._waiting.append(request)
+        # A proxy of HTTP/1.0 knows no chunks, and may see the end of this request elsewhere.
+        ambiguous = request.is_http_10 and b"transfer-encoding" in request.headers
+        if ambiguous or not self._parser.should_keep_alive():
+            self._closing = True
+        self._url, self._headers, self._body = b"", {}, bytearray()
+        self._request = None
+        self._awaits_continue = False
+        self._skips = self._closing
 
-    def _is_health_check(self) -> bool:
-        return (
-            b"x-amz-target" not in self._headers
-            and self._url == b"/"
-            and self._parser.get_method() == b"GET"
-        )
-
-    def _head_problem(self) -> ApiError | None:
+    def _head_problem(self, request: HttpRequest) -> ApiError | None:
         headers, most = self._headers, config.TABLE_HEAD_BYTES_MAX
         if (
             self._head_bytes > most
@@ -202,14 +218,18 @@ class HttpConnection(Guarded):
             )
         if int(headers.get(b"content-length", b"0").strip()[-20:]) > config.TABLE_BODY_BYTES_MAX:
             return _too_large(errors.TOO_LARGE, "body", config.TABLE_BODY_BYTES_MAX)
-        if self._is_health_check():
+        if b"," in headers.get(b"host", b""):
+            return ApiError(errors.SERIALIZATION, "A request has only one Host header")
+        if headers.get(b"transfer-encoding", b"chunked").lower() != b"chunked":
+            return errors.unsupported("A Transfer-Encoding other than chunked")
+        if request.is_health_check:
             return None
         if self._parser.get_method() != b"POST" or b"x-amz-target" not in headers:
             why = "This port speaks DynamoDB's API: a POST with the header X-Amz-Target"
             return ApiError(errors.UNKNOWN_OPERATION, why)
         if self._door.secret and b"authorization" not in headers:
             return unsigned(self.login, "MissingAuthenticationTokenException")
-        if b"content-encoding" in headers and headers[b"content-encoding"] != b"identity":
+        if b"content-encoding" in headers and headers[b"content-encoding"].lower() != b"identity":
             return errors.unsupported("Content-Encoding")
         return None
 
@@ -217,7 +237,10 @@ class HttpConnection(Guarded):
         if not self._skips:
             self._keep(-len(self._body))
             self._body, self._skips = bytearray(), True
-            self._waiting.append(error)
+            self._awaits_continue = False
+            request = self._request or HttpRequest(b"", {}, b"")
+            request.error = error
+            self._waiting.append(request)
 
     def _keep(self, size: int) -> None:
         self._kept_bytes += size
@@ -231,10 +254,10 @@ class HttpConnection(Guarded):
         self._date = http_date(wall // 1_000)
         while self._waiting and not (self._asked or paused):
             request = self._waiting.popleft()
-            if isinstance(request, ApiError):
-                self.respond(request.status, request.body)
-                continue
             self._asked = request
+            if request.error is not None:
+                self.respond(request.error.status, request.error.body)
+                continue
             if request.is_health_check:
                 self.respond(200, b"healthy: %b " % request.headers.get(b"host", b""))
                 continue
@@ -242,6 +265,9 @@ class HttpConnection(Guarded):
                 messages.append(self._message(request, wall))
             except ApiError as error:
                 self.respond(error.status, error.body)
+        if self._awaits_continue and self.idle:
+            self._awaits_continue = False
+            self._output += b"HTTP/1.1 100 Continue\r\n\r\n"
         output, self._output = self._output, b""
         return Errand(messages, output, self._closing and self.idle)
 
@@ -270,12 +296,19 @@ class HttpConnection(Guarded):
 
     def respond(self, status: int, body: bytes) -> None:
         """Answer the oldest request."""
-        if self._asked:
-            self._keep(-len(self._asked.body))
+        request = self._asked
+        if request is None:
+            return  # the connection is closed
+        self._keep(-len(request.body))
         self._asked, self._answered = None, self._answered + 1
-        last = b"Connection: close\r\n" if self._closing and not self._waiting else b""
+        connection = b""
+        if self._closing and not self._waiting:
+            connection = b"Connection: close\r\n"
+        elif request.is_http_10:
+            connection = b"Connection: keep-alive\r\n"
         fields = self._door.node, self.number, self._answered, crc32(body), len(body)
-        self._output += RESPONSES[status] % (*fields, self._date, last, body)
+        content = b"" if request.head_only else body
+        self._output += RESPONSES[status] % (*fields, self._date, connection, content)
 
 
 class HttpDesk(Desk):

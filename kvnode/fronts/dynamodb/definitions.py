@@ -100,6 +100,7 @@ class Definitions:
     def update(self, call: Invocation, request: p.UpdateTableInput) -> Coroutine[object]:
         """UpdateTable."""
         name = p.checked_name(request.table_name)
+        _check_index_updates(request)
         table = yield from self._edit(call, name, lambda old: _updated(old, request, call.wall))
         yield from self._jobs.activate_if_empty(table)
         return {"TableDescription": _description(table, (yield from self._sizes.sample(table)))}
@@ -388,6 +389,26 @@ def _with_index(
     return replace(table, schema=replace(schema, revision=index.number, indexes=indexes))
 
 
+def _check_index_updates(request: p.UpdateTableInput) -> None:
+    """One call has one action for each index, and creates or deletes at most one index."""
+    updates = request.global_secondary_index_updates or []
+    names = set()
+    for update in updates:
+        actions = [action for action in (update.create, update.update, update.delete) if action]
+        if len(actions) != 1:
+            raise bad_value("A GlobalSecondaryIndexUpdate has one of Create, Update and Delete")
+        name = actions[0].index_name
+        if name in names:
+            raise bad_value(f"Only one update per index is allowed simultaneously. Index: {name}")
+        names.add(name)
+    created_or_deleted = sum(update.update is None for update in updates)
+    if created_or_deleted > 1:
+        why = "Only 1 online index can be created or deleted simultaneously per table"
+        raise ApiError("LimitExceededException", f"Subscriber limit exceeded: {why}")
+    if created_or_deleted and request.provisioned_throughput and not request.billing_mode:
+        raise invalid("An index cannot be created or deleted while the table's throughput changes")
+
+
 def _updated(old: StoredTable, request: p.UpdateTableInput, wall: int) -> StoredTable:
     table, types, mode = old, _checked_types(request), request.billing_mode
     if any(types.get(name, kind) != kind for name, kind in _types_of(old.schema).items()):
@@ -399,12 +420,16 @@ def _updated(old: StoredTable, request: p.UpdateTableInput, wall: int) -> Stored
         table = replace(table, protected=request.deletion_protection_enabled)
     for update in request.global_secondary_index_updates or ():
         if update.create:
-            known = _types_of(table.schema) | types
-            table = _with_index(table, update.create, known, local=False, active=False)
+            table = _with_index(table, update.create, types, local=False, active=False)
         if update.update:
             table = _with_changed_index(table, update.update, drop=False)
         if update.delete:
             table = _with_changed_index(table, update.delete, drop=True)
+    stream = request.stream_specification
+    if stream and not stream.stream_enabled and settings.STREAM not in old.settings:
+        raise invalid(f"Table has no stream to disable: {old.name}")
+    if request.on_demand_throughput == p.OnDemandThroughput():
+        raise bad_value("OnDemandThroughput needs MaxReadRequestUnits or MaxWriteRequestUnits")
     table = settings.with_settings(table, request, wall)
     repeatable = (
         request.deletion_protection_enabled,

@@ -178,5 +178,5 @@ class ItemReader:
             found.append({"Item": _shown(item, paths)} if item.packed else {})
             charges.append((table, "", 2 * read_units(item.size, strong=True)))
         return {"Responses": found} | consumed(
-            request.return_consumed_capacity, charges, several=True
+            request.return_consumed_capacity, charges, several=True, also="Read"
         )

@@ -36,6 +36,11 @@ class HttpRequest(Struct, gc=False):
     headers: dict[bytes, bytes]
     body: bytes
     is_health_check: bool = False
+    error: ApiError | None = None
+    """Why it is refused before it reaches the node."""
+    head_only: bool = False
+    """Whether the response has no body."""
+    is_http_10: bool = False
 
 
 @lru_cache(256)

@@ -22,7 +22,7 @@ from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine, Future
 from kvnode.fronts.dynamodb import legacy
 from kvnode.fronts.dynamodb import parameters as p
-from kvnode.fronts.dynamodb.capacity import ItemThrottle, consumed, write_units
+from kvnode.fronts.dynamodb.capacity import ItemThrottle, consumed, read_units, write_units
 from kvnode.fronts.dynamodb.catalog import Catalog, Invocation, no_table
 from kvnode.fronts.dynamodb.failures import error_of
 from kvnode.fronts.dynamodb.items import change as c
@@ -62,6 +62,10 @@ DUPLICATES = "Provided list of item keys contains duplicates"
 ONE_ITEM_TWICE = "Transaction request cannot include multiple operations on one item"
 KINDS = {p.PutItemInput: c.PUT, p.UpdateItemInput: c.UPDATE, p.DeleteItemInput: c.DELETE}
 PlannedWrite = tuple[StoredTable, ItemWrite]
+
+
+class SchemaMismatch(ApiError):
+    """A key lacks an attribute, or has one of a wrong type. That cancels a transaction."""
 
 
 def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
@@ -186,9 +190,7 @@ class ItemWriter:
         """TransactWriteItems."""
         p.check_range(request.transact_items, "transactItems", 1, config.TRANSACT_ITEMS_MAX)
         _check_reports(request)
-        plans = []
-        for part in request.transact_items:
-            plans.append((yield from self._plan(*_action_of(part))))
+        plans = yield from self._plan_all(request.transact_items)
         if len({write.key for _, write in plans}) < len(plans):
             raise invalid(ONE_ITEM_TWICE)
         if sum(write.size for _, write in plans) > config.TRANSACT_BYTES_MAX:
@@ -222,6 +224,20 @@ class ItemWriter:
             raise cancelled(list(map(_reason, results)))
         return self._report(request, list(zip(plans, results, strict=True)), several=True)
 
+    def _plan_all(self, parts: list[p.TransactWriteItem]) -> Coroutine[list[PlannedWrite]]:
+        """Check the writes of a transaction. Raises `ApiError`."""
+        plans = []
+        reasons = []
+        for part in parts:
+            try:
+                plans.append((yield from self._plan(*_action_of(part))))
+                reasons.append({"Code": "None"})
+            except SchemaMismatch as error:
+                reasons.append({"Code": "ValidationError", "Message": error.message})
+        if len(plans) < len(parts):
+            raise cancelled(reasons)
+        return plans
+
     def _plan(self, kind: str, request: Any) -> Coroutine[PlannedWrite]:
         """Check a write. Raises `ApiError`."""
         name, returns = p.checked_name(request.table_name), request.return_values
@@ -240,7 +256,14 @@ class ItemWriter:
             check_name(max(given, key=text_bytes))
         condition, actions, values = _expressions(kind, request)
         table = yield from self._catalog.table(name)
-        key = _key_of_item(table, given) if kind == c.PUT else keys.item_key(table.schema, given)
+        try:
+            key = (
+                _key_of_item(table, given) if kind == c.PUT else keys.item_key(table.schema, given)
+            )
+        except ApiError as error:
+            if error.message == keys.MISMATCH or not _has_key_types(table, given):
+                raise SchemaMismatch(error.name, error.message) from None
+            raise
         for action in actions:
             if action.path[0] in given:
                 why = "This attribute is part of the key"
@@ -267,13 +290,21 @@ class ItemWriter:
         """The consumed capacity and the metrics of item collections, if they are asked for."""
         if not (request.return_consumed_capacity or request.return_item_collection_metrics):
             return {}
-        times = 2 if isinstance(request, p.TransactWriteItemsInput) else 1
+        is_transaction = isinstance(request, p.TransactWriteItemsInput)
+        times = 2 if is_transaction else 1
         charges = [
             (table, index, write_units(result.size) * (1 if index else times))
             for (table, _), result in done
             for index in ("", *result.indexes)
         ]
-        reply = consumed(request.return_consumed_capacity, charges, several=several)
+        also = "Write" if is_transaction else ""
+        if is_transaction and done[0][1].text == c.REPEATED:
+            also = "Read"
+            charges = [
+                (table, "", times * read_units(result.size, strong=True))
+                for (table, _), result in done
+            ]
+        reply = consumed(request.return_consumed_capacity, charges, several=several, also=also)
         metrics: dict[str, list[Any]] = {}
         for (table, write), _ in done if request.return_item_collection_metrics == "SIZE" else ():
             if any(index.local for index in table.schema.indexes):
@@ -410,6 +441,11 @@ def _expressions(kind: str, request: Any) -> tuple[tuple[Term, ...], tuple[Term,
     return condition, actions, encode_json(values) if values else b""
 
 
+def _has_key_types(table: StoredTable, item: dict[str, Any]) -> bool:
+    indexed = [part for index in table.schema.indexes for part in index.key if part[0] in item]
+    return keys.has_key((*table.schema.key, *indexed), item)
+
+
 def _key_of_item(table: StoredTable, item: dict[str, Any]) -> bytes:
     schema = table.schema
     for name, kind in schema.key:
@@ -443,6 +479,8 @@ def _action_of(part: p.TransactWriteItem) -> tuple[str, p.WriteInput]:
         raise invalid(f"An item of a transaction has no {names}")
     if kind == c.CHECK:
         p.required(action.condition_expression, "conditionCheck.conditionExpression")
+    if isinstance(action, p.UpdateItemInput):
+        p.required(action.update_expression, "update.updateExpression")
     return kind, action
 
 

@@ -154,7 +154,7 @@ class TableClients:
         added = {"GlobalSecondaryIndexUpdates": [{"Create": index | _keyed("colour", "sk")}]}
         table = _keyed("pk", "sk") | _defined(pk="S", sk="N") | {"BillingMode": "PAY_PER_REQUEST"}
         self._insist("CreateTable", table, 0)
-        later = "UpdateTable", added | _defined(colour="S"), 1
+        later = "UpdateTable", added | _defined(colour="S", sk="N"), 1
         self._world.timeline.after(tenths(100 + self._world.seed % 5 * 100), self._insist, *later)
 
     @property

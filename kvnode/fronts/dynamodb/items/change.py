@@ -60,6 +60,8 @@ from kvnode.protocol.dynamodb.values import Attributes, normalize_all, type_of
 
 WRITE, LOCKED_WRITE, TRANSACT = b"ddb:write", b"ddb:locked", b"ddb:transact"
 PUT, UPDATE, DELETE, CHECK, BACKFILL = "Put", "Update", "Delete", "ConditionCheck", "Backfill"
+REPEATED = b"repeated"
+"""The text of the results of a transaction that an earlier call has made."""
 TRANSACTION_TOO_LARGE = "The items of a transaction cannot be larger than 4 MB"
 ENTRY = Content(b"x")
 WITH_RECEIPTS = b"*"
@@ -332,7 +334,7 @@ def _transact(
     by_receipts = bool(receipts) and keys[-1] == token_key(request_id)
     if (receipt and not cancelled) if by_receipts else not token.startswith(REJECTED):
         status = WriteStatus.DONE if token == digest else WriteStatus.TOKEN_REUSED
-        reply = pack([WriteResult(status, size=write.size) for write in writes])
+        reply = pack([WriteResult(status, REPEATED, write.size) for write in writes])
         return reply, noted(token, b"") if claims and by_receipts else {}
     results, changes = [], Changes()
     for write in writes:
