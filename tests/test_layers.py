@@ -72,6 +72,9 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim", *scripts)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
+        case ["kvctl", "backup", "salvage.py"]:
+            files = ("kvnode.shell.disk", "kvnode.shell.rebuild.offline", "kvnode.shell.store")
+            return ("kvctl", "kvnode.protocol", "kvnode.core.values", *files)
         case ["kvctl", "render", "explain.py" | "why.py"] | ["kvctl", "backup", _]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.values")
         case ["kvctl", "facts", "schemes.py"]:

@@ -7,4 +7,5 @@ file.py      the file: blocks, manifest and checksums
 chain.py     a whole backup and its incremental ones, read as one
 restore.py   loads a file into all owners, and goes on after an interruption
 members.py   how the two ask the members, and keep to a rate
+salvage.py   the keys in what is left of one damaged node
 """

@@ -76,6 +76,8 @@ class BackupChain:
 
     def hashes(self) -> LeafHashes:
         """The leaves from which the next backup starts. Raises `Refused` if there can be none."""
+        if self.last.manifest.source.incomplete:
+            raise Refused(f"{self.last.name} is incomplete", WHOLE)
         if not self.last.manifest.leaves_bytes:
             raise Refused(
                 f"{self.last.name} is of an older release, and has no hashes to compare", WHOLE

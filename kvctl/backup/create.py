@@ -1,7 +1,7 @@
 """Taking a backup: a snapshot of every node at one moment, read in key order and merged.
 
 Promises: the entries are what the cluster would hold after a power cut at that moment. A majority of the
-owners of each key takes part, or the backup fails.
+owners of each key takes part, or the backup fails, or it was allowed to be incomplete and says so.
 Never: holds more than two pages of each node.
 
     OpenSnapshot to all ─► all have answered: THE MOMENT ─► ReleaseSnapshot to all ─► leaves ─► pages
@@ -25,8 +25,10 @@ from kvctl.backup.leaves import LeafPlan, NodeLeaves
 from kvctl.backup.members import MemberAccess, RateLimit, is_silence, reason, reasons
 from kvctl.client.errors import KvError, Refused, Unavailable
 from kvctl.facts.damage import key_name
+from kvctl.output import tally
 from kvnode import config
 from kvnode.core.values.consensus import Register, encode_register
+from kvnode.core.values.damage import loss_text
 from kvnode.core.values.hashtree import LEAVES, leaf_of
 from kvnode.core.values.leafsets import LeafHashes, each_leaf, has_leaf, leaf_set
 from kvnode.protocol.backup.restores import BackupEntry
@@ -87,9 +89,14 @@ class PageBuffer:
 class ClusterSnapshot:
     """The snapshots of a cluster's nodes. Use it as a context: the nodes keep old rows for it."""
 
-    def __init__(self, members: MemberAccess) -> None:
+    def __init__(self, members: MemberAccess, *, allow_incomplete: bool = False) -> None:
         """Open the snapshots. Raises `Unavailable` if too few owners take part, or `Refused`."""
         self._members = members
+        self._allow_incomplete = allow_incomplete
+        self._even_lost: set[int] = set()
+        """Partitions without a majority, of which every node sends what it has left."""
+        self._damaged_keys: list[bytes] = []
+        """Keys with too few readable copies."""
         self._buffers: dict[NodeId, PageBuffer] = {}
         self._opened: dict[NodeId, SnapshotOpened] = {}
         """The members that take part."""
@@ -110,8 +117,10 @@ class ClusterSnapshot:
             up = self._open(min(config.FENCE_MS << attempt, config.FENCE_MS_MAX))
             # A member that is up may have the only copy of a write: it is worth some more attempts.
             patient = attempt < config.SNAPSHOT_TRIES // 2 and self._opened.keys() != up
-            if not patient and not self._gap():
+            if not patient and self._opened and self._gaps().keys() == self._even_lost:
                 return
+            if allow_incomplete and attempt >= config.SNAPSHOT_TRIES // 2:
+                self._even_lost = set(self._gaps())
             self.close()
             members.sleep(config.FENCE_MS / 1000)
         raise self._failure()
@@ -124,8 +133,9 @@ class ClusterSnapshot:
         number = self._number = members.draw(62)
         members.ask(lambda rid, _: ReleaseSnapshot(rid, number, close=True), up, CLOSE_S)
         self.absent = {m.id: "it does not answer" for m in ring.members if m.id not in up}
+        even_lost = tuple(sorted(self._even_lost))
         outcomes = members.ask(
-            lambda rid, _: OpenSnapshot(rid, number, fence_ms), up, fence_ms / 2000
+            lambda rid, _: OpenSnapshot(rid, number, fence_ms, even_lost), up, fence_ms / 2000
         )
         opened = {n: reply for n, reply in outcomes.items() if isinstance(reply, SnapshotOpened)}
         lifted = members.ask(
@@ -143,9 +153,10 @@ class ClusterSnapshot:
             raise Refused(f"no backup was taken. {reasons(self.absent)}", hint)
         return up
 
-    def _gap(self) -> dict[NodeId, str]:
-        """The missing owners of the first partition that has no majority; empty if all have one."""
+    def _gaps(self) -> dict[int, dict[NodeId, str]]:
+        """The missing owners of each partition that has no majority."""
         lost = {node: set(opened.lost) for node, opened in self._opened.items()}
+        gaps: dict[int, dict[NodeId, str]] = {}
         for partition, owners in _quorums(self.ring):
             missing = {
                 node: self.absent.get(node, "it has just started, or is refilling its disk")
@@ -153,12 +164,34 @@ class ClusterSnapshot:
                 if node not in lost or partition in lost[node]
             }
             if len(owners) - len(missing) < majority(len(owners)):
-                return missing
-        return {}
+                gaps.setdefault(partition, missing)
+        return gaps
+
+    def _has_gap(self) -> bool:
+        """Whether a partition has no majority, beyond those that this backup goes without."""
+        return not self._opened or not self._gaps().keys() <= self._even_lost
+
+    def _gap_text(self) -> str:
+        partition, missing = next(iter(self._gaps().items()))
+        first, *others = self.ring.owner_ids(partition)
+        if not others and first in missing and first in self._opened:
+            return loss_text(first, partition)
+        return f"some keys have no majority of their owners. {reasons(missing)}"
 
     def _failure(self) -> Unavailable:
-        text = f"no backup was taken: some keys have no majority of their owners. {reasons(self._gap())}"
-        return Unavailable(text, "kvctl check")
+        return Unavailable(f"no backup was taken: {self._gap_text()}", "kvctl check")
+
+    @property
+    def incomplete(self) -> str:
+        """What the entries may lack, once all are read; empty if nothing."""
+        parts = []
+        if gaps := self._gaps():
+            parts.append(f"{tally(len(gaps), 'partition')} may lack writes: {self._gap_text()}")
+        if self._damaged_keys:
+            names = ", ".join(map(key_name, self._damaged_keys[: config.DAMAGED_KEYS_NAMED]))
+            count = tally(len(self._damaged_keys), "damaged key")
+            parts.append(f"{count} may be missing or old, such as {names}")
+        return "; ".join(parts)
 
     @property
     def keys(self) -> int:
@@ -269,6 +302,9 @@ class ClusterSnapshot:
             known = {node for node in present if any(plan.alike(leaf, node, g) for g in good)}
             for of, owners in _quorums(self.ring):
                 if of == partition and len(known.intersection(owners)) < majority(len(owners)):
+                    if self._allow_incomplete:
+                        self._damaged_keys.append(key)
+                        break
                     where = ", ".join(sorted(present - good))
                     text = f"no backup was taken: the key {key_name(key)} is damaged on {where}"
                     raise Unavailable(f"{text}, and has too few other copies", "kvctl check")
@@ -285,7 +321,7 @@ class ClusterSnapshot:
                 del self._opened[node]
                 self._buffers.pop(node, None)
                 self.absent[node] = reason(outcome)
-        if len(replies) < len(nodes) and self._gap():
+        if len(replies) < len(nodes) and self._has_gap():
             raise self._failure()
         return replies
 
@@ -303,7 +339,11 @@ class ClusterSnapshot:
 
     def _check(self, read: LeafHashes) -> None:
         """Raise `HiddenDamage` if the one copy that was read of a leaf is not what its owners agreed on."""
-        if self._plan is not None and (wrong := self._plan.mismatches(read, self._opened)):
+        if self._plan is None:
+            return
+        known = leaf_set(map(leaf_of, self._damaged_keys))
+        mismatches = each_leaf(self._plan.mismatches(read, self._opened))
+        if wrong := leaf_set(leaf for leaf in mismatches if not has_leaf(known, leaf)):
             slot, shares = min(wrong), self._plan.selections(self._opened)
             senders = ", ".join(n for n, own in shares.items() if own.get(slot, 0) & wrong[slot])
             text = f"no backup was taken: the rows of {senders} in slot {slot} do not fit its hash tree"

@@ -38,6 +38,8 @@ from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.wire import Count
 
 MAGIC, FORMAT = b"KVBACKUP", 3
+INCOMPLETE_FORMAT = 4
+"""That of a file whose source may be `incomplete`. No reader may overlook that."""
 COMPRESSION, PROBES, PROBE_BYTES = 1, 8, 4096
 _HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
 _entries = msgspec.msgpack.Decoder(
@@ -80,7 +82,7 @@ class BackupCounts(Struct, kw_only=True):
                 self.largest_pair_bytes = pair
 
 
-class BackupSource(Struct, frozen=True, kw_only=True):
+class BackupSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Where and when a backup was taken."""
 
     cluster: str
@@ -91,6 +93,8 @@ class BackupSource(Struct, frozen=True, kw_only=True):
     nodes: tuple[str, ...]
     absent: tuple[str, ...]
     """The members that did not take part to its end."""
+    incomplete: str = ""
+    """What the backup may lack; empty if nothing."""
 
 
 class BackupLeaves(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -158,12 +162,13 @@ class BlockCutter:
 class BackupWriter:
     """Writes entries, which come in byte order, as blocks."""
 
-    def __init__(self, file: IO[bytes]) -> None:
+    def __init__(self, file: IO[bytes], number: int = FORMAT) -> None:
+        self._format = number
         self._file = file
         self._digest = hashlib.sha256()
         self._counts = BackupCounts()
         self._cutter = BlockCutter()
-        self._write(_header(FORMAT))
+        self._write(_header(number))
 
     def add(self, entries: Iterable[BackupEntry]) -> None:
         """Add the next entries."""
@@ -181,7 +186,7 @@ class BackupWriter:
             b"" if leaves is None else zlib.compress(msgspec.msgpack.encode(leaves), COMPRESSION)
         )
         manifest = Manifest(
-            format=FORMAT,
+            format=self._format,
             source=source,
             counts=self._counts,
             sha256=self._digest.hexdigest(),
@@ -205,7 +210,7 @@ class BackupWriter:
 
 
 @contextmanager
-def new_backup(path: Path) -> Iterator[BackupWriter]:
+def new_backup(path: Path, number: int = FORMAT) -> Iterator[BackupWriter]:
     """A writer whose file gets this name once it is whole and on disk. Only its owner can read it."""
     target = path.resolve()
     draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
@@ -213,7 +218,7 @@ def new_backup(path: Path) -> Iterator[BackupWriter]:
         descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             with open(descriptor, "wb") as file:
-                yield BackupWriter(file)
+                yield BackupWriter(file, number)
                 file.flush()
                 os.fsync(descriptor)
             draft.replace(target)
@@ -262,8 +267,8 @@ class BackupReader:
         number = _HEADER.unpack(header)[1]
         if header != _header(number) or not number:
             raise self._damaged("its header fails its checksum")
-        if number > FORMAT:
-            text = f"{self.name} has format {number}; this kvctl reads format {FORMAT}"
+        if number > INCOMPLETE_FORMAT:
+            text = f"{self.name} has format {number}; this kvctl reads format {INCOMPLETE_FORMAT}"
             raise Invalid(text, "use the kvctl that wrote it, or a newer one")
 
     def _read_manifest(self) -> tuple[Manifest, bytes]:

@@ -13,7 +13,8 @@ GROUPS = {
         "exists": "keys.values", "scan": "keys.scan", "incr": "keys.change", "ttl": "keys.change",
         "expire": "keys.change", "edit": "keys.change", "cp": "keys.values", "watch": "keys.scan",
         "convert": "keys.convert", "tables": "keys.tables", "backup": "keys.backup",
-        "export": "keys.transfer", "import": "keys.transfer", "shell": "programs.shell",
+        "export": "keys.transfer", "import": "keys.transfer", "salvage": "keys.salvage",
+        "shell": "programs.shell",
     },
     "Inspect": {
         "status": "nodes.status", "check": "nodes.status", "explain": "keys.values",

@@ -21,6 +21,11 @@ from kvnode.core.values.store import Aside, Store
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 
+WAY_OUT = (
+    "Move the directory away, and keep it. If its peers hold the data, start the node with an empty "
+    "one. If it had the only copy, restore a backup, or export what is left with kvctl salvage"
+)
+"""The advice for a data directory that cannot be opened."""
 DURABILITIES = ("fsync", "os", "none")
 """What "acknowledged" means. `fsync`: it is on the disk. `os`: the kernel has it, so it survives
 the process but not a power cut. `none`: it is in memory, and the log follows. This is about records

@@ -13,6 +13,9 @@ from kvctl.client.errors import KvError, Refused, Unavailable
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.damage import LOST_LEAVES, encode_leaves
+from kvnode.core.values.hashtree import leaf_of
+from kvnode.core.values.leafsets import leaf_set
 from kvnode.core.values.store import FULL, GONE
 from kvnode.protocol.backup.snapshots import (
     OpenSnapshot,
@@ -207,6 +210,32 @@ def test_a_damaged_key_is_named_if_its_last_good_copy_may_be_old() -> None:
         world.disk(node).damaged_registers.add(b"z")
     with pytest.raises(Unavailable, match="the key z is damaged on n1, n2"):
         back_up(world)
+
+
+@pytest.mark.parametrize(
+    ("loss", "text"),
+    [("leaf", "n1 has lost the only copy"), ("row", " z"), ("majority", "no majority")],
+)
+def test_a_loss_fails_the_backup_unless_it_may_be_incomplete(loss: str, text: str) -> None:
+    world = world_of(3 if loss == "majority" else 1)
+    expected = fill(world)
+    if loss == "leaf":
+        world.crash("n1")
+        lost = leaf_set([leaf_of(KEYS[0].encode())])
+        world.disk("n1")._platter_facts[LOST_LEAVES] = encode_leaves(lost)
+        world.restart("n1")
+    elif loss == "row":
+        ask(world, "n1", "SET z 1")
+        world.disk("n1").damaged_registers.add(b"z")
+    else:
+        world.crash("n2")
+        world.crash("n3")
+    world.run(1_000)
+    with pytest.raises(Unavailable, match=text):
+        back_up(world)
+    with ClusterSnapshot(SimMembers(world), allow_incomplete=True) as snapshot:
+        assert values_of([entry for some in snapshot.entries() for entry in some]) == expected
+    assert text in snapshot.incomplete
 
 
 def test_partitions_may_move_away_while_it_is_read() -> None:

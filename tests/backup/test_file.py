@@ -33,13 +33,14 @@ def whole(monkeypatch: pytest.MonkeyPatch) -> bytes:
     return file_of(ENTRIES)
 
 
-@pytest.mark.parametrize("number", [1, 3])
+@pytest.mark.parametrize("number", [1, 3, 4])
 def test_a_stored_backup_opens_in_every_release(number: int) -> None:
     with open_backup(str(FORMAT_1.with_name(f"format-{number}.kvbackup"))) as reader:
         assert [entry for block in reader.blocks() for entry in block] == ENTRIES
     counts = reader.manifest.counts
     assert (counts.keys, counts.strong_keys, counts.keys_with_expiry) == (4, 3, 1)
     assert (counts.value_bytes, counts.largest_pair_bytes) == (41, 11)
+    assert bool(reader.manifest.source.incomplete) == (number == 4)
 
 
 def test_every_flipped_bit_is_noticed() -> None:
@@ -64,8 +65,8 @@ def test_a_missing_block_is_noticed(whole: bytes) -> None:
 
 
 def test_a_newer_format_is_told_from_damage(whole: bytes) -> None:
-    header = MAGIC + struct.pack(">I", 4)
-    with pytest.raises(Invalid, match="has format 4; this kvctl reads format 3"):
+    header = MAGIC + struct.pack(">I", 5)
+    with pytest.raises(Invalid, match="has format 5; this kvctl reads format 4"):
         read(header + struct.pack(">I", zlib.crc32(header)) + whole[16:])
 
 

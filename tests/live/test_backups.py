@@ -53,3 +53,21 @@ def test_old_values_go_to_disk_and_a_chain_restores(
     with Client(timeout=30) as client:
         values = [item and item.value for item in client.get_many(KEYS).values()]
     assert values == [b"newer"] * 4 + [None] + [b"new"] * 395
+
+
+def test_an_incomplete_backup_says_so_wherever_it_is_used(kvctl: Kvctl, tmp_path: Path) -> None:
+    rest = str(tmp_path / "rest")
+    kvctl.up(1, "-q", "16")
+    for key in ("a", "b"):
+        assert kvctl("put", key, "value").code == 0
+    assert kvctl("repair", "scrub").code == 0
+    assert kvctl("fault", "restart", "n1", "--yes").code == 0  # or its cache would repair the row
+    assert kvctl("fault", "bitrot", "n1", "--part", "key", "--yes").code == 0
+    assert kvctl("backup", "create", rest).code == 6
+    made = kvctl("backup", "create", rest, "--allow-incomplete", "-o", "json")
+    assert made.json["keys"] == 1 and "1 damaged key" in made.json["incomplete"]
+    assert kvctl("backup", "create", f"{rest}2", "--since", rest).code == 8
+    kvctl("down", "--wipe", "--yes")
+    kvctl.up(1, "-q", "16")
+    for ran in (made, kvctl("backup", "verify", rest), kvctl("backup", "restore", rest, "--yes")):
+        assert ran.code == 0 and "the backup is incomplete" in ran.errors

@@ -10,6 +10,7 @@ from kvctl.scenarios.simulating import Wanted, run_all
 from kvnode import config
 from kvnode.core.ranges.majority import value_in
 from kvnode.core.values.consensus import LOCKED
+from kvnode.core.values.damage import LOST_LEAVES, encode_leaves
 from kvnode.protocol.dynamodb import keys
 from kvnode.sim.world.sdk import SdkCall, http_request
 from tests.harness.sim.registers import prepare_next_write
@@ -312,3 +313,13 @@ def test_a_range_that_shows_a_half_done_deletion_completes_it(strong):
 
     assert table.all(ConsistentRead=strong) == []
     assert table.stored(node="n2") == [key]
+
+
+@pytest.mark.parametrize("consistent", [False, True])
+def test_a_scan_names_a_loss_instead_of_leaving_out_items(consistent):
+    table = SimTable(nodes=1)
+    table.world.crash("n1")
+    table.world.disk("n1")._platter_facts[LOST_LEAVES] = encode_leaves({0: 1})
+    table.world.restart("n1")
+    table.world.run(1_000)
+    assert "n1 has lost the only copy" in str(table.call("Scan", ConsistentRead=consistent).reply)

@@ -16,4 +16,5 @@ said on stderr, with the key.
     exportline.py    the fields of one key in an export, or in any file that is imported
     importfile.py    tells the form of a file, and reads JSON; `importtable.py` reads CSV and TSV
     options.py       the arguments and options that several of these have
+    salvage.py       exports what is left of a damaged data directory
 """

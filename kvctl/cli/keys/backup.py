@@ -45,6 +45,13 @@ Since = Annotated[
     str | None,
     typer.Option("--since", metavar="FILE", help="Write only what has changed since this backup."),
 ]
+AllowIncomplete = Annotated[
+    bool,
+    typer.Option(
+        "--allow-incomplete",
+        help="If keys are lost or have no quorum, save what is left and mark it as incomplete.",
+    ),
+]
 
 
 def register(parent: typer.Typer) -> None:
@@ -60,6 +67,7 @@ def create(
     since: Since = None,
     yes: Yes = False,
     dry_run: DryRun = False,
+    allow_incomplete: AllowIncomplete = False,
 ) -> None:
     """Write a consistent snapshot of all data to a file, without downtime.
 
@@ -73,6 +81,8 @@ def create(
     bytes_per_s, target, started = byte_rate(rate), Path(path), time.monotonic()
     if path in ("", "-") or path.endswith("/") or (target.exists() and not target.is_file()):
         raise Usage(f"a backup needs the name of a file, not '{show(path)}'")
+    if allow_incomplete and since is not None:
+        raise Usage("--allow-incomplete cannot go with --since: lost keys would count as deleted")
     client = ctl.client()
     what = f"back up cluster {show(client.admin.ring().cluster)} to {show(path)}"
     risks = ["that file is replaced, once the new one is whole"] if target.exists() else []
@@ -83,14 +93,16 @@ def create(
         base, hashes = (_base_of(chain, target), chain.hashes()) if chain else (None, None)
         if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
             return
+        take = partial(_take, client, target, bytes_per_s, chain, base, hashes, allow_incomplete)
         try:
-            snapshot, manifest = _take(client, target, bytes_per_s, chain, base, hashes)
+            snapshot, manifest = take()
         except HiddenDamage:
             ctl.note("a node's table is damaged: the backup begins again while it is rebuilt")
-            snapshot, manifest = _take(client, target, bytes_per_s, chain, base, hashes)
+            snapshot, manifest = take()
     if orphans:
         ctl.note(risks[-1])
-    if snapshot.absent:
+    _warn_if_incomplete(ctl, manifest)
+    if snapshot.absent and not manifest.source.incomplete:
         ctl.note(f"read from the other owners, without {reasons(snapshot.absent)}")
     brief = f"ok  {tally(manifest.counts.keys, 'key')} backed up to {show(path)}"
     brief += f", with the changes since {show(since)}: keep both" if since else ""
@@ -104,15 +116,17 @@ def _take(
     chain: BackupChain | None,
     base: BackupBase | None,
     hashes: dict[int, bytes] | None,
+    allow_incomplete: bool,
 ) -> tuple[ClusterSnapshot, Manifest]:
-    """One attempt at a backup. The last three arguments describe the backup that it follows."""
+    """One attempt at a backup. `chain`, `base` and `hashes` describe the backup that it follows."""
     from kvctl.backup.create import ClusterSnapshot
-    from kvctl.backup.file import BackupSource, new_backup
+    from kvctl.backup.file import FORMAT, INCOMPLETE_FORMAT, BackupSource, new_backup
     from kvctl.backup.members import LiveMembers
 
     with ExitStack() as stack:
-        with new_backup(target) as writer:
-            snapshot = stack.enter_context(ClusterSnapshot(LiveMembers(client)))
+        with new_backup(target, INCOMPLETE_FORMAT if allow_incomplete else FORMAT) as writer:
+            snapshot = ClusterSnapshot(LiveMembers(client), allow_incomplete=allow_incomplete)
+            stack.enter_context(snapshot)
             if chain:
                 chain.check_successor(snapshot.ring.cluster, snapshot.wall_ms)
             with progress_bar("backing up", snapshot.keys) as advance:
@@ -126,10 +140,17 @@ def _take(
                 max_pair_bytes=client.admin.welcome().max_pair_bytes,
                 nodes=tuple(member.id for member in snapshot.ring.members),
                 absent=tuple(sorted(snapshot.absent)),
+                incomplete=snapshot.incomplete,
             )
             manifest = writer.finish(source, snapshot.leaves, base)
-        snapshot.note_finished()
+        if not source.incomplete:
+            snapshot.note_finished()
     return snapshot, manifest
+
+
+def _warn_if_incomplete(ctl: Ctl, manifest: Manifest) -> None:
+    if manifest.source.incomplete:
+        ctl.note(f"the backup is incomplete: {show(manifest.source.incomplete)}")
 
 
 def _base_of(chain: BackupChain, target: Path) -> BackupBase:
@@ -156,7 +177,9 @@ def verify(ctl: Ctl, path: BackupPath) -> None:
     with open_chain(path) as chain:
         _check(chain)
     manifest = chain.manifest
-    brief = f"ok  {show(path)} is whole: {_contents(manifest)}"
+    _warn_if_incomplete(ctl, manifest)
+    state = "undamaged, but incomplete" if manifest.source.incomplete else "whole"
+    brief = f"ok  {show(path)} is {state}: {_contents(manifest)}"
     brief += f", in a chain of {len(chain.files)} files" if manifest.base else ""
     ctl.show(
         backup_view(
@@ -182,6 +205,7 @@ def restore(
     bytes_per_s, started = byte_rate(rate), time.monotonic()
     with open_chain(path) as chain:
         manifest, members = chain.manifest, LiveMembers(ctl.client())
+        _warn_if_incomplete(ctl, manifest)
         plan = restoring.plan_restore(members, manifest, dry_run=dry_run)
         expired = _check(chain, partial(has_expired, wall=plan.wall_ms) if dry_run else None)
         into = f"into cluster {show(plan.ring.cluster)}, of {tally(len(plan.ring.members), 'node')}"
@@ -244,6 +268,7 @@ def backup_view(name: str, path: str, manifest: Manifest, brief: str, **figures:
         "sha256": manifest.sha256,
         **figures,
         "since": manifest.base.path if manifest.base else "",
+        "incomplete": source.incomplete,
     }
     table = Table(("FIELD", "VALUE"), tuple((field, _cell(value)) for field, value in data.items()))
     return View(name, data, table, brief=brief)

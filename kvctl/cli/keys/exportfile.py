@@ -19,7 +19,7 @@ import hashlib
 import os
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import islice
 from pathlib import Path
@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 FORMAT, VERSION = "kvctl.export", 2
 """Version 1 has no header, and no `kind`, `flags`, `lease` or `beside` in its lines."""
+INCOMPLETE_VERSION = 3
+"""That of a file whose header says why it is `incomplete`. No reader may overlook that."""
 BATCH = 256
 """How many keys of a scan are held while their registers are read."""
 AS_IT_IS = "export again; to import the file as it is, delete its header and trailer lines"
@@ -87,7 +89,12 @@ def _plain_values(client: Client, scanned: Item) -> tuple[Sibling, ...]:
 
 
 def write_export(
-    path: str, prefix: bytes, lines: Iterable[Json], *, keep_permissions: bool = False
+    path: str,
+    prefix: bytes,
+    lines: Iterable[Json],
+    *,
+    keep_permissions: bool = False,
+    incomplete: str = "",
 ) -> tuple[int, str]:
     """Write these lines between a header and a trailer. Returns their count and their checksum."""
     now = utc(time.time_ns() // 1_000_000)
@@ -97,6 +104,8 @@ def write_export(
         "created_at": now,
         "prefix": show(prefix),
     }
+    if incomplete:
+        header |= {"version": INCOMPLETE_VERSION, "incomplete": incomplete}
     count, digest = 0, hashlib.sha256()
     with ExitStack() as stack:
         file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path, keep_permissions))
@@ -161,7 +170,9 @@ def seal_in(line: str) -> dict[str, Any] | None:
 class Seals:
     """Checks the headers and trailers among the lines of a file. Exports may follow each other."""
 
-    def __init__(self) -> None:
+    def __init__(self, warn: Callable[[str], None]) -> None:
+        """`warn` is told of an export that is marked as incomplete."""
+        self._warn = warn
         self._begun = 0
         """The line of the header that has no trailer yet; 0 if there is none."""
         self._count = 0
@@ -177,9 +188,11 @@ class Seals:
             return False
         if "version" in seal:
             self.end()
-            if seal["version"] != VERSION:
-                text = f"the export has version {seal['version']!r:.20}; this kvctl reads 1 and 2"
+            if seal["version"] not in (VERSION, INCOMPLETE_VERSION):
+                text = f"the export has version {seal['version']!r:.20}; this kvctl reads 1 to 3"
                 raise Invalid(text, "use the kvctl that wrote it, or a newer one")
+            if why := seal.get("incomplete"):
+                self._warn(f"the export is incomplete: {show(str(why)[:200])}")
             self._begun, self._count, self._digest = number, 0, hashlib.sha256()
             return True
         if not self._begun:

@@ -19,6 +19,7 @@ import re
 import tempfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, partial
 from itertools import islice
 from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
 
@@ -115,9 +116,10 @@ def _form(
     pieces = enumerate(iter(lambda: stream.readline(PIECE_CHARS), ""), 1)
     head = list(islice(((n, t.lstrip(BOM)) for n, t in pieces if t.strip(_SPACE)), HEAD_LINES))
     texts = [text.strip(_SPACE) for _, text in head]
+    json_lines = partial(_json_lines, warn=cache(note))  # once, although the file is read twice
     if not texts:
         note("the file is empty")
-        return _json_lines, False
+        return json_lines, False
     if _JSON.match(texts[0]):
         if _BY_COLUMNS.match("".join(texts)):
             raise Invalid("this JSON is a table by columns or by index", exportline.BY_RECORDS)
@@ -125,9 +127,9 @@ def _form(
             return _json_document, True
         if re.search(r'"schema": ?"kvctl\.', texts[0]) and not texts[0].startswith('{"key"'):
             raise Invalid("this is the JSON output of a kvctl command, not an export", EXPORT)
-        return _json_lines, source.gzipped or seal_in(texts[0]) is not None
+        return json_lines, source.gzipped or seal_in(texts[0]) is not None
     if any(text.startswith("{") and re.search(r'"key"\s*:', text) for text in texts):
-        return _json_lines, False
+        return json_lines, False
     if "\0" in texts[0] or any("\0" in text and not is_text(text) for text in texts):
         raise Invalid("this is binary data, not text", READS)
     layout = importtable.layout_of(head, name)
@@ -169,8 +171,8 @@ def _lines(text: IO[str]) -> Lines:
         yield number, line
 
 
-def _json_lines(text: IO[str]) -> Iterator[ImportEntry]:
-    seals = Seals()
+def _json_lines(text: IO[str], warn: Callable[[str], None]) -> Iterator[ImportEntry]:
+    seals = Seals(warn)
     for number, line in _lines(text):
         line = line.strip(_SPACE)
         if line and not seals.takes(number, line):

@@ -71,6 +71,10 @@ EXAMPLES = {
         kvctl shell
         kvctl shell --connect 10.0.0.1:7001
     """,
+    "salvage": """
+        kvctl salvage /var/lib/kvnode left.jsonl.gz
+        kvctl salvage /var/lib/kvnode/table.db.old1 old.jsonl    # the table before a rebuild
+    """,
     "export": """
         kvctl export --file all.jsonl.gz            # atomic, and with a checksum
         kvctl export cart: > carts.jsonl

@@ -53,6 +53,8 @@ class Snapshot(Struct):
     turn: int
     wall: WallMillis
     lost: frozenset[int]
+    omitted: frozenset[int]
+    """Those of the `lost` partitions that its pages leave out."""
     due: Millis
     """When its fence lapses; without a fence, when it counts as abandoned."""
     fenced: bool = True
@@ -94,7 +96,11 @@ class OpenSnapshots:
                 return self._refuse(client, ask.rid, text)
             lost = frozenset(standing.lacking | standing.maybe_flipped)
             snapshot = Snapshot(
-                local.outbox.number, local.cluster_wall, lost, local.now + ask.fence_ms
+                turn=local.outbox.number,
+                wall=local.cluster_wall,
+                lost=lost,
+                omitted=lost.difference(ask.even_lost),
+                due=local.now + ask.fence_ms,
             )
             self.open[ask.snapshot] = snapshot
         lost_here = tuple(sorted(snapshot.lost))
@@ -128,7 +134,7 @@ class OpenSnapshots:
         try:
             view = self._view(snapshot)
             if isinstance(ask, ReadLeaves):
-                return local.outbox.send(client, self._leaves(view, snapshot.lost, ask))
+                return local.outbox.send(client, self._leaves(view, snapshot.omitted, ask))
             if isinstance(ask, SelectLeaves):
                 view.select(ask.leaves)
                 snapshot.names_damaged = ask.name_damaged
@@ -159,7 +165,7 @@ class OpenSnapshots:
         view, health = self._view(snapshot), self._local.store.health
         try:
             if not health.damage:
-                page = self._page(view, snapshot.lost, ask)
+                page = self._page(view, snapshot.omitted, ask)
         except Unreadable:
             if not health.damage:
                 raise

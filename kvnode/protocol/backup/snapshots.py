@@ -34,6 +34,8 @@ class OpenSnapshot(Wire, frozen=True, tag=110):
     snapshot: Count
     fence_ms: Annotated[int, Meta(ge=1, le=config.FENCE_MS_MAX)]
     """After this time the fence lapses, and the snapshot is dropped."""
+    even_lost: Annotated[tuple[Count, ...], Meta(max_length=config.SLOTS_MAX)] = ()
+    """Partitions whose rows are wanted even if this node reports them as lost."""
 
 
 class SnapshotOpened(Wire, frozen=True, tag=111):

@@ -28,9 +28,8 @@ from kvnode.shell.disk.format import FORMAT, UNSEALED, Damaged, decode_meta, enc
 from kvnode.shell.disk.space import RESERVE, DiskSpace
 from kvnode.shell.disk.wal import wal_frames
 from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES, is_damage, is_full
-from kvnode.shell.store import FileDamaged, Identity, StoreFailed, StoreLocked
+from kvnode.shell.store import WAY_OUT, FileDamaged, Identity, StoreFailed, StoreLocked
 
-WAY_OUT = "Move the directory away and start the node with an empty one: its peers hold the data"
 LOG, TABLE = "log.db", "table.db"
 TABLES = {"sqlite": TABLE, "rocksdb": "table.rocks"}
 """Engine -> the name of its table. By that name a directory tells which engine made it."""
@@ -371,20 +370,28 @@ def check_table(table: sqlite3.Connection) -> None:
         raise Damaged("it names another format than the log")
 
 
+@contextlib.contextmanager
+def while_stopped(path: Path) -> Iterator[None]:
+    """Keep the node of a directory from starting. Raises `StoreLocked` if it runs, or `OSError`."""
+    with contextlib.ExitStack() as stack:
+        # It may run as another user than the node, which could not open a new lock file.
+        if (path / "lock").exists():
+            lock = stack.enter_context((path / "lock").open("rb"))
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                raise StoreLocked(f"{path} is in use: stop its node first") from error
+        yield
+
+
 def mark_restored(path: Path) -> None:
     """Declare that a stopped directory was put back from a copy. Raises `StoreFailed`."""
     try:
         if not (path / LOG).is_file():
             raise StoreFailed(f"{path} is no data directory: it has no {LOG}")
-        with contextlib.ExitStack() as stack:
-            # It may run as another user than the node, which could not open a new lock file.
-            if (path / "lock").exists():
-                lock = stack.enter_context((path / "lock").open("rb"))
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with while_stopped(path):
             (path / RESTORED_MARK).touch()
             sync_path(path)
-    except BlockingIOError as error:
-        raise StoreLocked(f"{path} is in use: stop its node first") from error
     except OSError as error:
         raise StoreFailed(f"cannot mark {path}: {error.strerror}") from error
 

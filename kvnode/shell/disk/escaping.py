@@ -11,8 +11,7 @@ import sys
 
 from kvnode.core.values.store import GONE, Aside, Unreadable
 from kvnode.protocol.redis.databases import MARK, stored_key
-from kvnode.shell.disk.directory import WAY_OUT
-from kvnode.shell.store import Engine, StoreFailed
+from kvnode.shell.store import WAY_OUT, Engine, StoreFailed
 
 ESCAPED = "escaped"
 """The fact that is committed together with the new keys."""

@@ -28,7 +28,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.values.store import GONE, Aside
 from kvnode.core.values.versions import Held
-from kvnode.shell.disk.directory import FACTS, LOG_PAGE_BYTES, WAY_OUT, open_to_read, read_meta
+from kvnode.shell.disk.directory import FACTS, LOG_PAGE_BYTES, open_to_read, read_meta
 from kvnode.shell.disk.format import (
     Damaged,
     LogRow,
@@ -41,7 +41,7 @@ from kvnode.shell.disk.format import (
 from kvnode.shell.disk.memtable import aside_bytes
 from kvnode.shell.disk.space import DiskSpace, SpaceWait
 from kvnode.shell.disk.worker import CHECKPOINT, StatementResult, Worker
-from kvnode.shell.store import DiskFull, StoreFailed
+from kvnode.shell.store import WAY_OUT, DiskFull, StoreFailed
 from kvnode.shell.wake import Wake
 
 COMMIT_NS_MAX = config.COMMIT_S_MAX * 1_000_000_000

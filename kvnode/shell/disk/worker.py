@@ -34,10 +34,10 @@ from typing import Any
 from sqlitedict import SqliteDict
 
 from kvnode import config
-from kvnode.shell.store import DiskFull, FileDamaged, StoreFailed
+from kvnode.shell.store import WAY_OUT, DiskFull, FileDamaged, StoreFailed
 
 REMEDY = "nothing more can be acknowledged; put the disk right, then restart the node"
-DAMAGED = "the file is damaged; start the node with an empty directory: its peers hold the data"
+DAMAGED = f"the file is damaged. {WAY_OUT}"
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 FULL_FSYNC = "PRAGMA fullfsync=ON"
 """On macOS a plain fsync leaves the data in the cache of the drive. Other systems ignore this."""

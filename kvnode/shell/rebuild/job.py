@@ -28,12 +28,12 @@ from kvnode.core.values.damage import (
 )
 from kvnode.shell.disk import directory as files
 from kvnode.shell.disk.format import FORMAT, encode_fact
-from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES, is_full
+from kvnode.shell.disk.worker import is_full
 from kvnode.shell.rebuild.accounts import LeafAccounts
 from kvnode.shell.rebuild.pages import PageFile
-from kvnode.shell.rebuild.salvage import SCRATCH, Salvage
+from kvnode.shell.rebuild.salvage import Salvage, new_table
 from kvnode.shell.sqlite import migration
-from kvnode.shell.store import DiskFull, StoreFailed
+from kvnode.shell.store import WAY_OUT, DiskFull, StoreFailed
 
 SALVAGE_SHARE = 0.7
 """About this share of the time goes into reading the pages."""
@@ -111,12 +111,12 @@ class Rebuild(Thread):
                 source = PageFile(table, files.PAGE_BYTES[files.TABLE], stack)
                 self._need(int(source.used_bytes * config.REBUILD_ROOM_FACTOR))
                 self._health.waits = ""
-                self._fill(stack.enter_context(closing(self._connect())), source)
+                self._fill(stack.enter_context(closing(new_table(self._new))), source)
             files.rename_durably(self._new, self._directory.path / files.REBUILT_TABLE)
         except (sqlite3.Error, OSError) as error:
             if is_full(error):
                 raise DiskFull(f"the disk is too full to rebuild {table.name}") from error
-            raise StoreFailed(f"{table} cannot be rebuilt ({error}). {files.WAY_OUT}") from error
+            raise StoreFailed(f"{table} cannot be rebuilt ({error}). {WAY_OUT}") from error
         finally:
             with suppress(OSError):
                 if self._new.exists():
@@ -137,22 +137,6 @@ class Rebuild(Thread):
                 "space: make room, or replace the disk"
             )
 
-    def _connect(self) -> sqlite3.Connection:
-        """The new table, and beside it a scratch file without a name."""
-        db = sqlite3.connect(self._new, isolation_level=None)
-        scratch = self._new.with_name(f"{self._new.name}-scratch")
-        db.execute(f"PRAGMA page_size={files.PAGE_BYTES[files.TABLE]}")
-        db.execute("PRAGMA auto_vacuum=INCREMENTAL")
-        db.execute("ATTACH ? AS scratch", (str(scratch),))
-        for name in ("main", "scratch"):
-            db.execute(f"PRAGMA {name}.journal_mode=OFF")
-            db.execute(f"PRAGMA {name}.synchronous=OFF")
-            db.execute(f"PRAGMA {name}.cache_size=-{config.REBUILD_CACHE_KB}")
-        setup = NO_TEMP_FILES, FULL_FSYNC, "BEGIN", *files.SCHEMAS[files.TABLE], files.META, SCRATCH
-        db.executescript(";".join(setup))
-        scratch.unlink()
-        return db
-
     def _fill(self, db: sqlite3.Connection, source: PageFile) -> None:
         directory = self._directory
         salvage = Salvage(db)
@@ -165,7 +149,7 @@ class Rebuild(Thread):
         if not cells or salvage.meta.get("disk_id") not in (None, directory.disk_id):
             self._wait_for_pages(source)
             raise StoreFailed(
-                f"{directory.table} is damaged (it has no row of this node). {files.WAY_OUT}"
+                f"{directory.table} is damaged (it has no row of this node). {WAY_OUT}"
             )
         salvage.join_pieces(lambda: self._progress(SALVAGE_SHARE))
         marks = salvage.follow_log(directory.path / files.LOG)

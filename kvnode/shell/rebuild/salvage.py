@@ -15,15 +15,18 @@ from contextlib import suppress
 from pathlib import Path
 from zlib import crc32
 
+from kvnode import config
 from kvnode.core.values.due import record_due, register_due
 from kvnode.core.values.hashtree import SLOT_LEAVES, leaf_hash, leaf_of
 from kvnode.core.values.marks import weigh
 from kvnode.core.values.store import GONE, Aside
 from kvnode.protocol.types import NodeId
+from kvnode.shell.disk import directory as files
 from kvnode.shell.disk import format as rows
 from kvnode.shell.disk.directory import FLUSH_MARKS
 from kvnode.shell.disk.keyfilter import ANY_KEY, CHUNK_BYTES, CHUNKS, KeyFilter
 from kvnode.shell.disk.log import LogReader
+from kvnode.shell.disk.worker import FULL_FSYNC, NO_TEMP_FILES
 from kvnode.shell.rebuild.pages import Cell
 from kvnode.shell.sqlite.table import PIECES, whole_row
 
@@ -38,6 +41,23 @@ SCRATCH = """
     CREATE TABLE scratch.used (first INTEGER PRIMARY KEY);
 """
 FOUND = "INSERT OR IGNORE INTO found VALUES (?, ?, ?, ?, ?)"
+
+
+def new_table(path: Path) -> sqlite3.Connection:
+    """The new table, and beside it a scratch file without a name."""
+    db = sqlite3.connect(path, isolation_level=None)
+    scratch = path.with_name(f"{path.name}-scratch")
+    db.execute(f"PRAGMA page_size={files.PAGE_BYTES[files.TABLE]}")
+    db.execute("PRAGMA auto_vacuum=INCREMENTAL")
+    db.execute("ATTACH ? AS scratch", (str(scratch),))
+    for name in ("main", "scratch"):
+        db.execute(f"PRAGMA {name}.journal_mode=OFF")
+        db.execute(f"PRAGMA {name}.synchronous=OFF")
+        db.execute(f"PRAGMA {name}.cache_size=-{config.REBUILD_CACHE_KB}")
+    setup = NO_TEMP_FILES, FULL_FSYNC, "BEGIN", *files.SCHEMAS[files.TABLE], files.META, SCRATCH
+    db.executescript(";".join(setup))
+    scratch.unlink()
+    return db
 
 
 class Salvage:
@@ -168,6 +188,14 @@ class Salvage:
             self.key_filter = KeyFilter()  # nothing was flushed yet
         return marks
 
+    def apply(self, batch: rows.LogRow) -> None:
+        """Make the writes and drops of one batch of the log."""
+        for key in batch.writes:
+            self._overwrite(RECORD, key, _row_in(batch, RECORD, key))
+        if batch.aside is not None:
+            for key in batch.aside.registers:
+                self._overwrite(REGISTER, key, _row_in(batch, REGISTER, key))
+
     def _overwrite(self, kind: int, key: bytes, row: bytes) -> None:
         self.from_log.add((kind, key))
         self.db.execute(
@@ -187,8 +215,8 @@ class Salvage:
 
 def _row_in(batch: rows.LogRow, kind: int, key: bytes) -> bytes:
     """The table row for a key of a batch; empty if the batch drops it."""
-    assert batch.aside is not None
     if kind == REGISTER:
+        assert batch.aside is not None
         register = batch.aside.registers[key]
         return register and rows.encode_register_row(key, register)
     held = batch.writes[key]

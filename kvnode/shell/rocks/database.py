@@ -20,9 +20,9 @@ import rocksdict
 from kvnode import config
 from kvnode.core.values.order import KeySpan, upper_bound
 from kvnode.core.values.rowpages import RowPage
-from kvnode.shell.disk.directory import WAY_OUT, make_durably
+from kvnode.shell.disk.directory import make_durably
 from kvnode.shell.disk.format import Damaged
-from kvnode.shell.store import StoreFailed
+from kvnode.shell.store import WAY_OUT, StoreFailed
 
 Change = tuple[bytes, bytes | None]
 """The name of a row, and the row; None deletes it."""
@@ -34,19 +34,22 @@ BLOOM_BITS = 10
 class Database:
     """One open RocksDB. One thread reads it and one writes it."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, read_only: bool = False) -> None:
         """Open or create it. Raises `StoreFailed`."""
         self.path = path
         self._writing = rocksdict.WriteOptions()
         self._writing.disable_wal = True  # type: ignore[assignment, method-assign]  # a wrong stub
         self._writing.no_slowdown = True
         options = _options()
+        access = (
+            rocksdict.AccessType.read_only() if read_only else rocksdict.AccessType.read_write()
+        )
         try:
             make_durably(path)
             # Without its file CURRENT, RocksDB would begin anew and delete all rows.
             options.create_if_missing(not any(path.glob("*.sst")))
             # A family that is not named gets the options of the last start.
-            self._db = rocksdict.Rdict(str(path), options, {"default": options})
+            self._db = rocksdict.Rdict(str(path), options, {"default": options}, access)
         except Exception as error:
             raise StoreFailed(
                 f"{path} cannot be opened ({error}). If the disk is sound, it is damaged. {WAY_OUT}"

@@ -58,7 +58,6 @@ from kvnode.shell.disk.directory import (
     NEW_TABLE,
     RESTORED_MARK,
     UNESCAPED,
-    WAY_OUT,
     Directory,
     old_tables,
     refusing_damage,
@@ -79,7 +78,7 @@ from kvnode.shell.sqlite.migration import migrate
 from kvnode.shell.sqlite.recount import Recount
 from kvnode.shell.sqlite.replay import Replay
 from kvnode.shell.sqlite.table import Table, TableReader
-from kvnode.shell.store import EngineStats, FileDamaged, StoreFailed
+from kvnode.shell.store import WAY_OUT, EngineStats, FileDamaged, StoreFailed
 from kvnode.shell.wake import Wake
 
 SYNCHRONOUS = {"fsync": "FULL", "os": "NORMAL", "none": "NORMAL"}

@@ -130,6 +130,7 @@ NOT_RUN = {
     "serve": "serves a page",
     "completion": "prints a script",
     "help": "prints the help",
+    "salvage": "needs a stopped node",
     "backup restore": "needs an empty cluster",
     "cluster cancel": "needs a move that is under way",
     "cluster force-remove": "needs a lost majority",
