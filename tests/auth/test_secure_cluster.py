@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import signal
 import socket
 import ssl
@@ -310,6 +311,24 @@ def test_a_slow_first_look_does_not_use_up_the_wait_for_a_reload(
     monkeypatch.setattr(secure.cluster, "_reloads", slow)
     monkeypatch.setattr("kvctl.local.cluster.time", clock)
     assert secure.cluster.reload_keys() == [] and counts
+
+
+def test_a_stopping_node_delivers_unread_messages_over_tls(secure: Secure) -> None:
+    secure.new("listener", "write", "--password")
+    server, payloads = secure.redis("listener"), [bytes([n]) * 999_999 for n in range(7)]
+    with server, server.pubsub() as subscriber:
+        subscriber.subscribe("c")
+        assert subscriber.get_message(timeout=WAIT_S)["type"] == "subscribe"
+        for payload in payloads:
+            server.publish("c", payload)
+
+        os.kill(secure.cluster.process("n1").pid, signal.SIGTERM)
+
+        assert [subscriber.get_message(timeout=WAIT_S)["data"] for _ in payloads] == payloads
+    assert eventually(lambda: secure.cluster.process("n1") is None, WAIT_S)
+    assert "n1 stopped" in (secure.cluster.directory("n1") / "log").read_text()
+    assert secure.kvctl("node", "start", "n1").code == 0
+    assert secure.kvctl("wait", "converged").code == 0
 
 
 def test_a_node_is_added_and_restarted_with_the_clusters_key(secure: Secure) -> None:

@@ -31,7 +31,7 @@ SETTINGS = {
 }
 """The grace is short, so that tombstones are reaped during the run."""
 SAMPLES, SAMPLES_A_LINE = 600, 10
-RATE_MARGIN = 1.08
+RATE_MARGIN = 1.12
 """The load is so much faster than the required requests need."""
 
 
@@ -113,6 +113,8 @@ def main() -> int:
             except psutil.Error as error:
                 print(f"FAILED a node has ended: {error}", *running.events(), sep="\n")
                 return 1
+            if any(worker.failures for worker in workers):
+                print("Requests have failed. The latest events:", *running.events(), sep="\n")
             return verdict(series, workers, args.requests)
 
 

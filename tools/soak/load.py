@@ -23,10 +23,8 @@ from tools.soak import clients
 
 MakeClient = Callable[[NodeAddresses, Random], clients.Steps]
 SHARES: tuple[tuple[MakeClient, float], ...] = (
-    (clients.native_client, 0.32),
-    (clients.native_client, 0.32),
-    (clients.redis_client, 0.15),
-    (clients.redis_client, 0.15),
+    *[(clients.native_client, 0.16)] * 4,
+    *[(clients.redis_client, 0.075)] * 4,
     (clients.memcached_client, 0.03),
     (clients.dynamodb_client, 0.02),
     (clients.notified_client, 0.01),
