@@ -47,6 +47,9 @@ BATCH_KEYS_MAX = 512
 BATCHED_BYTES_MAX = 1024 * 1024
 """Bytes of values after which a batch takes no further write."""
 
+BLAME_AFTER_MS = 50
+"""A peer that had less time than this to answer is not avoided for a missed deadline."""
+
 AVOID_MS = 1_000
 """How long a peer that failed a request is not waited for, unless it is heard from: the default of
 `avoid_ms`."""

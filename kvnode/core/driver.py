@@ -139,6 +139,8 @@ class Driver:
         if turn.control:
             self.lost += self.wires.tell(turn.control)
         if due:
+            if self._outbox.unsynced_votes:
+                self._outbox.unsynced_votes.assert_none_in(due)
             for to in due:
                 if to in self._timed:
                     self._activity.answered(to, due[to])

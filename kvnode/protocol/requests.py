@@ -26,6 +26,8 @@ from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
+AFTER_DEADLINE = "it came after its deadline, by this node's clock"
+"""A refusal after which a client that still has time reads the node's clock again."""
 EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 """The message of the refusal that `kvctl convert` ends."""
 STOPPING = "the node is stopping: ask another one"

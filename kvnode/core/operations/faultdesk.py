@@ -23,6 +23,7 @@ from kvnode.protocol.faults import (
     time_problem,
 )
 from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol.requests import AFTER_DEADLINE
 from kvnode.protocol.types import Address, Millis, WallMillis
 
 UNWANTED = "this node was not started with --allow-faults"
@@ -86,7 +87,7 @@ class FaultDesk:
     def _set(self, client: Address, order: SetFault, breakable: Breakable) -> None:
         local, fault = self._local, order.fault
         if order.deadline and local.steady > order.deadline:
-            text = "it came after its deadline, by this node's clock"
+            text = AFTER_DEADLINE
             return self._refuse(client, order, Error.REFUSED, text, "kvctl fault ls")
         problem = problem_of(fault, local.routes.members) or time_problem(order.for_ms)
         if not problem and not fault.concerns(local.me):

@@ -121,7 +121,7 @@ class Observer:
             deadline_ms=local.settings.deadline_ms,
             version=__version__,
             wall_ms=local.steady,
-            date_ms=0 if local.standing.refusal else local.wall,
+            date_ms=0 if local.standing.refusal else local.cluster_wall,
             databases=config.DATABASES + 1,
             watches=True,
         )

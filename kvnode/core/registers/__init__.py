@@ -11,6 +11,8 @@ acceptor.py     the owner's side: promises and accepts
 batches.py      sends Prepare and Accept for the rounds of one turn, and counts the votes
 reads.py        asks all owners of one key what they hold
 round.py        one operation under way
+outcomes.py     how it ends once its proposal is chosen
+safety.py       the rules of consensus that every node asserts
 onetrip.py      which writes need no Prepare
 lanes.py        lets this node write one key only once at a time
 waiting.py      rounds that wait for a transaction, or for another node

@@ -17,6 +17,7 @@ from typing import Any
 
 from kvnode import config
 from kvnode.core.registers.round import is_recent
+from kvnode.core.registers.safety import assert_acceptable
 from kvnode.core.registers.waiting import OpenPrepares, Waiters
 from kvnode.core.state.floors import with_floor
 from kvnode.core.state.local import Local
@@ -49,6 +50,7 @@ from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
 from kvnode.protocol.types import NO_BALLOT, NodeId, Time
 
 Proposal = AcceptRegisters | ProposeRegisters
+SECOND_VALUE = "it has accepted another value under this ballot"
 
 
 class Acceptor:
@@ -96,7 +98,11 @@ class Acceptor:
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
         durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
-        return list(votes.values()), durable and not self._outbox.changes_registers(keys)
+        changed = self._outbox.changes_registers(keys)
+        listed = list(votes.values())
+        if changed or (granted and not local.promises.is_durable(request.ballot)):
+            self._outbox.note_unsynced(sender, listed)
+        return listed, durable and not changed
 
     def _promise(
         self, request: PrepareRegisters, place: int, kept: bytes, promised: PackedBallot
@@ -126,22 +132,28 @@ class Acceptor:
         bases = request.bases if type(request) is ProposeRegisters else None
         may_hide_versions = bases and self._outbox.any_records
         short_of_room = local.store.fullness
+        in_memory = local.promises.ballots
         accepted = {}
         for place, register in enumerate(request.registers):
             if place in votes:
                 continue
             own = kept[place]
+            ballot = register[ACCEPTED]
             if (
-                register[ACCEPTED] < promised[place]
+                ballot < promised[place]
                 or (bases and own[ACCEPTED] > bases[place])
                 or (may_hide_versions and self.newest_beside(keys[place], own))
             ):
                 votes[place] = _outbid(place, promised[place])
+            elif ballot == own[ACCEPTED] and register[HEAD_BYTES:] != own[HEAD_BYTES:]:
+                local.counters["malformed_records"] += 1
+                votes[place] = KeyVote(place, Verdict.REFUSED, reason=SECOND_VALUE)
             elif short_of_room and not register_fits(
                 local, own[HEAD_BYTES:], register[HEAD_BYTES:]
             ):
                 votes[place] = KeyVote(place, Verdict.REFUSED, reason=DISK_FULL)
             else:
+                assert_acceptable(keys[place], own, register, in_memory)
                 accepted[keys[place]] = register
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
@@ -152,7 +164,10 @@ class Acceptor:
             self._outbox.when_durable(self._wake_all, awaited)
         elif awaited:
             self._wake_all(awaited)
-        return list(votes.values())
+        listed = list(votes.values())
+        if accepted:
+            self._outbox.note_unsynced(sender, listed)
+        return listed
 
     def _wake_all(self, keys: list[bytes]) -> None:
         for key in keys:

@@ -27,6 +27,9 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.core.registers.acceptor import Acceptor
+from kvnode.core.registers.outcomes import (
+    OWN_VERSION,
+)
 from kvnode.core.registers.round import Proposing, Round, Silent, gives_up, value_of
 from kvnode.core.registers.stragglers import Stragglers
 from kvnode.core.state.ballots import Ballots
@@ -203,7 +206,7 @@ class RoundBatches:
                 mark = mark_of(packed)
             entry = entry_of(one.ask.key, mark)
             registers.append(pack_register(packed, packed, one.proposed[0], value, entry))
-            writes += one.made
+            writes += one.outcome is OWN_VERSION
         batch.values.clear()
         self._local.counters["strong_writes"] += writes
         return registers
@@ -295,6 +298,8 @@ class RoundBatches:
         self, batch: RoundBatch, owner: NodeId, keys: list[bytes], votes: list[KeyVote]
     ) -> None:
         """Count an owner's vote in the round of each of these keys."""
+        if owner == self._local.me:
+            self._local.outbox.unsynced_votes.assert_durable(votes)
         listed = {keys[v.place]: v for v in votes if v.place < len(keys)} if votes else {}
         may_be_over = []
         for key in keys:

@@ -16,6 +16,7 @@ from kvnode.core.state.ports import Redirect
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.consensus import Poll
 from kvnode.protocol.messages import Error, Get, Put
+from kvnode.protocol.requests import AFTER_DEADLINE
 from kvnode.protocol.types import Address, NodeId
 
 
@@ -74,7 +75,7 @@ class Intake:
             return Refusal(Error.INVALID, problem, "")
         named = isinstance(ask, Put) and (ask.deadline or ask.author)
         if named and isinstance(ask, Put) and 0 < ask.deadline < local.steady:
-            return Refusal(Error.REFUSED, "it came after its deadline, by this node's clock", "")
+            return Refusal(Error.REFUSED, AFTER_DEADLINE, "")
         if local.standing.refusal:
             return Refusal(Error.REFUSED, local.standing.refusal, "kvctl check")
         if named and (problem := name_problem(ask, local.wall, self._named_ms_max)):

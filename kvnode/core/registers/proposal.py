@@ -20,8 +20,16 @@ from kvnode.core.registers import writeids
 from kvnode.core.registers.choice import Choice, choose
 from kvnode.core.registers.effect import effect_of
 from kvnode.core.registers.intents import MISSING, blocks, intent_effect
+from kvnode.core.registers.outcomes import (
+    NO_VERSION,
+    OWN_VERSION,
+    Blocked,
+    ConditionFailed,
+    Redirected,
+)
 from kvnode.core.registers.round import Round
-from kvnode.core.registers.rules import strong_condition_problem, young
+from kvnode.core.registers.rules import names_one_version, strong_condition_problem, young
+from kvnode.core.registers.safety import assert_decided_once
 from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import is_eventual
@@ -42,25 +50,24 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     """What the owners are to accept; empty if nothing need be. Notes in the round what follows."""
     ask = one.ask
     assert isinstance(ask, Put)
-    one.made = one.redirects = False
-    one.blocked = None
-    one.problem = ""
+    one.outcome = NO_VERSION
     writes = writeids.listed(current)
     if ask.author or one.proposals:
         reaped = 0 if current else reaped_until(local.outbox, local.routes.partition(ask.key))
-        choice = choose(ask, writes, one.proposals, first=young(ask, local.steady), reaped=reaped)
+        first = young(ask, local.steady) and not one.maybe_applied
+        choice = choose(ask, writes, one.proposals, first=first, reaped=reaped)
         if choice.unknown:
             return Refusal(Error.INDETERMINATE, choice.unknown)
         if choice.made:
             return _made(one, ask, current, choice)
     if one.newest and meets_eventual_key(one, current):
-        one.redirects = True
+        one.outcome = Redirected()
         return current or (MISSING,)  # once this is chosen, no earlier proposal can be
     if current and current[0].intent is not None and blocks(current[0].intent, ask):
-        one.blocked = current[0].intent
+        one.outcome = Blocked(current[0].intent)
         return current
     if ask.condition and (problem := strong_condition_problem(ask, current)):
-        one.problem = problem
+        one.outcome = ConditionFailed(problem, final=bool(current) and names_one_version(ask))
         return current or Refusal(Error.CONFLICT, problem)
     return _next(local, one, ask, current, writes)
 
@@ -79,7 +86,8 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
         return Refusal(Error.INDETERMINATE, text)
     found, entries = current[0], [writeids.of_name(ask.author, ask.number)]
     entries += [writeids.of_ballot(choice.under)] if choice.under else []
-    one.made = found.writes.endswith(tuple(entries)) or choice.under == (found.time, found.actor)
+    if found.writes.endswith(tuple(entries)) or choice.under == (found.time, found.actor):
+        one.outcome = OWN_VERSION
     return current
 
 
@@ -98,11 +106,14 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
             return Refusal(Error.INDETERMINATE, text)
         # What one owner alone has accepted could be chosen after this answer. This ends it.
         return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
+    if version.intent is not None or (current and current[0].intent is not None):
+        assert_decided_once(ask, current[0] if current else MISSING, version)
     if ask.function or not ask.author:
         writes = writeids.with_entry(writes, writeids.of_ballot(ballot), wall)
         one.proposals[ballot] = one.reply
     if ask.author:
         writes = writeids.with_entry(writes, writeids.of_name(ask.author, ask.number), wall)
-    one.maybe_applied = one.made = True
+    one.maybe_applied = True
+    one.outcome = OWN_VERSION
     force_setattr(version, "writes", writes)  # it was made just now
     return (version,)

@@ -48,6 +48,11 @@ from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
 from kvnode.core.registers.onetrip import OneTripWrites
+from kvnode.core.registers.outcomes import (
+    Blocked,
+    Redirected,
+    Succeeded,
+)
 from kvnode.core.registers.proposal import Refusal, meets_eventual_key, proposal_for
 from kvnode.core.registers.reads import RegisterReads
 from kvnode.core.registers.round import ITSELF, Round, Silent, no_majority, own_read, refuse
@@ -207,11 +212,10 @@ class Proposer:
                 self.batches.prepare(one)
             else:
                 first_attempts.append(one)
-        selected, others = self._one_trip.select(
-            first_attempts, dict(zip(keys, found, strict=True))
-        )
+        registers = dict(zip(keys, found, strict=True))
+        selected, others = self._one_trip.select(first_attempts, registers)
         if selected:
-            others += self._propose_in_one_trip(selected)
+            others += self._propose_in_one_trip(selected, registers)
         for one in others:
             self.batches.prepare(one)
 
@@ -234,7 +238,9 @@ class Proposer:
 
     # ---- proposing -------------------------------------------------------------------------
 
-    def _propose_in_one_trip(self, rounds: list[Round]) -> list[Round]:
+    def _propose_in_one_trip(
+        self, rounds: list[Round], registers: dict[bytes, bytes | None]
+    ) -> list[Round]:
         """Promise a ballot here, and propose from this node's copies. Returns those that need a Prepare."""
         local = self._local
         ballot = self._one_trip.ballot_for(rounds)
@@ -247,7 +253,7 @@ class Proposer:
                 return rounds
             self._gathered += rounds
             return []
-        proposed = []
+        proposed = {}
         others = []
         for one in rounds:
             assert not one.maybe_applied, "only a majority can tell what became of a proposal"
@@ -262,8 +268,9 @@ class Proposer:
                 else:
                     others.append(one)  # its Prepare makes other nodes wait for the next swap
             else:
-                proposed.append(one.ask.key)
+                proposed[one.ask.key] = registers[one.ask.key] or NO_REGISTER
                 self.batches.accept(one, proposal, ProposeRegisters)
+        assert local.promises.is_durable(ballot), "a proposal leaves before its promise is durable"
         local.promises.remember(proposed, ballot)
         local.counters["strong_one_trip_writes"] += len(proposed)
         return others
@@ -336,15 +343,16 @@ class Proposer:
                 continue
             if key in self.reads.in_vain:
                 self.reads.tell_readers(one)
-            if one.blocked is not None:
-                self._wait(one, one.blocked, one.ballot)
-            elif one.redirects:
-                self._redirect(one)
-            elif one.problem:
-                one.maybe_applied = False  # the old value was chosen, over anything of ours
-                self.fail(one, Error.CONFLICT, one.problem)
-            else:
+            outcome = one.outcome
+            if isinstance(outcome, Succeeded):
                 written.append(one)
+            elif isinstance(outcome, Blocked):
+                self._wait(one, outcome.intent, one.ballot)
+            elif isinstance(outcome, Redirected):
+                self._redirect(one)
+            else:
+                one.maybe_applied = False  # the old value was chosen, over anything of ours
+                self.fail(one, Error.CONFLICT, outcome.reason)
         self._written(written)
 
     def _wait(self, one: Round, intent: Intent, seen: Ballot | None = None) -> None:
@@ -494,7 +502,11 @@ class Proposer:
 
 def _has_not_swapped(one: Round) -> bool:
     """Whether a swap has found a live value that is not the one it was made for."""
-    swaps = one.writes[0].function == SWAP and one.blocked is None and not one.maybe_applied
+    swaps = (
+        one.writes[0].function == SWAP
+        and not isinstance(one.outcome, Blocked)
+        and not one.maybe_applied
+    )
     return swaps and one.reply == (pack_reply(0),) and not vacant(one.record)
 
 

@@ -13,6 +13,12 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.registers.effect import Replies
+from kvnode.core.registers.outcomes import (
+    NO_VERSION,
+    OWN_VERSION,
+    ConditionFailed,
+    RoundOutcome,
+)
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import (
     ACCEPT,
@@ -103,15 +109,8 @@ class Round(Struct, gc=False):
     first one may be the one that is chosen in the end."""
     follows_another: bool = False
     """Whether an owner without a value had promised another ballot just before."""
-    made: bool = False
-    """Whether the proposed version is the one that this write has made."""
-    problem: str = ""
-    """Why the condition does not hold. The client is told once the value it was judged by is
-    chosen."""
-    blocked: Intent | None = None
-    """The intent for which the write will wait, once the locked value is chosen."""
-    redirects: bool = False
-    """Whether its key has mode `eventual`. It goes there once the empty register is chosen."""
+    outcome: RoundOutcome = NO_VERSION
+    """What follows for a write once `proposed` is chosen."""
     met: Intent | None = None
     """The intent for which it has waited last."""
     settles_at: Millis = 0
@@ -208,7 +207,7 @@ class Round(Struct, gc=False):
         ask = self.ask
         assert isinstance(ask, Put)
         # If it was written over, or changed nothing, there is no version of it.
-        own = self.proposed[0] if self.made else None
+        own = self.proposed[0] if self.outcome is OWN_VERSION else None
         return Written(
             ask.rid,
             local.routes.epoch,
@@ -229,13 +228,14 @@ class Round(Struct, gc=False):
         if self.maybe_applied:
             error = Error.INDETERMINATE
         unsure = error == Error.INDETERMINATE and isinstance(self.ask, Put)
+        final = error == Error.CONFLICT and self.outcome == ConditionFailed(text, final=True)
         return Failed(
             rid=self.ask.rid,
             epoch=local.routes.epoch,
             error=error,
             message=text,
             hint=hint,
-            maybe_applied=self.maybe_applied or unsure or repeated(self.ask),
+            maybe_applied=self.maybe_applied or unsure or (repeated(self.ask) and not final),
             acked=len(self.poll.agreed) if self.phase == ACCEPT else 0,
             need=self.poll.need,
             story=self.story(local),

@@ -70,3 +70,12 @@ def strong_condition_problem(ask: Put, current: Record) -> str:
         if not all(seen.get(v.actor) == v.time for v in there) or (seen and not there):
             return "the key has changed since that context"
     return ""
+
+
+def names_one_version(ask: Put) -> bool:
+    """Whether a write is made over one version of a register, or not at all. A version that was
+    replaced never returns, whereas a key can be absent again.
+    """
+    if ask.condition != Condition.MATCH or ask.follow:
+        return False
+    return any(decode_context(context_key(ask.key), ask.context).values())

@@ -22,7 +22,7 @@ from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER, Deadlines
 from kvnode.core.state.local import Local
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
-from kvnode.protocol.requests import STOPPING
+from kvnode.protocol.requests import AFTER_DEADLINE, STOPPING
 from kvnode.protocol.transactions import INTENT_WRITES
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId
 
@@ -93,7 +93,7 @@ class Forwarder:
         local = self._local
         if type(ask) is Put:
             if overdue(ask, local.steady, local.wall, local.settings.write_deadline_ms):
-                text = "it came after its deadline, by this node's clock"
+                text = AFTER_DEADLINE
                 return local.outbox.send(client, self._failed(ask, Error.REFUSED, text))
             if late(ask, local.steady, local.wall):
                 # The owner is given a new deadline, and could not tell.

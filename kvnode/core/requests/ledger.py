@@ -21,6 +21,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.protocol.messages import Error, Failed, Get, Put, Story
 from kvnode.protocol.replication import RECOVERING
+from kvnode.protocol.requests import AFTER_DEADLINE
 from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 
 ME = NodeId("")
@@ -220,7 +221,7 @@ class Ledger(Generic[Q]):
         if type(ask) is Put and overdue(
             ask, local.steady, local.wall, local.settings.write_deadline_ms
         ):
-            text = "it came after its deadline, by this node's clock"
+            text = AFTER_DEADLINE
             self.refuse(client, ask, Error.REFUSED, text)
         elif local.standing.refusal:
             self.refuse(client, ask, Error.REFUSED, local.standing.refusal, "kvctl check")

@@ -9,6 +9,7 @@ routes.py      the ring in use, turned into the questions that requests ask of i
 peers.py       which peers are worth waiting for
 ballots.py     fresh ballots for proposers
 promises.py    the promises that are in memory only, and the durable ceiling above them
+unsynced.py    asserts that no vote leaves before it is durable
 modes.py       whether a key has mode `strong` or `eventual`, by what is held of it
 room.py        which copies a node with a full disk still takes
 sizes.py       the size limit of a put, after that limit was lowered

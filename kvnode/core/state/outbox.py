@@ -39,10 +39,12 @@ from typing import Any, TypeVar
 from msgspec import Struct
 
 from kvnode import config
+from kvnode.core.state.unsynced import UnsyncedVotes
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage, overlaid
 from kvnode.core.values.store import GONE, HOLE, Aside, Hint, Store, Unreadable, is_hole
 from kvnode.core.values.versions import Held, merge_held
+from kvnode.protocol.consensus import KeyVote
 from kvnode.protocol.messages import Message, ReplicaWritten
 from kvnode.protocol.types import Address, NodeId
 
@@ -105,6 +107,7 @@ class Outbox:
         self.written = 0
         """The last turn that wrote anything others may count on: a record, a hint, a register or a
         vote."""
+        self.unsynced_votes = UnsyncedVotes()
         self._voted = False
         self._dues: list[Due] = []
         """What this turn wants to be called when its writes are durable."""
@@ -160,6 +163,12 @@ class Outbox:
             self.ack(to, message)
         else:
             self.send(to, message)
+
+    def note_unsynced(self, proposer: Address, votes: list[KeyVote]) -> None:
+        """These votes rely on what was written so far."""
+        turn = self._submitted if self._aside is None else self._number
+        if turn > self.durable:
+            self.unsynced_votes.append((turn, proposer, votes))
 
     def write(self, key: bytes, held: Held) -> None:
         """Make this what is held of the key."""
@@ -385,6 +394,8 @@ class Outbox:
             _, records, registers = self._committing.popleft()
             self.new_records |= records
             self.new_registers |= registers
+        while self.unsynced_votes and self.unsynced_votes[0][0] <= number:
+            self.unsynced_votes.popleft()
         while self._later and self._later[0][0] <= number:
             self._ripe += self._later.popleft()[1]
 

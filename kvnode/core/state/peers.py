@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from kvnode import config
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.protocol.types import EVENTUAL, Millis, NodeId
 
@@ -62,7 +63,10 @@ class Peers:
         """This peer has not answered by the deadline. True if it is avoided now, and was not before.
 
         A peer that has answered a later request is not avoided: what lost the message is over.
+        Neither is one that was asked with the last moment of a request's time.
         """
+        if now - asked < config.BLAME_AFTER_MS:
+            return False
         return self.served.get(peer, asked) <= asked and self.avoid(peer, now)
 
     def beats(self, peer: NodeId) -> bool:

@@ -113,6 +113,7 @@ class Promises:
         """
         if not self.fits_in_memory(ballot, wall):
             packed = pack_ballot(ballot)
+            self._assert_not_lower(registers, packed)
             self._outbox.keep_registers({k: with_promise(r, packed) for k, r in registers.items()})
             self._note_in_row(ballot)
             return False
@@ -125,11 +126,25 @@ class Promises:
         far_ahead = ballot.time > _time(wall + config.CEILING_AHEAD_MS_MAX)
         return not far_ahead and len(self.ballots) < config.PROMISES_MAX
 
-    def remember(self, keys: Iterable[bytes], ballot: Ballot) -> None:
+    def remember(self, registers: dict[bytes, bytes], ballot: Ballot) -> None:
         """Promise a ballot in memory, after `cover`."""
         assert ballot.time < self._noted, "a start would lose this promise"
-        self.ballots |= dict.fromkeys(keys, pack_ballot(ballot))
+        packed = pack_ballot(ballot)
+        self._assert_not_lower(registers, packed)
+        self.ballots |= dict.fromkeys(registers, packed)
         self.batches += 1
+
+    def _assert_not_lower(self, registers: dict[bytes, bytes], ballot: PackedBallot) -> None:
+        in_memory = self.ballots
+        for key, register in registers.items():
+            assert ballot >= register[PROMISED], f"the stored promise of {key!r} goes down"
+            assert key not in in_memory or ballot >= in_memory[key], (
+                f"the promise of {key!r} goes down"
+            )
+
+    def is_durable(self, ballot: Ballot) -> bool:
+        """Whether a promise of this ballot in memory would hold after a start."""
+        return ballot.time < self._durable
 
     def cover(self, ballot: Ballot) -> bool:
         """Keep the ceiling ahead of a ballot. True if a ceiling above it is durable already."""
@@ -137,7 +152,7 @@ class Promises:
             self._durable = self._noted
         if ballot.time + _time(config.CEILING_STEP_MS // 2) >= self._noted:
             self._note(ballot.time + _time(config.CEILING_STEP_MS))
-        return ballot.time < self._durable
+        return self.is_durable(ballot)
 
     def _note(self, ceiling: Time) -> None:
         self._outbox.note(CEILING, b"%d" % ceiling if ceiling else b"", vote=True)

@@ -171,3 +171,12 @@ def test_a_write_beside_many_that_are_stuck_waits_for_a_moment_only(under_way, w
     later = hand.wait(config.GATHER_MS + config.TICK_MS)
 
     assert one(N2, later if waits else at_once, m.PrepareRegisters).keys[0] == b"last"
+
+
+def test_a_request_with_almost_no_time_left_does_not_fail_the_next_ones() -> None:
+    world = World(seed=1)
+    world.run(1_000)
+    world.network.delay = (100, 100)
+
+    assert world.wait(world.put("k", "v", via="n1", mode="strong", timeout_ms=3)).failed
+    assert not world.node("n1").local.peers.avoided
