@@ -168,9 +168,13 @@ test-bitrot: setup
 test-seeds: setup
 	$(BIN)/python -m bench.seeds $(FOR)
 
-# 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): a second each.
+# 1,000 hostile seeds in which all features meet, half of them reshaping (or FOR="COUNT FIRST JOBS"): two seconds each.
 test-mixed: setup
 	$(BIN)/python -m bench.mixed $(FOR)
+
+# 200 seeds without faults, in which nothing may fail or be stale (or FOR="COUNT FIRST JOBS").
+test-calm: setup
+	$(BIN)/python -m bench.calm $(FOR)
 
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup

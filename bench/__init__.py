@@ -11,5 +11,5 @@
                  `marks.c` talks to valgrind, and `series.py` counts hops and syncs
     large/       benchmarks with gigabytes of data
 
-Long test campaigns also live here: `seeds.py`, `mixed.py`, `storm.py` and `strong_load.py`.
+Long test campaigns also live here: `seeds.py`, `mixed.py`, `calm.py`, `storm.py` and `strong_load.py`.
 """

@@ -99,7 +99,8 @@ class Crowd:
             client.close()
 
     def _fill(self, client: Client) -> None:
-        session, until = client.admin.pump().session, time.monotonic() + self._timeout_s
+        session = client.admin.pump().session
+        until = session.now + self._timeout_s
         for _ in range(self._each - session.in_flight):
             self._asked += 1
             key = b"crowd:%d:%d" % (self._each, self._asked)

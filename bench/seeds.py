@@ -10,16 +10,21 @@ from __future__ import annotations
 
 import os
 import sys
+from collections import Counter
 from itertools import product
 
 from msgspec.structs import replace
 
+from bench.variations import report_variations
 from kvctl.scenarios.simulating import Wanted, run_all
+from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WITH_FAULTS
 
+CONTENDED = Wanted(mode="strong", seconds=3, rate=200)
+"""So many requests that rounds of one key meet."""
 KINDS = (
     Wanted(mode="eventual", seconds=5, rate=40),
     Wanted(mode="quorum", seconds=5, rate=40),
-    Wanted(mode="strong", seconds=5, rate=40),
+    CONTENDED,
     Wanted(mode="strong", clients="redis", seconds=5, rate=40),
     Wanted(mode="strong", clients="transactions", seconds=2, rate=32),
 )
@@ -29,11 +34,13 @@ def main() -> int:
     """Run all seeds. The exit code is 1 if any has failed."""
     count = int(sys.argv[1]) if len(sys.argv) > 1 else 2_000
     groups, failed = list(product(KINDS, (False, True))), 0
+    variations = Counter[str]()
     for place, (kind, reshape) in enumerate(groups, 1):
         wanted = replace(kind, profile="hostile", reshape=reshape)
         seeds = range((place - 1) * count // len(groups) + 1, place * count // len(groups) + 1)
         verdicts = list(run_all(seeds, wanted, os.cpu_count() or 1))
         for verdict in verdicts:
+            variations.update(verdict.report.variations)
             if not verdict.passed:
                 failed += 1
                 print(verdict.explain())
@@ -45,7 +52,9 @@ def main() -> int:
             f"{sum(sum(v.report.changes.values()) for v in verdicts):,} changes of the ring",
             flush=True,
         )
-    return 1 if failed else 0
+    # These runs end before a tombstone can be reaped.
+    expected = [name for name in ALWAYS_POSSIBLE + WITH_FAULTS if "reaped" not in name]
+    return 0 if report_variations(variations, expected, count) and not failed else 1
 
 
 if __name__ == "__main__":

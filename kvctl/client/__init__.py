@@ -11,7 +11,9 @@ pump.py        turns a session and its sockets
 session.py     the requests in flight, from the first attempt to the outcome; pure
 routes.py      where a request may go
 retries.py     which requests may be sent again, and when
-clocks.py      what time it is on the nodes
+clocks.py      the client's clock, and what time it is on the nodes
+naming.py      the names of writes, which carry that time
+timers.py      timers of an `AsyncClient` that fire also while a test freezes time
 requests.py    arguments into messages, replies into results
 watching.py    the state of one watch
 call.py        one request on its way

@@ -15,13 +15,12 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import time
 from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, Self, TypeVar
 
 from kvctl.client import endpoints as where
-from kvctl.client import requests
+from kvctl.client import requests, timers
 from kvctl.client.call import Call
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.operations_async import AsyncOperations
@@ -168,10 +167,10 @@ class AsyncClient(AsyncOperations):
         session.db = self._db
         ask = make(session, ms, *args, **options)
         pinned = requests.pin(session, via) if via else ""
-        call = Call(ask, time.monotonic() + seconds, pinned, None, grace)
+        call = Call(ask, session.clock() + seconds, pinned, None, grace)
         session.start(call)
         await self._pool.end_of(call)
         return call
 
     async def _sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        await timers.sleep(seconds)

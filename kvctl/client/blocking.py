@@ -161,7 +161,7 @@ class Client(Operations, DeprecatedMembers):
                 except KvError as error:
                     results[key] = error
                     continue
-                deadline = time.monotonic() + seconds
+                deadline = session.clock() + seconds
                 calls[key] = call = Call(ask, deadline, pinned, None, grace)
                 session.start(call)
                 while session.in_flight >= IN_FLIGHT_MAX:
@@ -190,7 +190,7 @@ class Client(Operations, DeprecatedMembers):
             session.db = self._db
             ask = make(session, ms, *args, **options)
             pinned = requests.pin(session, via) if via else ""
-            call = Call(ask, time.monotonic() + seconds, pinned, None, grace)
+            call = Call(ask, session.clock() + seconds, pinned, None, grace)
             session.start(call)
             pump.finish((call,))
         return call

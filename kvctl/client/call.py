@@ -5,11 +5,12 @@ It only holds values. `session.py` decides where the request goes, and sends it.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import TypeAlias
 
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError
+from kvnode.protocol.authors import Author
 from kvnode.protocol.requests import ClientReply, ClientRequest
 
 GRACE_S = 0.3
@@ -30,8 +31,10 @@ class Call:
     __slots__ = (
         "address",
         "ask",
+        "author",
         "deadline",
         "due",
+        "fixed_author",
         "grace",
         "lost",
         "notify",
@@ -41,6 +44,7 @@ class Call:
         "refused",
         "sent_at",
         "tried",
+        "undated_since",
     )
 
     def __init__(
@@ -53,7 +57,11 @@ class Call:
     ) -> None:
         self.ask = ask
         self.deadline = deadline
-        """Until when nodes may work on it."""
+        """Until when nodes may work on it, by the clock of its session."""
+        self.author: Author | None = None
+        """Who names it, if it is a write that was left to the session to name."""
+        self.fixed_author = 0
+        """Set for such a write if it has brought an author, and gets only its number."""
         self.grace = grace
         """How much later it ends at the latest, answered or not."""
         self.due = 0.0
@@ -63,6 +71,8 @@ class Call:
         self.notify = notify
         self.address = ""
         self.sent_at = 0.0
+        self.undated_since = 0.0
+        """When it began to wait for its node to tell the time."""
         self.tried: tuple[str, ...] = ()
         self.lost = False
         """Whether a connection broke while the request was there. Then nodes that are not owners
@@ -79,13 +89,13 @@ class Budget:
     """The time that several requests have together."""
 
     def __init__(self, seconds: float) -> None:
-        self._end = time.monotonic() + seconds
+        self._end = monotonic() + seconds
 
     @property
     def over(self) -> bool:
         """Whether it has been used up."""
-        return time.monotonic() >= self._end
+        return monotonic() >= self._end
 
     def __call__(self) -> float:
         """How many seconds are left for the next request: at least one millisecond."""
-        return max(self._end - time.monotonic(), 0.001)
+        return max(self._end - monotonic(), 0.001)

@@ -1,68 +1,108 @@
-"""Clocks: what time it is on the nodes, as far as a client knows.
+"""Clocks: the client's own, and what it knows of the nodes' clocks.
 
 A put carries the time at which it expires, by the clock of the node that receives it, so a put that
 has lain in a socket for minutes is not applied. The name of a write carries the time of day. A
-client learns both from a node's answer to `Hello`.
+client reads both from a node's answer to `Hello`, and counts on from there by its own clock.
 
-An answer that nobody read for a while tells an old time. It counts only where there is no better
-one.
+Clocks drift, so a reading expires. An answer tells the time at which it was sent, so a reading is
+behind by as long as the answer took to be read. A slow one is used only for want of a better one.
 """
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
 from kvnode.protocol.requests import Welcome
 
+monotonic: Callable[[], float] = partial(
+    time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+)
+"""The client's one clock, in seconds. Unlike `time.monotonic` it goes on while the machine is
+suspended, and libraries that freeze time in tests leave it alone."""
+
 FRESH_S = 0.25
-"""How long a question for the time may take. The time in a later answer is not believed."""
-RENEW_S = 60.0
-"""How long names of writes are dated by one answer. After that a node is asked again, because this
-machine's clock may drift, and stands still while the machine sleeps."""
+"""An answer that took longer than this is slow."""
+RENEW_S, EXPIRES_S = 30.0, 60.0
+"""The age of a reading at which a put asks for a new one, and at which it has to wait for that."""
+
+
+class ClockReading(NamedTuple):
+    """Another clock, relative to the client's."""
+
+    ahead_ms: float
+    renew_at: float
+    expires_at: float
+
+
+UNKNOWN = ClockReading(0.0, -inf, -inf)
 
 
 class Clocks:
-    """The nodes' clocks, each as the difference to the `now` of the session."""
+    """The readings of one session."""
 
-    __slots__ = ("_asked", "_questions", "_wall_ahead_ms", "ahead_ms", "asked_at")
+    __slots__ = ("_questions", "date", "nodes")
 
     def __init__(self) -> None:
-        self.ahead_ms: dict[str, float] = {}
-        """Address -> how far that node's clock is ahead of `now`. Deadlines of puts go by it."""
-        self.asked_at = 0.0
-        """When a node was last asked for the time."""
-        self._wall_ahead_ms: float | None = None
-        """How far the time of day is ahead of `now`. None until a node has told it."""
-        self._asked: set[str] = set()
-        """Nodes that have been asked, and need not be asked again."""
-        self._questions: dict[int, float] = {}
-        """Request id of each question without an answer -> when it was asked."""
+        self.nodes: dict[str, ClockReading] = {}
+        """Address -> the steady clock of that node. Deadlines go by it."""
+        self.date = UNKNOWN
+        """The time of day. Invariant: it expires no earlier than any of `nodes`."""
+        self._questions: dict[str, dict[int, float]] = {}
+        """Address -> request id of each question without an answer -> when it was asked."""
 
     def wall_ms(self, now: float) -> int:
         """The time of day, by the cluster's clocks."""
-        return int(now * 1000 + (self._wall_ahead_ms or 0.0))
+        return int(now * 1000 + self.date.ahead_ms)
 
-    def asks(self, address: str) -> bool:
-        """Whether the time of this node is known already, or on its way."""
-        return address in self._asked
+    def knows(self, address: str, now: float) -> bool:
+        """Whether there is a reading of this node's clock that has not expired."""
+        return now < self.nodes.get(address, UNKNOWN).expires_at
+
+    def has_just_asked(self, address: str, now: float) -> bool:
+        """Whether a fresh answer of this node may still come."""
+        return any(now - asked <= FRESH_S for asked in self._questions.get(address, {}).values())
+
+    def is_question(self, address: str, rid: int) -> bool:
+        """Whether this is the id of an unanswered question to this node."""
+        return rid in self._questions.get(address, ())
 
     def ask(self, address: str, rid: int, now: float) -> None:
         """Note that a node is being asked for the time."""
-        self._asked.add(address)
-        self._questions[rid] = self.asked_at = now
+        earlier = self._questions.get(address, {})
+        recent = {each: asked for each, asked in earlier.items() if now - asked < EXPIRES_S}
+        self._questions[address] = recent | {rid: now}
 
-    def learn(self, address: str, welcome: Welcome, now: float) -> None:
-        """Take the time from a node's answer."""
-        asked_at = self._questions.pop(welcome.rid, None)
-        fresh = asked_at is not None and now - asked_at <= FRESH_S
-        if fresh:
-            self.ahead_ms[address] = welcome.wall_ms - now * 1000
+    def learn(self, address: str, welcome: Welcome, now: float, needed_since: float) -> None:
+        """Take the time from a node's answer.
+
+        needed_since: since when a request has waited for it. An answer to a question of that time
+        is good enough for that request, however slow it was.
+        """
+        asked = self._questions.get(address, {}).pop(welcome.rid, -inf)
+        # `wall_ms` is the node's steady clock. Where the wall clock was wrong when the node
+        # started, that one stays wrong, so the date is the better source.
+        date_ahead_ms = (welcome.date_ms or welcome.wall_ms) - now * 1000
+        if self.date is UNKNOWN:
+            self.date = UNKNOWN._replace(ahead_ms=date_ahead_ms)
+        fresh = now - asked <= FRESH_S
+        renew_at = now + RENEW_S if fresh else now
+        reading = ClockReading(welcome.wall_ms - now * 1000, renew_at, now + EXPIRES_S)
+        if self.knows(address, now):
+            useful = fresh or reading.ahead_ms > self.nodes[address].ahead_ms
         else:
-            self._asked.discard(address)
-        if self._wall_ahead_ms is None or (fresh and welcome.date_ms):
-            # `wall_ms` is the node's steady clock. Where the wall clock was wrong when the node
-            # started, that one stays wrong, so the date is the better source.
-            self._wall_ahead_ms = (welcome.date_ms or welcome.wall_ms) - now * 1000
+            useful = fresh or needed_since - asked <= FRESH_S
+        if not useful:
+            return
+        self.nodes[address] = reading
+        if not welcome.date_ms and now < self.date.expires_at:
+            date_ahead_ms = self.date.ahead_ms
+        self.date = reading._replace(ahead_ms=date_ahead_ms)
 
     def forget(self, address: str) -> None:
         """The clock of this node may have changed: it is asked for the time before the next put."""
-        self.ahead_ms.pop(address, None)
-        self._asked.discard(address)
+        self.nodes.pop(address, None)
+        self._questions.pop(address, None)

@@ -131,7 +131,7 @@ def error_of(failed: Failed) -> KvError:
     A node refuses one attempt. If an earlier one may have been applied, the outcome is unknown.
     """
     kind = _CLASSES[failed.error]
-    if failed.maybe_applied and kind in (Refused, Overloaded):
+    if failed.maybe_applied and kind in (Refused, Overloaded, Conflict):
         kind = Indeterminate
     return kind(
         failed.message,

@@ -9,6 +9,7 @@ dropped close themselves. Never: blocks.
 from __future__ import annotations
 
 import os
+import select
 import struct
 import sys
 import threading
@@ -193,6 +194,22 @@ class Links:
             link.used = True
             backlog.pop(0)
         return True
+
+    def poll(self, wait_ms: int) -> list[tuple[zmq.Socket[bytes], int]]:
+        """The sockets on which something has arrived, after waiting so long for the first."""
+        try:
+            return self.poller.poll(wait_ms)
+        except OverflowError:
+            # pyzmq keeps `time.monotonic` in 32 bits, and a test has frozen that after the year 2038.
+            if not self._readable():
+                descriptors = select.poll()
+                for socket in self._by_socket:
+                    descriptors.register(socket.fileno(), select.POLLIN)
+                descriptors.poll(wait_ms)
+            return self._readable()
+
+    def _readable(self) -> list[tuple[zmq.Socket[bytes], int]]:
+        return [(socket, POLLIN) for socket in self._by_socket if _get(socket, EVENTS) & POLLIN]
 
     def hear(self, ready: Iterable[tuple[zmq.Socket[bytes], int]]) -> Heard:
         """Read everything that has arrived on these sockets."""

@@ -11,18 +11,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 import weakref
 from asyncio import get_running_loop
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext, suppress
+from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
 import zmq
 
 from kvctl.client import endpoints as where
+from kvctl.client import timers
 from kvctl.client.call import Call
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Misused
 from kvctl.client.links import Links
 from kvctl.client.pump import POLL_MS, Pump
@@ -54,7 +56,7 @@ class AsyncPool:
         """The requests in flight."""
         self._watched: dict[int, zmq.Socket[bytes]] = {}
         self._due = False
-        self._ticker: asyncio.TimerHandle
+        self._ticker: timers.Timer
         self._anchor: list[AsyncPool] = []
         """The loop holds this list, which has the pool while requests are in flight."""
         self._dropped: weakref.finalize[..., AsyncPool]
@@ -134,7 +136,7 @@ class AsyncPool:
 
     async def turn(self, wait_s: float) -> None:
         """Let the loop run, for less than `wait_s`, and take in what has come."""
-        await asyncio.sleep(min(wait_s, TURN_S))
+        await timers.sleep(min(wait_s, TURN_S))
         self._turn()
 
     def write_as(self, author: Author) -> None:
@@ -163,7 +165,7 @@ class AsyncPool:
         finally:
             self._anchor[:] = [self] if self.session.in_flight else []
         # ZeroMQ's descriptors are edge-triggered, so go on until nothing is ready.
-        if self.session.has_mail or self._pump.links.poller.poll(0):
+        if self.session.has_mail or self._pump.links.poll(0):
             self._soon()
 
     def _watch(self) -> None:
@@ -179,9 +181,8 @@ class AsyncPool:
     def _tick(self) -> None:
         """Look at deadlines from time to time, also while no node says anything."""
         if self._loop is not None:
-            self._ticker = self._loop.call_later(
-                POLL_MS / 1000, _call, weakref.WeakMethod(self._tick), self._anchor
-            )
+            tick = partial(_call, weakref.WeakMethod(self._tick), self._anchor)
+            self._ticker = timers.call_later(self._loop, POLL_MS / 1000, tick)
             if self.session.in_flight:
                 self._turn()
 
@@ -189,7 +190,7 @@ class AsyncPool:
         session = self.session
         session.greet()
         self._soon()
-        deadline = time.monotonic() + within_s
+        deadline = monotonic() + within_s
         while not self._pump.connected(deadline):
             await self.turn(TURN_S)
 

@@ -5,11 +5,11 @@ Both clients have one. Nothing happens between two turns: there is no thread.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Invalid, NoEndpoint, Refused
 from kvctl.client.links import Heard, Links
 from kvctl.client.routes import FirstAnswers
@@ -53,22 +53,21 @@ class Pump:
         """What an endpoint said in the place of a ring."""
         self._addresses = addresses
         self._look_at = 0.0
-        self._ran_at = time.monotonic()
+        self._ran_at = monotonic()
 
     def connect(self, within_s: float = CONNECT_S) -> None:
         """Learn the ring from the endpoints. Raises `NoEndpoint`, or `Invalid` if they are of several
         clusters.
         """
         session = self.session
-        session.tick(time.monotonic())
         session.greet()
-        deadline = time.monotonic() + within_s
+        deadline = monotonic() + within_s
         while not self.connected(deadline):
             self.turn(0.01)
 
     def connected(self, deadline: float) -> bool:
         """Whether the session has its first ring. Raises as `connect` does."""
-        session, first, now = self.session, self._first, time.monotonic()
+        session, first, now = self.session, self._first, monotonic()
         self._discount_stall(now)
         first.connected = self.links.connected
         if first.complete(now) or (first.answers and now >= deadline + first.stalled):
@@ -79,12 +78,11 @@ class Pump:
                     f"the endpoints are of {len(clusters)} clusters: {'; '.join(sorted(named))}",
                     "--connect with the addresses of one of them",
                 )
-            for address, (welcome, session.now) in first.answers.items():
+            for address, (welcome, heard_at) in first.answers.items():
                 if welcome.ring.cluster_id == clusters[0][0].cluster_id:
-                    session.receive(address, [welcome])
+                    session.welcomed(address, welcome, heard_at)
                 else:
                     session.lost(address)
-            session.now = now
             first.answers.clear()
             self.links.follow(session.ring)
         elif session.ring is None and not first.answers:
@@ -129,7 +127,7 @@ class Pump:
     def turn(self, wait_s: float) -> None:
         """Send what is to be sent, wait for answers, and take them in."""
         session, links = self.session, self.links
-        session.now = now = time.monotonic()
+        now = monotonic()
         if session.ring is None:
             self._discount_stall(now)
         if now >= self._look_at:
@@ -144,7 +142,7 @@ class Pump:
             wait_s = 0  # but what other nodes have said is read: it may be a new ring
         elif links.dialling:
             wait_s = min(wait_s, DIALLING_S)
-        self._receive(links.hear(links.poller.poll(int(wait_s * 1000))))
+        self._receive(links.hear(links.poll(int(wait_s * 1000))))
         if links.dialling:
             self._look(now)
         for address, untouched in broken.items():
@@ -188,7 +186,7 @@ class Pump:
             if address in self.links.refusals:
                 self.session.note_refusal(address, self._refused(address))
             self.session.lost(address, used=used)
-        self.session.tick(now)
+        self.session.tick()
 
     def finish(self, calls: Iterable[Call]) -> None:
         """Turn until all these requests have ended."""
@@ -198,5 +196,5 @@ class Pump:
             self.turn(wait_s)
             waiting = [call for call in waiting if call.outcome is None]
             if waiting:
-                left = min(call.deadline + call.grace for call in waiting) - time.monotonic()
+                left = min(call.deadline + call.grace for call in waiting) - monotonic()
                 wait_s = min(max(left, 0.001), POLL_MS / 1000)

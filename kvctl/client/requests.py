@@ -17,12 +17,12 @@ from kvctl.client.items import Item, NotFound, Sibling, Written
 from kvctl.client.session import Call, Session
 from kvnode import config
 from kvnode.protocol import requests as m
+from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.limits import PAIR_HINT, meta_problem, pair_problem
-from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.transactions import KeyStep, Transact, transaction_problem
-from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MAJORITY, MODES, STRONG, NodeId, Past
+from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MAJORITY, MODES, STRONG, NodeId
 from kvnode.protocol.wire import Condition
 
 Key: TypeAlias = str | bytes
@@ -270,10 +270,6 @@ def put(
     lasts_ms = 0 if ttl is None else _ttl_ms(ttl)
     if expires_at and not lasts_ms:
         lasts_ms = min(max(1, expires_at - session.wall_ms()), config.TTL_MS_MAX)
-    # A register orders its writes itself, and needs only an id that no other write has.
-    strong = mode == "strong"
-    past = {} if strong or if_absent or siblings else _past_of(session.db, raw, encoded)
-    name = session.name(raw, past, alone=strong)
     ask = m.Put(
         rid=session.next_rid(),
         key=raw,
@@ -286,8 +282,7 @@ def put(
         siblings=siblings,
         ttl_ms=lasts_ms,
         story=story,
-        author=name.author,
-        number=name.number,
+        author=TO_BE_NAMED,
         meta=meta,
         expires_at=expires_at if ttl is None else 0,
         follow=mode is None and count in (DEFAULT, MAJORITY) and not siblings,
@@ -327,21 +322,6 @@ def _ttl_ms(ttl: float) -> int:
             f"a time to live is at least a millisecond and at most a hundred years, not {ttl} s"
         )
     return max(1, int(ttl * 1000))
-
-
-def _past_of(db: int, key: bytes, token: bytes) -> Past | None:
-    """The versions that a context covers, None without a context.
-
-    A token that is no context of this key covers nothing. The node will refuse it and say why.
-    """
-    if not token:
-        return None
-    from kvnode.protocol.context import BadContext, decode_context
-
-    try:
-        return decode_context(stored_key(db, key) if db else key, token)
-    except BadContext:
-        return {}
 
 
 def item_of(call: Call) -> Item:

@@ -12,8 +12,18 @@ from random import Random
 
 from kvctl.client.call import BACKOFF_S_MAX, Call
 from kvctl.client.errors import Indeterminate, KvError, NoEndpoint, Unavailable
-from kvnode.protocol.requests import CancelMoves, ClientRequest, CommitPlan, Get, Put, safe_to_retry
+from kvnode.protocol.requests import (
+    CancelMoves,
+    ClientRequest,
+    CommitPlan,
+    Failed,
+    Get,
+    Put,
+    safe_to_retry,
+)
 from kvnode.protocol.transactions import Transact
+from kvnode.protocol.types import STRONG
+from kvnode.protocol.wire import Condition, Error
 
 
 class Paused(list[tuple[float, Call]]):
@@ -43,6 +53,12 @@ def may_repeat(ask: ClientRequest, *, maybe_applied: bool) -> bool:
 def may_have_been_applied(ask: ClientRequest) -> bool:
     """Whether an attempt before this one may have been applied."""
     return isinstance(ask, Put) and ask.retry
+
+
+def judges_every_attempt(ask: ClientRequest, failed: Failed) -> bool:
+    """Whether the node knows best if this write was applied: its register lists its writes."""
+    compares = isinstance(ask, Put) and ask.mode == STRONG and ask.condition == Condition.MATCH
+    return compares and failed.error == Error.CONFLICT
 
 
 def unanswered(ask: ClientRequest, why: str, *, connected: bool) -> KvError:

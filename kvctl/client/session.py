@@ -3,8 +3,9 @@
 Promises: each request ends exactly once, with a reply or with an error. A request that may have
 been applied is sent again only where a second attempt does no harm.
 
-A session touches no socket and no clock. `links.py` carries its messages, and the clients tell it
-what time it is, so a test can drive it by hand.
+A session touches no socket: `links.py` carries its messages, or the simulator does. It is given a
+clock and reads that whenever it needs the time, so an idle client has no old time to act on. A put
+leaves only for a node whose clock was read within the last minute.
 
     start() ─► routes.py: where to ─► take() ──► sockets ──► receive() ─► call.outcome
                    ▲                                             │ the ring has changed: ask for it
@@ -14,24 +15,26 @@ what time it is, so a test can drive it by hand.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import chain
+from math import inf
 from random import Random
 
 import msgspec
 
-from kvctl.client import retries
+from kvctl.client import naming, retries
 from kvctl.client.call import Call, Outcome
-from kvctl.client.clocks import RENEW_S, Clocks
+from kvctl.client.clocks import UNKNOWN, Clocks, monotonic
 from kvctl.client.errors import Indeterminate, KvError, Overloaded, Unavailable, error_of
 from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
 from kvnode import config
-from kvnode.protocol.authors import Author, Name
+from kvnode.protocol.authors import TO_BE_NAMED, Author
 from kvnode.protocol.codec import Greeting
 from kvnode.protocol.faults import SetFault
 from kvnode.protocol.requests import (
+    AFTER_DEADLINE,
     ClientReply,
     ClientRequest,
     Failed,
@@ -44,7 +47,7 @@ from kvnode.protocol.requests import (
 )
 from kvnode.protocol.ring import Ring, hash_slot
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import EVENTUAL, STRONG, Past
+from kvnode.protocol.types import EVENTUAL, STRONG
 from kvnode.protocol.wire import Error
 
 PATIENCE_S_MIN = 0.05
@@ -58,6 +61,9 @@ RELEASE_S = 0.002
 """How often the session looks whether nodes have room for requests that it keeps back."""
 KNOCK_S = 0.01
 """How often a request of mode `strong` looks whether its owner has given a sign of life."""
+NEED_TIME = frozenset((Put, SetFault, Transact))
+"""The requests that wait for a reading of their node's clock. The first two carry a deadline. A
+transaction reads, and then writes expiry times that are counted from that reading."""
 
 __all__ = ["Call", "Outcome", "Session"]
 FOUNDED_ANEW = (
@@ -70,13 +76,19 @@ FOUNDED_ANEW = (
 class Session:
     """The requests in flight, and all that is known of the nodes they go to."""
 
-    def __init__(self, endpoints: tuple[str, ...], first_rid: int, author: Author) -> None:
+    def __init__(
+        self,
+        endpoints: tuple[str, ...],
+        first_rid: int,
+        author: Author,
+        clock: Callable[[], float] = monotonic,
+    ) -> None:
         """`author` is who this client is to the replicas: it gives each write its name."""
         self.author = author
         self.db = 0
         """The database of the requests that are made now."""
-        self.now = 0.0
-        """The time, in seconds of any steady clock."""
+        self.clock = clock
+        """Tells the time in seconds, and never runs backwards."""
         self.ring: Ring | None = None
         """The ring by which requests are routed. None until a node has answered."""
         self.welcome: Welcome | None = None
@@ -89,10 +101,14 @@ class Session:
         self._routes = Routes(endpoints)
         self._clocks = Clocks()
         self._pending: dict[int, Call] = {}
-        """Request id -> a request that has left and has no answer yet."""
+        """Request id -> a request that waits for its node."""
         self._earlier: dict[int, Call] = {}
         """The id of an earlier attempt -> its request, which went on to another node because the
         first one was silent. An answer to any attempt ends the request."""
+        self._undated: dict[int, Call] = {}
+        """Those of `_pending` that have not left yet, because their node has not told its time."""
+        self._unnamed: list[Call] = []
+        """Writes that were started while the time of day was not known, in their order."""
         self._out: dict[str, list[ClientRequest]] = {}
         """Address -> the messages to send there."""
         self._paused = Paused()
@@ -107,14 +123,15 @@ class Session:
         self._rid += 1
         return self._rid
 
-    def name(self, key: bytes, past: Past | None, *, alone: bool) -> Name:
-        """The name of the next write of a key; see `Author.name`."""
-        if self.now - self._clocks.asked_at > RENEW_S and self._routes.reached:
-            self._greet(next(iter(self._routes.reached)))
-        return self.author.name(key, self._clocks.wall_ms(self.now), past, alone=alone)
+    @property
+    def now(self) -> float:
+        """The time by this session's clock. Deadlines of calls go by it."""
+        return self.clock()
 
     def wall_ms(self) -> int:
-        """The time of day, by the cluster's clocks."""
+        """The time of day, by the cluster's clocks. If that was read long ago, a node is asked again."""
+        if self.now >= self._clocks.date.renew_at and self._routes.reached:
+            self.ask_time(min(self._routes.reached))
         return self._clocks.wall_ms(self.now)
 
     @property
@@ -141,7 +158,14 @@ class Session:
         """
         # Every request comes through here. The usual way, to the first owner of a key, is written
         # out: each further function call would cost a get several per cent of its time.
-        ask, routes = call.ask, self._routes
+        ask, routes, now = call.ask, self._routes, self.clock()
+        if type(ask) is Put and ask.author and not ask.number and call.author is None:
+            call.author = self.author
+            call.fixed_author = 0 if ask.author == TO_BE_NAMED else ask.author
+            if now < self._clocks.date.expires_at:
+                naming.give_name(call, self._clocks.wall_ms(now))
+            else:
+                self._unnamed.append(call)
         if call.pinned:
             address = call.pinned
         elif type(ask) is Get or type(ask) is Put:
@@ -161,15 +185,19 @@ class Session:
         ):
             return
         call.address = address
-        call.sent_at = self.now
-        if type(ask) is Put or type(ask) is SetFault:
-            ahead_ms = self._clocks.ahead_ms.get(address)
-            if ahead_ms is not None:
-                until = int(call.deadline * 1000 + ahead_ms)
-                call.ask = ask = msgspec.structs.replace(ask, deadline=until)
-            else:
-                self.ask_time(address)
+        call.sent_at = now
         self._pending[ask.rid] = call
+        if type(ask) in NEED_TIME:
+            ahead_ms, renew_at, expires_at = self._clocks.nodes.get(address, UNKNOWN)
+            if now >= renew_at:
+                self.ask_time(address)
+            if now >= expires_at:
+                call.undated_since = now
+                self._undated[ask.rid] = call
+                return
+            if type(ask) is not Transact:
+                until = int(call.deadline * 1000 + ahead_ms)
+                call.ask = ask = msgspec.structs.replace(call.ask, deadline=until)
         box = self._out.get(address)
         if box is None:
             self._out[address] = [ask]
@@ -205,11 +233,11 @@ class Session:
 
     def knows_time(self, address: str) -> bool:
         """Whether a request to this node can carry a deadline by the node's own clock."""
-        return address in self._clocks.ahead_ms
+        return self._clocks.knows(address, self.now)
 
     def ask_time(self, address: str) -> None:
-        """Ask a node what time it is, unless it has been asked."""
-        if not self._clocks.asks(address):
+        """Ask a node what time it is, unless it has just been asked."""
+        if not self._clocks.has_just_asked(address, self.now):
             self._greet(address)
 
     def _knock(self, address: str) -> None:
@@ -228,6 +256,31 @@ class Session:
         if self.now - self._ring_asked_at >= RING_S:
             self._ring_asked_at = self.now
             self._greet(address)
+
+    def welcomed(self, address: str, welcome: Welcome, heard_at: float) -> None:
+        """Take a node's answer to `Hello`, and send what has waited for its time."""
+        clocks, now = self._clocks, self.now
+        waiting = self._undated_at(address)
+        self._routes.heard(address)
+        clocks.learn(address, welcome, heard_at, waiting[0].undated_since if waiting else inf)
+        self._learn(welcome)
+        if now < clocks.date.expires_at:
+            for call in self._unnamed:
+                if call.outcome is None:
+                    naming.give_name(call, clocks.wall_ms(now))
+            self._unnamed.clear()
+        for call in waiting if clocks.knows(address, now) else ():
+            self._forget_attempt(call.ask.rid)
+            naming.correct_name(call, now, clocks.wall_ms(now))
+            self.start(call, released=True)
+
+    def _undated_at(self, address: str) -> list[Call]:
+        return [call for call in self._undated.values() if call.address == address]
+
+    def _forget_attempt(self, rid: int) -> Call | None:
+        """Wait no longer for the attempt with this id. Returns its request, if it was waited for."""
+        self._undated.pop(rid, None)
+        return self._pending.pop(rid, None)
 
     def _learn(self, welcome: Welcome) -> None:
         if self.ring is None or welcome.ring.epoch > self.ring.epoch:
@@ -254,8 +307,7 @@ class Session:
             if kind is Got or kind is Written:
                 self._settle(address, message)  # type: ignore[arg-type]
             elif kind is Welcome:
-                self._clocks.learn(address, message, self.now)  # type: ignore[arg-type]
-                self._learn(message)  # type: ignore[arg-type]
+                self.welcomed(address, message, self.now)  # type: ignore[arg-type]
             elif kind is Failed:
                 self._failed(address, message)  # type: ignore[arg-type]
             else:
@@ -270,7 +322,7 @@ class Session:
         if call is None and self._earlier:
             call = self._earlier.pop(reply.rid, None)
             if call is not None:
-                self._pending.pop(call.ask.rid, None)
+                self._forget_attempt(call.ask.rid)
         if self.ring is not None and reply.epoch > self.ring.epoch:
             self._follow(address)
         if call is not None and call.outcome is None:
@@ -286,12 +338,17 @@ class Session:
             call.notify(call)
 
     def _failed(self, address: str, failed: Failed) -> None:
-        call = self._pending.pop(failed.rid, None)
+        if self._clocks.is_question(address, failed.rid):
+            # What has waited for this answer would have been refused alike.
+            self._clocks.forget(address)
+            for waiting in self._undated_at(address):
+                self._failed(address, msgspec.structs.replace(failed, rid=waiting.ask.rid))
+        call = self._forget_attempt(failed.rid)
         if self.ring is not None and failed.epoch > self.ring.epoch:
             self._follow(address)
         if call is None:
             return
-        if failed.error == Error.REFUSED:
+        if failed.error == Error.REFUSED and self.knows_time(address):
             # The node's clock may have jumped, so that the deadline of the request made no sense.
             self._clocks.forget(address)
         in_time = self.now < call.deadline
@@ -312,7 +369,14 @@ class Session:
                 call, maybe_applied=False
             ):
                 return
-        if retries.may_have_been_applied(call.ask):
+            if failed.message == AFTER_DEADLINE:
+                # One of the two clocks has jumped. The next attempt reads the node's again.
+                call.tried = ()
+                self._paused.back_off(call, self.now, self._rng)
+                return
+        if retries.may_have_been_applied(call.ask) and not retries.judges_every_attempt(
+            call.ask, failed
+        ):
             failed = msgspec.structs.replace(failed, maybe_applied=True)
         self._end(call, error_of(failed))
 
@@ -325,7 +389,6 @@ class Session:
         self._routes.lost(address, self.now)
         self._clocks.forget(address)
         for message in messages:
-            call = self._pending.pop(message.rid, None)
             who, refused = f"{node.name} of {'this' if ours else 'another'} cluster", False
             if isinstance(message, Failed) and message.error == Error.REFUSED:
                 who, refused = message.message, not message.maybe_applied
@@ -333,13 +396,14 @@ class Session:
                     self._follow(address)
             elif isinstance(message, Welcome) and ours:
                 self._learn(message)
-            if call is not None:
-                why = f"{who} answers in the place of {self._named(address)}"
-                call.lost, call.refused = (
-                    True,
-                    Unavailable(why, "kvctl check" if ours else FOUNDED_ANEW),
-                )
-                self._retry_or_end(call, why, maybe_applied=not refused)
+            why = f"{who} answers in the place of {self._named(address)}"
+            unsent = [call.ask.rid for call in self._undated_at(address)]
+            for rid in (message.rid, *unsent):
+                call = self._forget_attempt(rid)
+                if call is not None:
+                    call.lost = True
+                    call.refused = Unavailable(why, "kvctl check" if ours else FOUNDED_ANEW)
+                    self._retry_or_end(call, why, maybe_applied=rid == message.rid and not refused)
         self._send_elsewhere(address)
 
     # ---- no answer -------------------------------------------------------------------------
@@ -361,9 +425,10 @@ class Session:
         self._clocks.forget(address)
         self._send_elsewhere(address)
         never = {getattr(message, "rid", 0) for message in (*unsent, *self._out.pop(address, ()))}
+        never.update(self._undated)
         for rid, call in list(self._pending.items()):
             if call.address == address:
-                del self._pending[rid]
+                self._forget_attempt(rid)
                 call.lost = True
                 if call.pinned and (others := self._routes.not_avoided(self.now)):
                     # The node may have moved, and nobody else will answer this request to say so.
@@ -374,9 +439,9 @@ class Session:
                     maybe_applied=used and rid not in never,
                 )
 
-    def tick(self, now: float) -> None:
+    def tick(self) -> None:
         """Let time pass: resume what was paused, and end what is overdue."""
-        self.now = now
+        now = self.now
         if self.ring is None:
             # A greeting is lost where nobody listens yet, and that node may be starting.
             for address in self._routes.avoided.keys() - self._routes.greeted.keys():
@@ -389,18 +454,22 @@ class Session:
         if self._earlier:
             self._earlier = {r: call for r, call in self._earlier.items() if call.outcome is None}
         for ask in chain.from_iterable(self._out.values()):
-            # It leaves now. If the client was idle, it was started by the time of the last turn.
+            # It leaves only now, so its node has not been silent.
             if ask.rid in self._pending:
                 self._pending[ask.rid].sent_at = now
         for rid, call in list(self._pending.items()):
             if call.deadline + call.grace <= now:
-                del self._pending[rid]
+                self._forget_attempt(rid)
                 self._routes.silent(call.address, now)
                 self._end_unanswered(call, f"{self._named(call.address)} did not answer in time")
             elif now - call.sent_at > max(
                 PATIENCE_S_MIN, (call.deadline - call.sent_at) * config.PATIENCE
             ):
                 self._lose_patience(rid, call)
+        for address in dict.fromkeys(call.address for call in self._undated.values()):
+            self.ask_time(address)  # the question or its answer may be lost
+        if self._unnamed:
+            self._unnamed = [call for call in self._unnamed if call.outcome is None]
 
     def _lose_patience(self, rid: int, call: Call) -> None:
         """A node is silent, perhaps paused. Ask the next one where that is safe, while there is
@@ -408,13 +477,14 @@ class Session:
         """
         call.sent_at = self.now
         ask = call.ask
-        safe = isinstance(ask, Get | Put | Transact) and retries.may_repeat(ask, maybe_applied=True)
+        sent = rid not in self._undated
+        safe = isinstance(ask, Get | Put | Transact) and retries.may_repeat(ask, maybe_applied=sent)
         if call.pinned or not safe:
             return
         self._routes.silent(call.address, self.now)
         self._send_elsewhere(call.address)
-        if self._try_next(call, maybe_applied=True):
-            del self._pending[rid]
+        if self._try_next(call, maybe_applied=sent):
+            self._forget_attempt(rid)
             self._earlier[rid] = call
 
     def _retry_or_end(self, call: Call, why: str, *, maybe_applied: bool) -> None:
@@ -451,6 +521,8 @@ class Session:
         calls = [*self._pending.values(), *(call for _, call in self._paused), *held]
         self._pending.clear()
         self._earlier.clear()
+        self._undated.clear()
+        self._unnamed.clear()
         self._paused.clear()
         self._throttles.clear()
         for call in calls:
@@ -475,16 +547,9 @@ class Session:
         if call.outcome is not None:
             return
         self.retried[len(call.tried) > 1] += bool(call.tried)
-        ask = call.ask
-        if type(ask) is Put and not (ask.retry or ask.context or ask.siblings or ask.condition):
-            # No attempt left a trace, so this one is the first. A blind write covers what was
-            # written
-            # before it, and with a new number that includes what was written while it waited.
-            number = self.author.renumber(
-                ask.key, Name(ask.author, ask.number), self._clocks.wall_ms(self.now)
-            )
-            ask = msgspec.structs.replace(ask, number=number)
-        call.ask = msgspec.structs.replace(ask, rid=self.next_rid())
+        if self.now < self._clocks.date.expires_at:
+            naming.renumber(call, self._clocks.wall_ms(self.now))
+        call.ask = msgspec.structs.replace(call.ask, rid=self.next_rid())
         self.start(call, released=released)
 
     # ---- nodes with too much to do ---------------------------------------------------------

@@ -7,10 +7,10 @@ polls where nodes cannot notify it. Never: sends anything: `Operations._watch_on
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Iterable
 
 from kvctl.client import requests
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import Refused
 from kvctl.client.items import Item, Sibling
 from kvctl.client.session import Session
@@ -103,7 +103,7 @@ class KeyWatch:
 
     def pause_s(self, within_s: float) -> float:
         """How long to wait before everything is read. That reading counts as begun then."""
-        now = time.monotonic()
+        now = monotonic()
         pause = max(0.0, min(within_s, self._read_all_at + self._every - now))
         self._read_all_at = now + pause
         return pause

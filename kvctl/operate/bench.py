@@ -23,11 +23,12 @@ from operator import attrgetter
 from msgspec import Struct
 
 from kvctl.client.blocking import Client
+from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError
 from kvctl.client.items import Item
 from kvctl.client.session import Call
 from kvnode.protocol import requests as m
-from kvnode.protocol.context import join
+from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.types import MODES, decode_record
 
@@ -180,7 +181,7 @@ class Bench:
                 failed.append(call.outcome)
 
         for i in range(len(self._keys)):
-            session.start(Call(self._put(i), time.monotonic() + self._plan.timeout_s, notify=ended))
+            session.start(Call(self._put(i), monotonic() + self._plan.timeout_s, notify=ended))
             while session.in_flight >= 256:
                 pump.turn(0.05)
                 progress(done)
@@ -198,7 +199,7 @@ class Bench:
         Ctrl-C ends the run early, and the result covers the time until then.
         """
         commits = self._commits()
-        start = time.monotonic()
+        start = monotonic()
         counted = start + WARM_UP_S
         end = counted + self._plan.duration_s
         cpu = time.process_time()
@@ -206,7 +207,7 @@ class Bench:
         shown = start
         next_due = start
         with suppress(KeyboardInterrupt):
-            while (now := time.monotonic()) < end:
+            while (now := monotonic()) < end:
                 if not warm and now >= counted:
                     self._clear()
                     warm, start, cpu = True, now, time.process_time()
@@ -215,7 +216,7 @@ class Bench:
                 if now - shown >= 0.25:
                     shown = now
                     progress((now - start) / self._plan.duration_s if warm else 0.0, self.ops)
-        took = time.monotonic() - start
+        took = monotonic() - start
         used = time.process_time() - cpu
         ops, latency, errors, missing = self.ops, self.latency, Counter(self.errors), self.not_found
         return Result(
@@ -299,19 +300,16 @@ class Bench:
 
     def _put(self, index: int, read: Item | None = None) -> m.Put:
         """A put that replaces every value, or only what was `read`."""
-        key, past = self._keys[index], None if read is None else join(read.record)
-        name = self._session.name(key, past, alone=False)
         return m.Put(
             rid=self._session.next_rid(),
-            key=key,
+            key=self._keys[index],
             value=self._value(index),
             w=self._plan.w,
             mode=self._mode,
             timeout_ms=self._timeout_ms,
             db=self._client.db,
             context=b"" if read is None else read.context.encode(),
-            author=name.author,
-            number=name.number,
+            author=TO_BE_NAMED,
         )
 
     def _ended(self, call: Call) -> None:
@@ -321,7 +319,7 @@ class Bench:
             self._judge(call, outcome)  # type: ignore[arg-type]
         elif kind is m.Written:
             self.ops += 1
-            self.latency.record(int((time.monotonic() - call.due) * 1e6))
+            self.latency.record(int((monotonic() - call.due) * 1e6))
         else:
             self.errors[kind.__name__] += 1
 
@@ -335,7 +333,7 @@ class Bench:
             self.errors["WrongValue"] += 1
             return
         self.ops += 1
-        self.latency.record(int((time.monotonic() - call.due) * 1e6))
+        self.latency.record(int((monotonic() - call.due) * 1e6))
 
     def _modify(self, call: Call) -> None:
         """Send the second half of a read-modify-write."""

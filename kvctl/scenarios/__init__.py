@@ -8,6 +8,7 @@ striking.py     does the faults of a case to that cluster
 machines.py     its processes
 ending.py       waits until it is quiet, and reads what every owner holds
 simulating.py   many seeds in the simulator, on all cores
+sessions.py     the Python client on a simulated cluster
 tools.py        conversions, backups, restores and scripts on a simulated cluster
 sandbox.py      a temporary home in which the commands of a demo or a lab run
 verdict.py      the result, as text and as JSON

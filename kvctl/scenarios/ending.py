@@ -98,9 +98,7 @@ def _ask_all(
     pump, calls = client.admin.pump(), {}
     session = pump.session
     for key in keys:
-        calls[key] = call = wire.Call(
-            make(session.next_rid(), key), time.monotonic() + ANSWER_MS / 1000
-        )
+        calls[key] = call = wire.Call(make(session.next_rid(), key), session.now + ANSWER_MS / 1000)
         session.start(call)
         while session.in_flight >= IN_FLIGHT_MAX:
             pump.turn(LOOK_S)

@@ -21,15 +21,13 @@ from msgspec.structs import replace
 
 from kvctl.client import session as wire
 from kvctl.client.blocking import Client
-from kvctl.client.errors import KvError
 from kvctl.client.pump import Pump
-from kvctl.client.session import Outcome
+from kvctl.scenarios.sessions import record_outcome
 from kvnode.config import Settings
-from kvnode.protocol.requests import Failed, Got, Put, Scanned, Written
+from kvnode.protocol.authors import Author
 from kvnode.protocol.ring import partition_of
 from kvnode.protocol.types import NodeId
-from kvnode.protocol.wire import Error
-from kvnode.sim.cases.case import AN_OWNER, Case
+from kvnode.sim.cases.case import Case
 from kvnode.sim.judge.history import Dot
 from kvnode.sim.world.clients import Ask, Call
 from kvnode.sim.world.clock import START, Tenths
@@ -44,16 +42,17 @@ class LiveClients:
     """The clients of a case, all on one session."""
 
     def __init__(
-        self, pump: Pump, addresses: dict[str, str], now: Callable[[], Tenths], *, routed: bool
+        self,
+        pump: Pump,
+        addresses: dict[str, str],
+        now: Callable[[], Tenths],
+        author: Callable[[str], Author],
     ) -> None:
-        """With `routed` the session chooses the nodes and tries again.
-
-        Otherwise the case does both.
-        """
+        """author: who each client is to the replicas."""
         self._pump = pump
         self._addresses = addresses
         self._now = now
-        self._routed = routed
+        self._author = author
         self._number = 0
         self.waiting = 0
         self.calls: list[Call] = []
@@ -70,53 +69,27 @@ class LiveClients:
     def call(
         self, client: bytes, node: NodeId, ask: Ask, saw: frozenset[Dot] = frozenset()
     ) -> Call:
-        """Send this request to a node."""
+        """Send this request to a node, or without one where the session sends it."""
         call = Call(client, node, ask, self._now(), saw)
         self.calls.append(call)
         self.waiting += 1
-        deadline = time.monotonic() + ask.timeout_ms / 1000
-        pinned = "" if self._routed else self._addresses[node]
-        said = replace(ask, rid=self._pump.session.next_rid())
-        self._pump.session.start(
-            wire.Call(said, deadline, pinned, notify=partial(self._told, call))
-        )
+        session = self._pump.session
+        deadline = session.now + ask.timeout_ms / 1000
+        pinned = node and self._addresses[node]
+        said = replace(ask, rid=session.next_rid())
+        own, session.author = session.author, self._author(client.decode())
+        session.start(wire.Call(said, deadline, pinned, notify=partial(self._told, call)))
+        session.author = own
         return call
 
     def _told(self, call: Call, sent: wire.Call) -> None:
         self.waiting -= 1
-        first = call.ask
-        if (
-            isinstance(sent.ask, Put)
-            and isinstance(first, Put)
-            and sent.ask.retry
-            and not first.retry
-        ):
-            # The session has tried again. The first attempt counts as a write of its own, of which
-            # nobody knows the outcome.
-            again = Call(
-                call.client,
-                call.node,
-                replace(first, rid=self.next_number(), retry=True),
-                call.invoked,
-                call.saw,
-            )
-            again.on_done = call.on_done
-            call = again
-            self.calls.append(call)
-        call.result = _reply(call.ask.rid, sent.outcome)
+        record_outcome(call, sent)
+        names = (name for name, address in self._addresses.items() if address == sent.address)
+        call.node = NodeId(next(names, ""))
         call.replied = self._now()
         if call.on_done is not None:
             call.on_done(call)
-
-
-def _reply(rid: int, outcome: Outcome | None) -> Got | Written | Scanned | Failed | None:
-    """The answer as a client of the simulator would have received it."""
-    if isinstance(outcome, KvError):
-        maybe = outcome.applied == "maybe"
-        error = Error(outcome.exit) if outcome.exit in set(Error) else Error.UNAVAILABLE
-        return Failed(rid, 0, error, outcome.message, maybe_applied=maybe)
-    assert isinstance(outcome, Got | Written | Scanned)
-    return outcome
 
 
 class LiveGround(Ground):
@@ -135,8 +108,7 @@ class LiveGround(Ground):
         """The nodes that answer, as far as this process knows."""
         self._prefix = prefix.encode()
         self._began = time.monotonic()
-        routed = case.load.via == AN_OWNER
-        self.clients = LiveClients(client.admin.pump(), self.addresses, self.now, routed=routed)
+        self.clients = LiveClients(client.admin.pump(), self.addresses, self.now, self.author)
 
     @property
     def asking(self) -> LiveClients:

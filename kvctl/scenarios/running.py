@@ -23,6 +23,7 @@ from kvctl.scenarios import load
 from kvctl.scenarios.ending import look, quiet
 from kvctl.scenarios.live import LiveGround
 from kvctl.scenarios.machines import GuardedMachines, Machines, temporary_cluster
+from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.striking import Striker
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.campaign import CaseReport, Clients, Ending, conclude, read_registers, run
@@ -41,7 +42,7 @@ def run_in_sim(name: str, seed: int | None) -> Verdict:
     scenario = load(name)
     began = time.perf_counter()
     case = case_of(scenario, name, seed)
-    return _verdict(scenario, case, run(case), "sim", time.perf_counter() - began)
+    return _verdict(scenario, case, run(case, SimSessions), "sim", time.perf_counter() - began)
 
 
 def run_on_cluster(name: str, seed: int | None) -> Verdict:

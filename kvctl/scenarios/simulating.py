@@ -19,13 +19,15 @@ from msgspec import Struct
 
 from kvctl.local.processes import end_with_parent
 from kvctl.output import suggest
+from kvctl.scenarios.sessions import SimSessions
 from kvctl.scenarios.tools import SimTools
 from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases import campaign
 from kvnode.sim.cases.case import MIXED, NATIVE, Case, keep
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
-from kvnode.sim.mixed.run import MixedRun
+from kvnode.sim.mixed.run import run_mixed
+from kvnode.sim.world.timeline import Tell
 
 SIMULATED_GARBAGE = 200_000
 """New objects of a run after which Python looks for circles among them."""
@@ -87,9 +89,11 @@ class Wanted(Struct, frozen=True, kw_only=True):
 ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def run(case: Case) -> campaign.CaseReport:
+def run(case: Case, tell: Tell | None = None) -> campaign.CaseReport:
     """Run a case of any clients."""
-    return MixedRun(case, SimTools()).run() if case.load.speaks == MIXED else campaign.run(case)
+    if case.load.speaks == MIXED:
+        return run_mixed(case, SimTools(), tell)
+    return campaign.run(case, SimSessions, tell)
 
 
 def run_one(seed: int, wanted: Wanted) -> Verdict:

@@ -11,7 +11,6 @@ ends without a reason is noticed. Never: waits for a node: it asks, and asks aga
 from __future__ import annotations
 
 import secrets
-import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -165,7 +164,7 @@ class Striker:
                 self._set(place, name)
 
     def _order(self, name: str, ask: ClientRequest, told: object) -> None:
-        deadline = time.monotonic() + ANSWERS_S
+        deadline = self._session.now + ANSWERS_S
         call = wire.Call(ask, deadline, self._ground.addresses[name], notify=told)  # type: ignore[arg-type]
         self._session.start(call)
 

@@ -23,12 +23,14 @@ from kvctl.client.admin import conversion
 from kvctl.client.call import Call, Outcome
 from kvctl.client.errors import Indeterminate, Invalid, KvError, Refused, Unavailable, error_of
 from kvctl.client.session import Session
-from kvnode.protocol.authors import Author, Name
+from kvctl.scenarios.sessions import SimSessions
+from kvnode.protocol.authors import Author
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import OpenSnapshot
 from kvnode.protocol.requests import ClientReply, ClientRequest, ClusterReport, Failed, Get, Put
-from kvnode.protocol.types import NodeId, Past
+from kvnode.protocol.types import NodeId
 from kvnode.sim.mixed.clients import TIMEOUT_MS, Kept, TimedBackup
+from kvnode.sim.world import clients as history
 from kvnode.sim.world.world import World
 
 if TYPE_CHECKING:
@@ -94,21 +96,6 @@ class SimMembers:
         return self._rng.getrandbits(bits) or 1
 
 
-class SimSession(Session):
-    """A session that makes requests by the clock of a world, and sends none."""
-
-    def __init__(self, world: World, db: int) -> None:
-        super().__init__((), 0, Author(world.randomness(f"kvctl {world.clients.next_number()}")))
-        self._world = world
-        self.db = db
-
-    def name(self, key: bytes, past: Past | None, *, alone: bool) -> Name:
-        return self.author.name(key, self.wall_ms(), past, alone=alone)
-
-    def wall_ms(self) -> int:
-        return self._world.wall_ms
-
-
 def file_of(entries: list[BackupEntry]) -> bytes:
     """A backup with these entries."""
     file = io.BytesIO()
@@ -144,19 +131,25 @@ class SimTools:
     def __init__(self) -> None:
         self._chain: BackupChain | None = None
 
+    def library(self, world: World) -> SimSessions:
+        return SimSessions(world)
+
     def evaluate(self, job: ScriptJob) -> ScriptResult:
         return _interpreter().evaluate(job, lambda *_: True)
 
     def convert(
         self, world: World, db: int, key: bytes, keep: str | None
-    ) -> Generator[Get | Put, ClientReply | None, Kept | None]:
-        session, steps = SimSession(world, db), conversion.steps(key, keep)
+    ) -> Generator[Get | Put, history.Call, Kept | None]:
+        # This session only makes the requests. One of `library` names and sends them.
+        session = Session((), 0, Author(Random(0)), lambda: world.wall_ms / 1000)
+        session.db = db
+        steps = conversion.steps(key, keep)
         make = next(steps)
         try:
             while True:
-                request = make(session, TIMEOUT_MS)
-                call = Call(request, 0.0)
-                call.outcome = _outcome((yield request))
+                made = yield make(session, TIMEOUT_MS)
+                call = Call(made.ask, 0.0)
+                call.outcome = _outcome(made.result)
                 make = steps.send(call)
         except StopIteration as end:
             return end.value.value, end.value.dropped

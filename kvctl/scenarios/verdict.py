@@ -94,6 +94,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
             "keys": self.keys,
             "outcomes": report.outcomes,
             "replay": None if self.passed else self.replay,
+            "variations": report.variations,
         }
 
     def _told(self, claims: set[str]) -> list[Json]:

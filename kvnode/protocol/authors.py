@@ -51,6 +51,10 @@ class Name(Struct, frozen=True, order=True, gc=False):
     number: Time
 
 
+TO_BE_NAMED: Actor = AUTHOR_BIT
+"""In a client, the `author` of a put that its session has yet to name. It is never sent."""
+
+
 def derived(author: Actor, number: Time = 0) -> Actor:
     """The one-off author of a client's write with this number; without a number, its editor."""
     return (author + (number + 1) * STRIDE) % AUTHOR_BIT | AUTHOR_BIT

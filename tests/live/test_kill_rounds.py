@@ -73,7 +73,7 @@ class Load:
             else:
                 self.acknowledged[key] = value
 
-        self._pump.session.start(Call(ask, time.monotonic() + 2.0, notify=ended))
+        self._pump.session.start(Call(ask, self._pump.session.now + 2.0, notify=ended))
 
 
 def test_sigkill_of_any_node_or_of_all_loses_nothing_acknowledged(tmp_path: Path) -> None:

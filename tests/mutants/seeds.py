@@ -10,6 +10,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
+from bench.seeds import CONTENDED
 from kvctl.scenarios import simulating
 from kvnode.sim.cases.profiles import PROFILES, draw
 from kvnode.sim.judge.check import Violation
@@ -35,11 +36,13 @@ def runner(words: list[str]) -> Callable[[int], list[Violation]]:
         return lambda seed: registers.run_strong(seed, STRONG[kind]).violations
     assert kind == "simulate", words
     profile = next((word for word in how if word in PROFILES), "hostile")
-    mode = "quorum" if "quorum" in how else "eventual"
+    mode = next((word for word in how if word in ("quorum", "strong")), "eventual")
     clients = next(
         (word for word in how if word in ("redis", "transactions", "dynamodb", "mixed")), "native"
     )
     dense = {"seconds": 4, "rate": 32} if clients in ("transactions", "dynamodb", "mixed") else {}
+    if mode == "strong":
+        dense = {"seconds": CONTENDED.seconds, "rate": CONTENDED.rate}
     minutes = next((int(word.removesuffix("min")) for word in how if word.endswith("min")), 1)
 
     def simulate(seed: int) -> list[Violation]:

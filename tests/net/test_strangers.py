@@ -158,8 +158,9 @@ def test_two_clusters_with_the_same_addresses_and_one_answer_each_are_both_named
 
 def test_an_answer_of_the_wrong_member_is_no_outcome() -> None:
     """A node of an earlier release carries out what is meant for another one."""
-    session = Session((A,), 0, Author(Random(1)))
-    session.receive(A, [welcome(RING)])
+    session = Session((A,), 0, Author(Random(1)), lambda: 0.0)
+    session.greet()
+    session.receive(A, [replace(welcome(RING), rid=session.take()[A][0].rid)])
     put = m.Put(session.next_rid(), b"k", b"v", 0, STRONG, 1_000, condition=m.Condition.ABSENT)
     call = Call(put, 1.0, A)
     session.start(call)

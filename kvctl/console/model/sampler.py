@@ -169,8 +169,7 @@ class Poller:
         """
         pump = client.admin.pump()
         session = pump.session
-        now = time.monotonic()
-        call = Call(m.Status(session.next_rid(), round(STATUS_S * 1000)), now + REQUEST_S)
+        call = Call(m.Status(session.next_rid(), round(STATUS_S * 1000)), session.now + REQUEST_S)
         session.start(call)
         direct = self._direct(client, silent)
         pump.finish((call,))

@@ -2,6 +2,8 @@
 
 case.py        a case: clients, faults and changes of shape, with their times
 profiles.py    calm, rough and hostile weather: draws a case from a seed
+variations.py  idle and leaving clients, numbers of copies, early reaping: what else a seed varies
+calm.py        the stricter claims on a run in which nothing breaks
 scenario.py    a case that somebody wrote down (TOML)
 campaign.py    runs a case in a simulated world and judges it. Read this first
 breaker.py     carries out the faults

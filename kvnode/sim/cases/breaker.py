@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TypeAlias
 
 from kvnode.protocol.types import Address, NodeId
@@ -92,9 +93,9 @@ class Breaker:
         return bool(up)
 
     def _stop(self, fault: PlannedFault) -> bool:
-        up = [name for name in fault.nodes if self._world.node(name).up]
-        self._world.stop(*up)
-        return bool(up)
+        """A stop may take longer than its fault. The machine then starts again at once."""
+        told = [self._world.node(name).terminate(partial(self._rise, name)) for name in fault.nodes]
+        return any(told)
 
     def _wipe(self, fault: PlannedFault) -> bool:
         for name in fault.nodes:

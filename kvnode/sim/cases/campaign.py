@@ -9,19 +9,19 @@ store does not heal, or breaks an assertion of its own. Never: judges: `judge/ch
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.protocol.authors import Name
-from kvnode.protocol.messages import Condition, Failed, Got, Put, Written, safe_to_retry
+from kvnode.protocol.authors import TO_BE_NAMED, Name
+from kvnode.protocol.messages import Condition, Failed, Got, Put, Written
 from kvnode.protocol.types import ALL, Record
+from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.case import (
-    AN_OWNER,
     DYNAMODB,
     MIXED,
     REDIS,
@@ -34,17 +34,21 @@ from kvnode.sim.cases.redis import RedisClients
 from kvnode.sim.cases.registers import judge_registers, shown
 from kvnode.sim.cases.reshaping import Operators, Watch
 from kvnode.sim.cases.sides import PartitionSide, sides
-from kvnode.sim.cases.tables import SHORT_BALLOTS, SHORT_LIMITS, TableClients, in_force
+from kvnode.sim.cases.tables import SHORT_BALLOTS, TableClients, in_force, short_limits
 from kvnode.sim.cases.transactions import TransactionClients
 from kvnode.sim.judge.check import Judgement, Violation, judge
 from kvnode.sim.judge.linear import ANY
 from kvnode.sim.judge.story import Replicas
-from kvnode.sim.world.clients import Call, Context
+from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import START, millis, tenths
-from kvnode.sim.world.ground import Ground
+from kvnode.sim.world.ground import Ground, NativeClients
 from kvnode.sim.world.timeline import Tell
 from kvnode.sim.world.world import World
 
+Library = Callable[[World], NativeClients]
+"""Makes the native clients of a world."""
+
+UNNAMED = Name(TO_BE_NAMED, 0)
 JUDGE = "judge"
 """Name of the client that reads everything in the end."""
 ENDS_WITHIN_MS = 5_000
@@ -67,6 +71,8 @@ class CaseReport(Struct, frozen=True, kw_only=True):
     """Kind -> how many changes of the cluster's shape were committed."""
     pairs: dict[str, int] = {}
     """Of the mixed workload: a pair of features -> how often the two met on one key."""
+    variations: dict[str, int] = {}
+    """How often each of `variations.py` has happened."""
     sides: list[PartitionSide] = []
     """Both sides of each partition."""
     healed_ms: int | None = None
@@ -125,6 +131,8 @@ class Clients:
         if self._ground.timeline.now > self._ends:
             return queue.clear()  # it waited too often to ask for all that it wanted
         planned = queue.popleft()
+        if isinstance(self._ground, World):
+            variations.begin_habits(self._ground, client.encode(), planned)
         call = self._ask(planned)
         call.on_done = lambda call: self._told(planned, call)
         return None
@@ -133,7 +141,7 @@ class Clients:
         ground, load = self._ground, self._case.load
         via, mode = self._node(op), op.mode
         if op.kind is Kind.SCAN:
-            return ground.scan(via, limit=1 + op.via % 20)
+            return ground.scan(via, limit=1 + op.via % 20, client=op.client)
         if op.kind is Kind.GET:
             return ground.get(
                 op.key, via, mode=mode, r=op.count, client=op.client, timeout_ms=load.timeout_ms
@@ -158,7 +166,7 @@ class Clients:
             client=op.client,
             siblings=alone,
             timeout_ms=load.timeout_ms,
-            name=ground.name(op.key, op.client, context, alone=alone),
+            name=UNNAMED,
         )
 
     def _compare_and_set(self, op: PlannedOp, via: str, value: bytes | None) -> Call:
@@ -182,69 +190,44 @@ class Clients:
             context=context,
             client=op.client,
             timeout_ms=self._case.load.timeout_ms,
-            name=self._ground.author(op.client).name(op.key, self._ground.wall_ms, alone=True),
+            name=UNNAMED,
         )
         call.expects = expects
         return call
 
-    def _node(self, op: PlannedOp, but: str = "") -> str:
-        """The node for an operation, mostly one that is up: a client sees at once when nobody
-        listens. `but` is a node that was tried before.
-        """
+    def _node(self, op: PlannedOp) -> str:
+        """The node for an operation, mostly one that is up; empty if the library chooses it."""
+        if self._case.routes(op):
+            return ""
         ground = self._ground
-        if self._case.load.via == AN_OWNER:
-            owners = ground.owners(op.key)
-            return next(
-                (name for name in owners if name != but and ground.serves(name)), owners[-1]
-            )
-        via, names = op.via // 4096 if but else op.via, ground.names
+        via, names = op.via, ground.names
         name = names[via % len(names)]
         return name if ground.serves(name) else names[via // 64 % len(names)]
 
     def _told(self, op: PlannedOp, call: Call) -> None:
-        told, ask = call.result, call.ask
-        kind = type(told).__name__.lower() if told is not None else "silence"
+        told = call.result
+        kind = type(told).__name__.lower()
         self.outcomes[told.error.name.lower() if isinstance(told, Failed) else kind] += 1
         if isinstance(told, Got | Written) and op.mode == "strong":
             self._last[op.client, op.key] = call
         elif isinstance(told, Got | Written) and op.kind is not Kind.SCAN:
             self._seen[op.client, op.key] = call
-        unsure = told is None or (isinstance(told, Failed) and told.maybe_applied)
-        if unsure and op.retries and isinstance(ask, Put) and safe_to_retry(ask) and not ask.retry:
-            self._try_again(op, call, ask)
-        else:
-            self._next(op.client)
-
-    def _try_again(self, op: PlannedOp, call: Call, ask: Put) -> None:
-        """Send the same put to another node, once, marked as a retry."""
-        again = self._ground.put(
-            op.key,
-            ask.value,
-            self._node(op, call.node),
-            w=ask.w,
-            siblings=ask.siblings,
-            retry=True,
-            mode=op.mode,
-            condition=Condition(ask.condition),
-            context=Context(ask.context, call.saw),
-            timeout_ms=ask.timeout_ms,
-            client=op.client,
-            name=Name(ask.author, ask.number),
-        )
-        again.expects = call.expects
-        again.on_done = lambda _: self._next(op.client)
+        self._next(op.client)
 
 
-def world_of(case: Case, tell: Tell | None = None) -> World:
+def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
     """The world of a case. With one seed in four, its nodes begin with the oldest protocol."""
-    return World(
+    usual = Settings(repair_interval_ms=case.repair_interval_ms)
+    world = World(
         case.seed,
         nodes=case.nodes,
         n=case.n,
-        settings=Settings(repair_interval_ms=case.repair_interval_ms),
+        settings=variations.SHORT_GRACE if case.reaps else usual,
         tell=tell,
         upgrading=_upgrades(case),
     )
+    world.native = library(world)
+    return world
 
 
 def heal(world: World, case: Case, breaker: Breaker, operators: Operators) -> int:
@@ -264,14 +247,14 @@ def heal(world: World, case: Case, breaker: Breaker, operators: Operators) -> in
     return healed_ms
 
 
-def run(case: Case, tell: Tell | None = None) -> CaseReport:
+def run(case: Case, library: Library, tell: Tell | None = None) -> CaseReport:
     """Run a case from its beginning to the verdict."""
-    with in_force(SHORT_LIMITS | SHORT_BALLOTS if case.load.speaks == DYNAMODB else {}):
-        return _run(case, tell)
+    tables = short_limits(calm=case.calm) | SHORT_BALLOTS if case.load.speaks == DYNAMODB else {}
+    with in_force(tables | variations.limits_of(case)):
+        return _run(case, world_of(case, library, tell))
 
 
-def _run(case: Case, tell: Tell | None) -> CaseReport:
-    world = world_of(case, tell)
+def _run(case: Case, world: World) -> CaseReport:
     clients = _clients(world, case)
     breaker = Breaker(world, case.faults)
     operators, watch = Operators(world, case.changes), Watch(world, lost=case.disks_lost)
@@ -297,6 +280,10 @@ def _run(case: Case, tell: Tell | None) -> CaseReport:
                 last_reads[key] = call.record
     if case.load.mode != "strong":
         broken += watch.found
+    if case.calm and isinstance(clients, Clients):
+        broken += [*calm.failed_calls(world.clients.calls), *calm.stale_values(world.clients.calls)]
+    elif case.calm:
+        broken += calm.failed_commands(clients.outcomes)
     report = conclude(
         case,
         world.clients.calls if isinstance(clients, Clients) else (),
@@ -311,6 +298,7 @@ def _run(case: Case, tell: Tell | None) -> CaseReport:
     return replace(
         report,
         changes=dict(sorted(operators.counts.items())),
+        variations=variations.happened(world, case),
         healed_ms=healed_ms,
         trace_hash=world.trace_hash(),
         events=world.timeline.happened,
@@ -328,7 +316,8 @@ def _clients(
 ) -> Clients | RedisClients | TransactionClients | TableClients:
     assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
     if case.load.speaks == DYNAMODB:
-        return TableClients(world, case.ops, one_id=case.seed % 3 == 0 and not _upgrades(case))
+        one_id = case.seed % 3 == 0 and not _upgrades(case)
+        return TableClients(world, case.ops, one_id=one_id, calm=case.calm)
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)
     return RedisClients(world, case) if case.load.speaks == REDIS else Clients(world, case)

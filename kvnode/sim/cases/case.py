@@ -10,12 +10,13 @@ from enum import Enum
 from random import Random
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode.config import Settings
 from kvnode.protocol import faults as inside
 from kvnode.protocol.types import ALL, DEFAULT, NodeId
 
-ANY_NODE, AN_OWNER = "any", "owner"
+ANY_NODE, AN_OWNER, EITHER = "any", "owner", "either"
 NATIVE, REDIS, TRANSACTIONS, MIXED = "native", "redis", "transactions", "mixed"
 DYNAMODB = "dynamodb"
 
@@ -91,8 +92,10 @@ class PlannedOp(Struct, frozen=True, kw_only=True):
     informed: bool = True
     """Whether it hands back the client's context, if there is one."""
     keeps_siblings: bool = False
-    retries: bool = True
-    """Whether it is tried again when nobody knows what became of it, and that is safe."""
+    idle_ms: int = 0
+    """For how long its client has been idle before it."""
+    leaves_after_ms: int = 0
+    """How long after its beginning its client is closed; 0 if it is not."""
     via: int = 0
     """A random number that chooses the node, among those that seem up."""
     commands: tuple[tuple[bytes, ...], ...] = ()
@@ -118,7 +121,7 @@ class Load(Struct, frozen=True, kw_only=True):
     """Whether operations with w=1 and r=1 are among those in mode `eventual`."""
     via: str = ANY_NODE
     """`any`: operations go to a node drawn by their number. `owner`: they go where the client
-    library would send them."""
+    library sends them, which also retries. `either`: half of them go each way."""
     speaks: str = NATIVE
     """The clients: `native`, `redis` on single keys, Redis clients with `transactions`, `dynamodb`, or
     `mixed` ones that name no mode."""
@@ -149,6 +152,18 @@ class Case(Struct, frozen=True, kw_only=True):
     faults: tuple[PlannedFault, ...]
     repair_interval_ms: int = Settings().repair_interval_ms
     changes: tuple[Reshape, ...] = ()
+    reaps: bool = False
+    few_write_ids: bool = False
+    """Whether tombstones, and the ids of a register's writes, are dropped early (`variations.py`)."""
+
+    @property
+    def calm(self) -> bool:
+        """Whether nothing breaks, stops or moves, so that the claims of `calm.py` hold."""
+        return not (self.faults or self.changes or self.few_write_ids)
+
+    def routes(self, op: PlannedOp) -> bool:
+        """Whether the client library chooses the node for this operation."""
+        return self.load.via == AN_OWNER or (self.load.via == EITHER and bool(op.via >> 29))
 
     @property
     def disks_lost(self) -> bool:
@@ -183,7 +198,6 @@ def _one(rng: Random, load: Load, number: int, at_ms: int, kind: Kind) -> Planne
         count=count,
         informed=rng.randrange(10) < 8,
         keeps_siblings=not reads and kind is Kind.PUT and rng.randrange(20) == 0,
-        retries=rng.randrange(10) < 7,
         via=rng.getrandbits(30),
     )
 
@@ -200,22 +214,14 @@ def _strong(rng: Random, load: Load, number: int, at_ms: int, kind: Kind) -> Pla
         key=b"k%d" % rng.randrange(load.keys),
         mode="strong",
         condition=rng.choice(("", "", "", "match", "match", "absent")),
-        retries=False,
         via=rng.getrandbits(30),
     )
 
 
 def keep(case: Case, faults: set[int], ops: set[int]) -> Case:
     """The case with only these faults, by place, and only these operations, by number."""
-    return Case(
-        name=case.name,
-        seed=case.seed,
-        nodes=case.nodes,
-        n=case.n,
-        load=case.load,
-        lasts_ms=case.lasts_ms,
+    return replace(
+        case,
         ops=tuple(op for op in case.ops if op.number in ops),
         faults=tuple(fault for i, fault in enumerate(case.faults) if i in faults),
-        repair_interval_ms=case.repair_interval_ms,
-        changes=case.changes,
     )

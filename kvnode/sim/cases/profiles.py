@@ -17,7 +17,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.sim.cases.case import (
+    AN_OWNER,
     DYNAMODB,
+    EITHER,
     MIXED,
     NATIVE,
     REDIS,
@@ -30,6 +32,7 @@ from kvnode.sim.cases.case import (
 )
 from kvnode.sim.cases.redis import plan_commands
 from kvnode.sim.cases.tables import plan_calls
+from kvnode.sim.cases.variations import copies_of, vary
 from kvnode.sim.cases.workloads import plan_strikes, plan_transactions
 from kvnode.sim.mixed.plan import RESTORED_FROM_MS, plan_mixed, second_act
 from kvnode.sim.world.clock import derive
@@ -157,7 +160,21 @@ def draw(
         faults=tuple(sorted(faults, key=lambda fault: fault.at_ms)),
         changes=tuple(replace(one, at_ms=one.at_ms // pace) for one in changes),
     )
-    return _mixed(case, weather) if clients == MIXED else case
+    return _with_native_clients(case, weather) if clients in (NATIVE, MIXED) else case
+
+
+def _with_native_clients(case: Case, weather: Profile) -> Case:
+    """A case with its variations.
+
+    A blind put in mode `eventual` replaces only what its coordinator holds. So where the stricter
+    claims of a calm run apply, it goes where the client library sends it.
+    """
+    eventual = case.load.mode == "eventual" or case.load.speaks == MIXED
+    load = replace(case.load, via=AN_OWNER if eventual and not weather.kinds else EITHER)
+    case = replace(case, load=load, n=copies_of(case.seed, case.nodes, disks_lost=case.disks_lost))
+    if load.speaks == MIXED:
+        case = _mixed(case, weather)
+    return vary(case, faults=bool(weather.kinds))
 
 
 def _mixed(case: Case, weather: Profile) -> Case:

@@ -1,6 +1,6 @@
 """Sides: how many puts each side of a network partition could still serve.
 
-Promises: only puts count whose whole time lay within the partition; a retry is no new put.
+Promises: only puts count whose whole time lay within the partition.
 Never: judges: the expectations of a scenario do.
 """
 
@@ -32,7 +32,6 @@ class PartitionSide(Struct, frozen=True, kw_only=True):
 def sides(case: Case, calls: Iterable[Call]) -> list[PartitionSide]:
     """Both sides of every partition that cuts both ways, ordered by time."""
     calls = [call for call in calls if isinstance(call.ask, Put) and call.ask.value is not None]
-    calls = [call for call in calls if not (isinstance(call.ask, Put) and call.ask.retry)]
     return [
         _side(case, cut, mine, theirs, calls)
         for cut in case.faults

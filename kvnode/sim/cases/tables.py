@@ -67,6 +67,11 @@ SHORT_BALLOTS = {"BALLOT_LIFE_MS": 2_000, "BALLOTS_DEAD_MS": 4_000}
 TIMEOUT_MS, AGAIN_MS, ENDS_WITHIN_MS = 400, 200, 90_000
 
 
+def short_limits(*, calm: bool) -> dict[str, int]:
+    """`SHORT_LIMITS`. Where no request may fail, each keeps its usual time."""
+    return SHORT_LIMITS | ({"TABLE_REQUEST_MS": config.TABLE_REQUEST_MS} if calm else {})
+
+
 @contextmanager
 def in_force(limits: Mapping[str, int]) -> Iterator[None]:
     """Change some limits of all simulated nodes."""
@@ -132,11 +137,13 @@ class TableClients:
         begun: Callable[[list[bytes]], object] | None = None,
         *,
         one_id: bool = False,
+        calm: bool = False,
     ) -> None:
         """`begun` is called with the keys of the table as each operation begins."""
         self._world, self._begun = world, begun
         self._one_id = one_id
-        self._sdk = SimSdk(world, attempts=5, timeout_ms=TIMEOUT_MS, one_id=self._one_id)
+        timeout_ms = ENDS_WITHIN_MS if calm else TIMEOUT_MS
+        self._sdk = SimSdk(world, attempts=5, timeout_ms=timeout_ms, one_id=self._one_id)
         self._tallies: list[SdkCall] = []
         self._writes: dict[int, tuple[SdkCall, dict[str, int]]] = {}
         """Number of a write -> its call, and what it adds to each item."""

@@ -1,7 +1,7 @@
 """The clients of one act of the mixed workload, and the record of what they are told.
 
 Promises: Redis clients go through a door. Where the mode of an answer matters the client speaks the
-node's own protocol, whose replies name it. Never: sends a request twice, or judges.
+node's own protocol, whose replies name it. Those go through the client library. Never: judges.
 """
 
 from __future__ import annotations
@@ -14,12 +14,14 @@ from msgspec.structs import replace
 
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.values.store import ROOMY
+from kvnode.protocol.authors import TO_BE_NAMED
 from kvnode.protocol.backup.restores import BackupEntry
-from kvnode.protocol.messages import ClientReply, Get, Put
+from kvnode.protocol.messages import Get, Put
 from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.types import DEFAULT, MODES, STRONG, NodeId
-from kvnode.sim.cases.case import PlannedOp
+from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.transactions import WAITING_MAX, PacketSender, told_of
+from kvnode.sim.cases.variations import begin_habits
 from kvnode.sim.cases.workloads import EXEC, keys_of
 from kvnode.sim.judge.redis import Words
 from kvnode.sim.judge.transactions import Reply, Transaction
@@ -28,9 +30,11 @@ from kvnode.sim.mixed.plan import Act, database_of
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.clock import WALL, Tenths, tenths
 from kvnode.sim.world.door import GuestWire
+from kvnode.sim.world.ground import NativeClients
 from kvnode.sim.world.world import World
 
 TIMEOUT_MS = 2_000
+NATIVE_CLIENTS = 4
 FULL_MS = 400
 """How long a disk stays full."""
 RIVAL_WITH = (2, 3, 3, 4)
@@ -53,14 +57,18 @@ class TimedBackup(NamedTuple):
 class Tools(Protocol):
     """The parts of the product that lie outside of a node's core."""
 
+    def library(self, world: World) -> NativeClients:
+        """The native clients of a world."""
+        ...
+
     def evaluate(self, job: ScriptJob) -> ScriptResult:
         """Run scripts, as the Lua process does."""
         ...
 
     def convert(
         self, world: World, db: int, key: bytes, keep: str | None
-    ) -> Generator[Get | Put, ClientReply | None, Kept | None]:
-        """The requests of a conversion, each answered with its reply. Ends with None if it fails."""
+    ) -> Generator[Get | Put, Call, Kept | None]:
+        """The requests of a conversion, each answered with its call. Ends with None if it fails."""
         ...
 
     def backup(self, world: World) -> TimedBackup | None:
@@ -82,6 +90,14 @@ class ConversionRun(Struct):
     kept: Kept | None = None
     """None unless it has succeeded."""
 
+    def races_with(self, call: Call) -> bool:
+        """Whether this is a write of its key that was under way at the same time."""
+        if not isinstance(call.ask, Put) or call.ask.key != self.key:
+            return False
+        began, ended = self.calls[0].invoked, self.calls[-1].replied
+        assert ended is not None and call.replied is not None
+        return call.invoked <= ended and began <= call.replied
+
 
 class GroupRecord(Struct):
     """What clients have done to one group, beside the transactions of Redis clients."""
@@ -96,14 +112,15 @@ class GroupRecord(Struct):
 class MixedClients:
     """The clients of one act."""
 
-    def __init__(self, world: World, tools: Tools, meetings: Meetings, groups: list[bytes]) -> None:
+    def __init__(self, world: World, tools: Tools, meetings: Meetings, case: Case) -> None:
+        self._case = case
         self._world = world
         self._tools = tools
         self._meetings = meetings
         self._open = 0
         """Operations that are planned or under way, but for packets that wait for replies."""
         self.packets = PacketSender(world)
-        self.records = {group: GroupRecord() for group in groups}
+        self.records = {group: GroupRecord() for group in sorted({op.key for op in case.ops})}
         self._acts: dict[str, Callable[[PlannedOp, NodeId], object]] = {
             Act.PACKET: self._packet,
             Act.SCRIPT: self._script,
@@ -116,7 +133,7 @@ class MixedClients:
     @property
     def done(self) -> bool:
         """Whether every operation was begun and is over."""
-        return not (self._open or self.packets.waiting.total() or self._world.clients.waiting)
+        return not (self._open or self.packets.waiting.total() or self._world.asking.waiting)
 
     def schedule(self, ops: Iterable[PlannedOp], from_ms: int) -> None:
         """Begin operations at their times. The planned time `from_ms` is now."""
@@ -201,11 +218,10 @@ class MixedClients:
 
     # ---- native clients --------------------------------------------------------------------
 
-    def call(self, node: NodeId, request: Get | Put) -> Call:
-        """Send a request in the node's own protocol."""
-        clients = self._world.clients
-        request = replace(request, rid=clients.next_number())
-        return clients.call(b"c%d" % (request.rid % 8), node, request)
+    def call(self, node: NodeId, request: Get | Put, client: bytes = b"reader") -> Call:
+        """Make a request by the client library: at this node, or without one where that sends it."""
+        clients = self._world.asking
+        return clients.call(client, node, replace(request, rid=clients.next_number()))
 
     def _native(self, op: PlannedOp, node: NodeId) -> None:
         """A request that begins in mode `strong` is sent as a front door sends it."""
@@ -216,12 +232,12 @@ class MixedClients:
         elif mode == STRONG:
             request = replace(request, function=name, args=tuple(args))
         else:
-            write = self._world.name(key, f"c{op.number}")
             value, ttl_ms = args[0] if args else None, int(args[2]) if args[1:] else 0
-            request = replace(
-                request, value=value, ttl_ms=ttl_ms, author=write.author, number=write.number
-            )
-        call = self.call(node, request)
+            request = replace(request, value=value, ttl_ms=ttl_ms, author=TO_BE_NAMED)
+        client = b"c%d" % (op.number % NATIVE_CLIENTS)
+        begin_habits(self._world, client, op)
+        routed = self._case.routes(op) and not op.client
+        call = self.call(NodeId("") if routed else node, request, client)
         call.on_done = self._begin(Feature.NO_MODE, op)
         self.records[op.key].calls.append(call)
 
@@ -233,7 +249,7 @@ class MixedClients:
 
         def go_on(last: Call | None) -> None:
             try:
-                request = next(steps) if last is None else steps.send(last.result)
+                request = next(steps) if last is None else steps.send(last)
             except StopIteration as stop:
                 run.kept = stop.value
                 return end()
@@ -241,7 +257,7 @@ class MixedClients:
                 return end()
             if op.commands[1:] and len(run.calls) == RIVAL_WITH[op.via // 8 % len(RIVAL_WITH)]:
                 self._native(replace(op, commands=op.commands[1:]), node)
-            run.calls.append(self.call(node, request))
+            run.calls.append(self.call(node, request, b"convert%d" % op.number))
             run.calls[-1].on_done = go_on
             return None
 

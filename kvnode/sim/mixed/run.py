@@ -23,17 +23,18 @@ from kvnode.core.values.store import FULL
 from kvnode.protocol.messages import Get, Got, Scan, Scanned
 from kvnode.protocol.redis.databases import split_key, stored_key
 from kvnode.protocol.types import ALL, DEFAULT, QUORUM, STRONG, NodeId
+from kvnode.sim.cases import calm, variations
 from kvnode.sim.cases.breaker import Breaker
 from kvnode.sim.cases.campaign import HEALS_WITHIN_MS, CaseReport, broken_by, heal, world_of
 from kvnode.sim.cases.case import Case, PlannedOp
 from kvnode.sim.cases.reshaping import Operators
 from kvnode.sim.cases.tables import (
-    SHORT_LIMITS,
     TABLE_KEY,
     TableClients,
     audit,
     in_force,
     plan_calls,
+    short_limits,
 )
 from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Judgement, Violation
@@ -63,13 +64,19 @@ WITH_TABLE, TABLE_RATE = (2, 8), 12
 NOT_EMPTY = "is not empty"
 
 
+def run_mixed(case: Case, tools: Tools, tell: Tell | None = None) -> CaseReport:
+    """Run a case of the mixed workload from its beginning to the verdict."""
+    with in_force(short_limits(calm=case.calm) | variations.limits_of(case)):
+        return MixedRun(case, tools, tell).run()
+
+
 class MixedRun:
     """One run, from its first operation to its report."""
 
     def __init__(self, case: Case, tools: Tools, tell: Tell | None = None) -> None:
         self._case = case
         self._tools = tools
-        self._world = world_of(case, tell)
+        self._world = world_of(case, tools.library, tell)
         SimLua(self._world, tools.evaluate)
         self._second = second_act(case.lasts_ms)
         self._groups = sorted({op.key for op in case.ops})
@@ -86,7 +93,6 @@ class MixedRun:
         self._listeners: Listeners | None = None
         self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
 
-    @in_force(SHORT_LIMITS)
     def run(self) -> CaseReport:
         """Run both acts."""
         try:
@@ -102,7 +108,7 @@ class MixedRun:
 
     def _first_act(self) -> None:
         world, ops = self._world, [op for op in self._case.ops if op.at_ms < self._second]
-        clients = MixedClients(world, self._tools, self._meetings, self._groups)
+        clients = MixedClients(world, self._tools, self._meetings, self._case)
         clients.schedule(ops, 0)
         if self._case.seed % 16 in WITH_TABLE:
             self._begin_table(clients)
@@ -125,7 +131,9 @@ class MixedRun:
         """Let DynamoDB clients take part. Where there are faults, some of their calls meet full disks."""
         case, rng = self._case, derive(self._case.seed, "table")
         calls = plan_calls(rng, replace(case.load, rate=TABLE_RATE), case.lasts_ms)
-        self._table = TableClients(self._world, calls, partial(self._meetings.begin, Feature.TABLE))
+        self._table = TableClients(
+            self._world, calls, partial(self._meetings.begin, Feature.TABLE), calm=case.calm
+        )
         db, key = split_key(TABLE_KEY)
         self._watch(clients, db, key, [key])
         for group in self._groups[: bool(case.faults)]:
@@ -151,14 +159,14 @@ class MixedRun:
         assert self._backups, "once all is mended a backup is never taken"
         if self._table:
             self._table.ask("DeleteTable")
-        self._flush(MixedClients(world, self._tools, self._meetings, self._groups))
+        self._flush(MixedClients(world, self._tools, self._meetings, self._case))
         # An expired value is counted until each of its owners has noticed.
         patience = world.now_ms + HEALS_WITHIN_MS
         while left := [name for name in self._members() if world.disk(name).live_keys]:
             assert world.now_ms < patience, f"after a flush {left} never become empty"
             world.run(AGAIN_MS / 10)
         world.converge(HEALS_WITHIN_MS)
-        clients = MixedClients(world, self._tools, self._meetings, self._groups)
+        clients = MixedClients(world, self._tools, self._meetings, self._case)
         later = second + RESTORED_FROM_MS
         clients.schedule([op for op in self._case.ops if second <= op.at_ms < later], second)
         if self._case.seed % 3 == 1:
@@ -262,10 +270,39 @@ class MixedRun:
                 restored=restored,
                 last_reads=last_reads[group],
                 strays=strays,
-                calm=not (case.faults or case.changes),
+                calm=case.calm,
                 right_clocks=all(f.kind != "skew" or abs(f.amount) <= SKEW_MS for f in case.faults),
             )
             self._judge(evidence)
+        if case.calm:
+            self._judge_calm(clients)
+        if case.reaps and not restored:
+            self._outlast_tombstones(clients, last_reads)
+
+    def _judge_calm(self, clients: MixedClients) -> None:
+        """A write that races with a conversion may stay beside the register, and is reported then."""
+        self._violations += calm.failed_commands(clients.packets.outcomes)
+        self._violations += calm.failed_commands(self._table.outcomes if self._table else {})
+        for record in clients.records.values():
+            converting = [call for run in record.conversions for call in run.calls]
+            self._violations += calm.failed_calls([*record.calls, *converting])
+            self._violations += calm.stale_values(
+                call
+                for call in record.calls
+                if not any(run.races_with(call) for run in record.conversions)
+            )
+
+    def _outlast_tombstones(
+        self, clients: MixedClients, last_reads: dict[bytes, dict[bytes, tuple[Call, Call]]]
+    ) -> None:
+        """Wait until tombstones are reaped. No lasting value may have come or gone by then."""
+        self._world.run(variations.REAPED_WITHIN_MS)
+        for group, reads in last_reads.items():
+            for key, again in self._read(clients, group).items():
+                before, after = _lasting_values(reads[key]), _lasting_values(again)
+                if before != after:
+                    text = f"{before} has become {after}"
+                    self._violations.append(Violation("reaping_changes_nothing", key, text))
 
     def _conclude_notifications(self) -> None:
         if self._listeners is not None:
@@ -333,11 +370,16 @@ class MixedRun:
             faults=dict(sorted(self._faults.items())),
             changes=dict(sorted(self._changes.items())),
             pairs=dict(sorted(self._meetings.counts.items())),
+            variations=variations.happened(world, self._case),
             healed_ms=self._healed_ms,
             trace_hash=world.trace_hash(),
             events=world.timeline.happened,
             sim_ms=int(millis(world.timeline.now - START)),
         )
+
+
+def _lasting_values(reads: Sequence[Call]) -> list[set[bytes]]:
+    return [{v.value for v in read.record if v.value and not v.expires_at} for read in reads]
 
 
 def _values_of(backup: TimedBackup) -> dict[bytes, bytes]:

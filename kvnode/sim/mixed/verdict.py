@@ -32,6 +32,7 @@ from kvnode.protocol.redis.databases import stored_key
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.types import STRONG, Version
 from kvnode.sim.cases.transactions import unexplained
+from kvnode.sim.cases.variations import LEFT
 from kvnode.sim.cases.workloads import keys_of
 from kvnode.sim.judge.check import Violation
 from kvnode.sim.judge.history import Fate
@@ -292,6 +293,8 @@ class GroupVerdict:
             ends += [call.invoked] * (value is None or expires)
         calls = [call for call in self._calls(key) if all(_end(call) < end for end in ends)]
         for call in calls:
+            if isinstance(call.result, Failed) and call.result.message == LEFT:
+                continue
             before = [c for c in calls if isinstance(c.result, Written) and _end(c) < call.invoked]
             strong = isinstance(call.result, Got | Written) and call.result.register
             if not strong and any(c.written.register for c in before):

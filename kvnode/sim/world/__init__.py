@@ -6,7 +6,7 @@ machine.py    one node with its driver: starts, crashes, loses power, is paused
 disk.py       a disk that loses what was not synced, fills, and fails
 tree.py       the hash tree of that disk, which computes nothing twice
 network.py    delays, losses, copies and cuts between nodes
-clients.py    clients, and what they saw
+clients.py    calls and what came of them; single messages to a node
 door.py       the front door of a node, and the connections of Redis clients
 sdk.py        a DynamoDB client, which retries as the AWS SDKs do
 lua.py        the Lua processes of the nodes

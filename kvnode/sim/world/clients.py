@@ -1,8 +1,8 @@
-"""Clients: each sends a get, put or scan to a chosen node, and records what became of it.
+"""Calls, and single messages to a chosen node: for operators, and for tests of one step of a protocol.
 
 Promises: every operation ends. It is answered, or given up a moment after its deadline. An
 operation that was given up stays unknown, whatever comes later. Never: retries, routes or merges:
-that is the work of the real client.
+workloads use the real client for that (`ground.NativeClients`).
 """
 
 from __future__ import annotations

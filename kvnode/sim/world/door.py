@@ -129,6 +129,7 @@ class SimDoor:
         self._rng = rng
         self._wake = wake
         self._number = 0
+        self._stopping = False
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
         self.due: list[tuple[Address, bytes | list[Message]]] = []
         """For the node's next turn: bytes that have arrived, and what follows from answers."""
@@ -139,7 +140,7 @@ class SimDoor:
         name = GUEST + b"%d" % self._number
         wire = GuestWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         desk = Desk(RedisConnection(self._number), self._rng, _tell)
-        self.guests[name] = desk, wire
+        self._admit(name, desk, wire)
         return wire
 
     def connect_http(self) -> HttpWire:
@@ -148,14 +149,28 @@ class SimDoor:
         name = GUEST + b"%d" % self._number
         wire = HttpWire(self._timeline, self._rng, lambda data: self._arrive(name, data))
         connection = HttpConnection(self._number, HttpDoor(self._node.encode()))
-        self.guests[name] = HttpDesk(connection, self._rng, _tell), wire
+        self._admit(name, HttpDesk(connection, self._rng, _tell), wire)
         return wire
+
+    def _admit(self, name: Address, desk: Desk, wire: GuestWire) -> None:
+        if self._stopping:
+            wire.close()
+        else:
+            self.guests[name] = desk, wire
+
+    def stop(self, wall: WallMillis) -> None:
+        """The node stops: accept no connection or command, and close each one after its last reply."""
+        self._stopping = True
+        for name, (desk, _) in self.guests.items():
+            desk.stop(wall)
+            self.due.append((name, b""))
 
     def close(self) -> None:
         """The process ends, and with it every connection."""
         for _, wire in self.guests.values():
             wire.close()
         self.guests.clear()
+        self._stopping = False
         self.due.clear()
 
     def receive(self, wall: WallMillis) -> list[tuple[Address, list[Message]]]:
@@ -185,7 +200,7 @@ class SimDoor:
     def _read(self, name: Address, data: bytes, wall: WallMillis) -> list[Message]:
         if name not in self.guests:
             return []
-        if data:
+        if data and not self._stopping:
             self.guests[name][0].connection.receive(data)
         else:
             self.guests[name][0].connection.end()
@@ -196,7 +211,7 @@ class SimDoor:
         desk, wire = self.guests[name]
         errand = desk.take(wall)
         listens = desk.connection.listener is not None
-        assert listens or not errand.closes, (
+        assert listens or self._stopping or not errand.closes, (
             f"{self._node} sends a client away with {errand.output!r}"
         )
         if output := errand.output:

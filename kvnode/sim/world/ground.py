@@ -40,6 +40,20 @@ class Asking(Protocol):
         ...
 
 
+class NativeClients(Asking, Protocol):
+    """The client library, as the native workloads of a simulated cluster use it. It belongs to kvctl,
+    and is handed in from there. An operation without a node goes where the library sends it.
+    """
+
+    def age(self, client: bytes, idle_ms: int) -> None:
+        """Let a client go on with connections that it has not used for so long."""
+        ...
+
+    def leave(self, client: bytes, why: str) -> None:
+        """Close a client, whatever it waits for. A new one makes its further calls."""
+        ...
+
+
 class Ground:
     """A cluster with clients."""
 
@@ -187,6 +201,7 @@ class Ground:
         prefix: bytes = b"",
         limit: int = 100,
         r: int = DEFAULT,
+        client: str = CLIENT,
     ) -> Call:
         """Read a page of keys through a node."""
         ask = Scan(
@@ -197,7 +212,7 @@ class Ground:
             r=r,
             timeout_ms=self.deadline_ms,
         )
-        return self.asking.call(CLIENT.encode(), NodeId(via), ask)
+        return self.asking.call(client.encode(), NodeId(via), ask)
 
 
 def _bytes(text: str | bytes) -> bytes:

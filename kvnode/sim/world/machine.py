@@ -7,7 +7,7 @@ is a new boot. Never: changes what the node says, or the order in which it is ca
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -79,6 +79,9 @@ class SimNode:
         self.up = False
         self.paused = False
         self.why_down = ""
+        self.clean_stops = 0
+        self.earlier_counters: Counter[str] = Counter()
+        """The sum of the node's counters in all boots before this one."""
         self.clock = SkewedClock()
         again = "'" * (ring or around.ring).generation(name)
         self.disk = SimDisk(
@@ -113,6 +116,9 @@ class SimNode:
         around = self._around
         self.boot += 1
         self.up, self.paused = True, False
+        self._stop_by: Tenths = 0
+        self._on_stopped: Callable[[], None] | None = None
+        """Set once it was told to stop."""
         self.disk.open()
         copy = f" copy {self.disk.restored}" if self.disk.restored else ""
         rng = derive(around.seed, f"{self.name} disk {self.disk.disk_id} boot {self.boot}{copy}")
@@ -162,21 +168,43 @@ class SimNode:
         self._inbox.clear()
         self.door.close()
         self.disk.crash()
+        if self._on_stopped is not None:
+            self._timeline.after(0, self._on_stopped)
+
+    def terminate(self, then: Callable[[], None]) -> bool:
+        """SIGTERM: answer what has begun, and stop. `then` is called once the machine is down.
+
+        False if it is down or stopping already.
+        """
+        if not self.up or self._on_stopped is not None:
+            return False
+        self._around.trace.note("terminate", self.name)
+        self._on_stopped = then
+        self.wake()
+        return True
+
+    def _has_drained(self, now: Tenths) -> bool:
+        """After each turn of a machine that was told to stop."""
+        if not self._stop_by:
+            self._stop_by = now + tenths(config.STOP_S_MAX * 1000)
+            self._driver.stop(GUEST)
+            self.door.stop(self._cluster_wall)
+        return now >= self._stop_by or (self._driver.drained and not self.door.guests)
 
     def stop(self) -> None:
-        """End as SIGTERM ends a process: what was written is committed and acknowledged, then
-        nothing more.
-        """
+        """The end of a clean stop: what was written is committed and acknowledged, and nothing more."""
         assert self.up
         if not self.disk.failed:
             self.disk.sync()
             self._driver.release(self.disk.durable)
+        self.clean_stops += 1
         self.crash("stopped")
 
     def restart(self) -> None:
         """A new boot."""
         assert not self.up
         self._around.trace.note("restart", self.name)
+        self.earlier_counters.update(self.local.counters)
         self._start()
 
     def pause(self) -> None:
@@ -200,7 +228,7 @@ class SimNode:
         if not self.up:
             return True
         busy = self._inbox or self.door.due or self._driver.waiting or self._driver.ready
-        return not (busy or self.node.timed) and self.disk.settled
+        return not (busy or self.node.timed or self._on_stopped) and self.disk.settled
 
     # ---- turns -----------------------------------------------------------------------------
 
@@ -233,6 +261,8 @@ class SimNode:
             return self.crash(node.halt)
         for observer in self._around.after_turn:
             observer(self)
+        if self._on_stopped is not None and self._has_drained(now):
+            return self.stop()
         if self._inbox or self.door.due or self._driver.ready or disk.failed:
             return self._turn_in(1)
         return self._turn_in(max(1, tenths(min(config.POLL_MS_MAX, node.wake_at - now_ms))))

@@ -11,6 +11,7 @@ passes only when it is asked to. Never: helps a node: a node knows only what its
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection
 from functools import lru_cache
 from random import Random
@@ -36,7 +37,7 @@ from kvnode.sim.judge.history import Op
 from kvnode.sim.world.clients import Call, SimClients
 from kvnode.sim.world.clock import START, WALL, derive, millis, tenths
 from kvnode.sim.world.disk import Backup, SimDisk
-from kvnode.sim.world.ground import CLIENT, Ground
+from kvnode.sim.world.ground import CLIENT, Asking, Ground, NativeClients
 from kvnode.sim.world.machine import SimNode, Surroundings
 from kvnode.sim.world.network import Network
 from kvnode.sim.world.timeline import Tell, Timeline, Trace
@@ -102,14 +103,18 @@ class World(Ground):
         """Called with each ring that some node is the first to hold."""
         self.nodes = {member.id: SimNode(member.id, self._around) for member in self.ring.members}
         self.names = tuple(self.nodes)
-        self.clients = SimClients(self.timeline, self.trace, self.network, self._look)
+        self.clients = SimClients(self.timeline, self.trace, self.network, self.on_disks)
+        self.native: NativeClients | None = None
+        """The client library. Without it each get or put is one message to one node."""
+        self.happened: Counter[str] = Counter()
+        """What its clients have been through (`cases/variations.py`)."""
 
     # ---- what clients do -------------------------------------------------------------------
 
     @property
-    def asking(self) -> SimClients:
+    def asking(self) -> Asking:
         """Its clients."""
-        return self.clients
+        return self.native or self.clients
 
     def randomness(self, client: str) -> Random:
         """The random numbers of a client, the same in each run of a seed."""
@@ -244,7 +249,7 @@ class World(Ground):
     @property
     def quiet(self) -> bool:
         """Whether no frame is on its way, no client waits, and no node has anything to do."""
-        idle = not self.network.in_flight and not self.clients.waiting
+        idle = not self.network.in_flight and not (self.clients.waiting or self.asking.waiting)
         return idle and all(node.idle for node in self.nodes.values())
 
     # ---- what goes wrong -------------------------------------------------------------------
@@ -321,6 +326,10 @@ class World(Ground):
         """The machine of this name."""
         return self.nodes[NodeId(name)]
 
+    def machine_at(self, address: str) -> SimNode | None:
+        """The machine that has this address, if any."""
+        return self.nodes.get(self._around.hosts.get(address, NodeId("")))
+
     # ---- what is left, and what to think of it ----------------------------------------------
 
     def owners(self, key: str | bytes) -> tuple[NodeId, ...]:
@@ -345,7 +354,8 @@ class World(Ground):
         }
         return {name: record for name, record in found.items() if record}
 
-    def _look(self, key: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:
+    def on_disks(self, key: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:
+        """What each owner durably holds of a key, and what other nodes keep for them."""
         owners = self.owners(key)
         held = tuple(self.nodes[owner].disk.holds(key) for owner in owners)
         others = (

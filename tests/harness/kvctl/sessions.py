@@ -6,7 +6,7 @@ from random import Random
 
 from kvctl.client.session import Call, Session
 from kvnode.core.placement.founding import found, parse_members
-from kvnode.protocol.authors import Author
+from kvnode.protocol.authors import TO_BE_NAMED, Author
 from kvnode.protocol.messages import Get, Hello, Message, Put, Welcome
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import EVENTUAL, NodeId
@@ -30,13 +30,27 @@ def welcome(ring: Ring = RING, rid: int = 0) -> Welcome:
     )
 
 
-def session() -> Session:
-    made = Session(("127.0.0.1:1",), 1 << 32, Author(Random(1)))
+class ManualSession(Session):
+    """A session whose clock is set by hand."""
+
+    def __init__(self, seed=1):
+        self.time = 0.0
+        super().__init__(("127.0.0.1:1",), seed << 32, Author(Random(seed)), lambda: self.time)
+
+    def tick(self, now=None):
+        self.time = self.time if now is None else now
+        super().tick()
+
+
+def session(*, met: int = len(RING.members)) -> ManualSession:
+    """A session that has the ring, and has read the clocks of so many members."""
+    made = ManualSession()
     made.tick(10.0)
-    made.greet()
-    (hello,) = made.take()["127.0.0.1:1"]
-    assert isinstance(hello, Hello)
-    made.receive("127.0.0.1:1", [welcome(rid=hello.rid)])
+    for member in RING.members[:met]:
+        made.ask_time(member.address)
+        (hello,) = made.take()[member.address]
+        assert isinstance(hello, Hello)
+        made.receive(member.address, [welcome(rid=hello.rid)])
     return made
 
 
@@ -64,7 +78,6 @@ def get(s: Session, key: bytes = b"k") -> Get:
 
 
 def put(s: Session, mode: int = EVENTUAL, value: bytes | None = b"v", context: bytes = b"") -> Put:
-    name = s.name(b"k", None, alone=False)
     return Put(
         rid=s.next_rid(),
         key=b"k",
@@ -73,8 +86,7 @@ def put(s: Session, mode: int = EVENTUAL, value: bytes | None = b"v", context: b
         mode=mode,
         timeout_ms=2000,
         context=context,
-        author=name.author,
-        number=name.number,
+        author=TO_BE_NAMED,
     )
 
 

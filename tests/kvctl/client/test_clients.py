@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from freezegun import freeze_time
 
 from kvctl import (
     AsyncClient,
@@ -280,3 +281,22 @@ def test_a_paused_node_costs_its_keys_a_part_of_a_second_once(tmp_path: Path) ->
         finally:
             cluster.processes["n2"].send_signal(signal.SIGCONT)
         assert watch.running_s < 20, "one wait for n2 each few seconds, not one a key"
+
+
+@pytest.mark.parametrize("date", ["2001-01-01", "2101-01-01"])
+def test_both_clients_work_while_a_test_freezes_time(kv: Client, cluster: Cluster, date) -> None:
+    endpoints = ",".join(member.address for member in kv.admin.ring().members)
+
+    async def count_twice() -> None:
+        async with AsyncClient(endpoints, timeout=20) as outside:
+            with freeze_time(date):
+                await outside.incr(date)
+                async with AsyncClient(endpoints, timeout=20) as inside:
+                    await inside.incr(date)
+
+    asyncio.run(count_twice())
+    with freeze_time(date) as frozen, cluster.client(timeout=20) as inside:
+        kv.incr(date)
+        frozen.tick(3_600)
+        inside.incr(date)
+    assert kv.incr(date) == 5

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
-from msgspec.structs import replace
 
 from kvctl.client import requests
-from kvctl.client.errors import Conflict, Indeterminate, NoEndpoint, Unavailable
+from kvctl.client.errors import Indeterminate, NoEndpoint, Unavailable
 from kvctl.client.session import Call, Session
 from kvnode.core.placement.founding import found, parse_members
-from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import (
     CommitPlan,
     Committed,
@@ -20,13 +16,13 @@ from kvnode.protocol.messages import (
     Get,
     Got,
     Hello,
-    Message,
     Put,
     Written,
 )
 from kvnode.protocol.types import EVENTUAL, QUORUM, STRONG
 from tests.harness.kvctl.sessions import (
     RING,
+    ManualSession,
     get,
     nameless,
     owners,
@@ -95,7 +91,7 @@ def test_a_write_that_nobody_answered_names_the_node_and_says_to_read_first() ->
 
 def test_a_node_that_does_not_listen_yet_is_greeted_again() -> None:
     """A client that starts together with its nodes connects as soon as one of them serves."""
-    s = Session(("127.0.0.1:1",), 1 << 32, Author(Random(1)))
+    s = ManualSession()
     s.greet()
     s.lost("127.0.0.1:1", s.take()["127.0.0.1:1"], used=False)
 
@@ -125,7 +121,7 @@ def test_a_commit_that_comes_too_early_is_sent_again() -> None:
 def test_a_strong_request_waits_under_half_a_second_for_two_silent_owners() -> None:
     """Then it ends with the refusal of the third, wherever that one stands among them."""
     for alive in owners(b"k"):
-        s = session()
+        s = session(met=1)
         s.lost("127.0.0.1:1")
         s.tick(20.0)
         call = start(s, requests.get(s, 2_000, b"k", None, "strong", False))
@@ -305,7 +301,7 @@ def test_a_question_for_the_ring_that_is_lost_is_asked_again() -> None:
     """The node that was asked may be the one that leaves."""
     s = session()
     for later in (0.0, 0.1, 0.6):
-        s.now = 20.0 + later
+        s.time = 20.0 + later
         call = start(s, get(s))
         s.take()
         s.receive("127.0.0.1:2", [Got(call.ask.rid, 7, b"")])
@@ -417,7 +413,7 @@ def test_a_write_that_must_not_be_repeated_waits_for_its_node_to_the_end() -> No
 
 def test_without_any_answer_there_is_no_endpoint() -> None:
     """Before a ring is known, a failure is about reaching the cluster at all."""
-    s = Session(("127.0.0.1:1",), 0, Author(Random(1)))
+    s = ManualSession()
     s.tick(1.0)
     call = Call(Hello(s.next_rid()), 2.0)
     s.start(call)
@@ -453,52 +449,6 @@ def test_written_ends_a_put() -> None:
     assert s.in_flight == 0
 
 
-def test_a_put_is_dated_by_the_clock_of_the_node_it_goes_to() -> None:
-    """The first put asks for the time; the next ones carry a deadline that node can judge."""
-    s = session()
-    key, first = next(
-        (k, o) for k in (b"%d" % i for i in range(99)) if (o := owners(k)[0]) != "127.0.0.1:1"
-    )
-    start(s, Put(rid=s.next_rid(), key=key, value=b"v", w=0, mode=EVENTUAL, timeout_ms=2000))
-    hello, ask = s.take()[first]
-    assert isinstance(hello, Hello)
-    assert isinstance(ask, Put)
-    assert ask.deadline == 0
-    s.receive(first, [welcome(rid=hello.rid)])
-
-    start(
-        s,
-        Put(rid=s.next_rid(), key=key, value=b"v", w=0, mode=EVENTUAL, timeout_ms=2000),
-        seconds=2.0,
-    )
-
-    _, ask = sent(s)
-    assert isinstance(ask, Put)
-    assert ask.deadline == 1_795_000_000_000 + 2_000
-
-
-def test_the_time_in_an_answer_that_nobody_read_for_long_is_not_believed() -> None:
-    """A program that pauses for eight seconds must not date its next puts eight seconds too
-    early.
-    """
-    s = session()
-    key, first = next(
-        (k, o) for k in (b"%d" % i for i in range(99)) if (o := owners(k)[0]) != "127.0.0.1:1"
-    )
-    start(s, Put(rid=s.next_rid(), key=key, value=b"v", w=0, mode=EVENTUAL, timeout_ms=2000))
-    hello, _ = s.take()[first]
-    assert isinstance(hello, Hello)
-    s.tick(s.now + 8.0)
-    s.receive(first, [welcome(rid=hello.rid)])
-
-    start(s, Put(rid=s.next_rid(), key=key, value=b"v", w=0, mode=EVENTUAL, timeout_ms=2000))
-
-    again, ask = s.take()[first]
-    assert isinstance(again, Hello)
-    assert isinstance(ask, Put)
-    assert ask.deadline == 0
-
-
 def test_a_refused_put_that_was_tried_before_may_have_been_applied() -> None:
     """The second owner left no trace; the first is not known to."""
     s = session()
@@ -509,7 +459,7 @@ def test_a_refused_put_that_was_tried_before_may_have_been_applied() -> None:
 
     s.receive(second, [Failed(again.rid, 1, Error.CONFLICT, "no")])  # type: ignore[union-attr]
 
-    assert isinstance(call.outcome, Conflict)
+    assert isinstance(call.outcome, Indeterminate)
     assert call.outcome.applied == "maybe"
 
 
@@ -529,7 +479,7 @@ def test_a_strong_request_waits_a_moment_for_the_first_owner_and_then_goes_to_on
     """A new client cannot know who is gone: dialling that one would take a second, any other owner
     will do.
     """
-    s = session()
+    s = session(met=1)
     first, second, _ = owners(b"k")
     start(s, strong(s))
     asked = greeted(s)
@@ -547,7 +497,7 @@ def test_a_strong_request_waits_a_moment_for_the_first_owner_and_then_goes_to_on
 
 def test_a_refusal_by_the_only_owner_in_reach_ends_a_strong_request() -> None:
     """Nobody else answers: the others are not dialled until the deadline."""
-    s = session()
+    s = session(met=1)
     _, _, third = owners(b"k")
     call = start(s, strong(s))
     asked = greeted(s)
@@ -571,35 +521,13 @@ def test_a_refusal_by_the_only_owner_in_reach_ends_a_strong_request() -> None:
     assert s.now < 10.6
 
 
-def test_writes_are_dated_by_the_time_of_day_as_it_was_told_last() -> None:
-    """A node's steady clock stays an hour ahead where the wall clock was when it began: no name is
-    dated by it. Once a minute the time is asked for anew, for ours may have stood still.
-    """
-    s = session()
-    ((address, (hello,)),) = _greeted(s).items()
-    s.receive(address, [replace(welcome(rid=hello.rid), date_ms=1_794_996_400_000)])
-    assert put(s).number >> 16 == 1_794_996_400_000
-    s.take()
-
-    s.tick(s.now + 61)
-    put(s)
-    ((address, (hello,)),) = s.take().items()
-    s.receive(address, [replace(welcome(rid=hello.rid), date_ms=1_794_999_000_000)])
-    assert put(s).number >> 16 == 1_794_999_000_000
-
-
-def _greeted(s: Session) -> dict[str, list[Message]]:
-    s.greet()
-    return s.take()
-
-
 def test_an_if_absent_put_follows_no_other_write_of_its_client() -> None:
     """Where the node that judges the condition has missed that other write, it must stay beside
     this one.
     """
     s = session()
-    first = requests.put(s, 2000, "k", b"v")
-    again = requests.put(s, 2000, "k", b"v", if_absent=True)
+    first = start(s, requests.put(s, 2000, "k", b"v")).ask
+    again = start(s, requests.put(s, 2000, "k", b"v", if_absent=True)).ask
     assert first.author != again.author
 
 
@@ -608,11 +536,11 @@ def test_each_write_in_mode_strong_has_an_author_of_its_own() -> None:
     s = session()
     options = ({}, {}, {"if_absent": True}, {"if_match": "c1.x"})
     puts = [requests.put(s, 2000, "k", b"v", mode="strong", **more) for more in options]
-    assert len({s.author.id, *(one.author for one in puts)}) == 5
+    assert len({s.author.id, *(start(s, one).ask.author for one in puts)}) == 5
 
 
 def test_the_first_request_after_an_idle_time_is_sent_once() -> None:
-    """The session's clock is that of its last turn, and the node has not been silent since then."""
+    """A request that has not left yet has met no silence."""
     s = session()
     call = Call(put(s), s.now + 62.0)
     s.start(call)

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-from random import Random
-
 from msgspec.structs import replace
 
 from kvctl.client.call import BACKOFF_S
 from kvctl.client.errors import Indeterminate, Overloaded, Refused, error_of
 from kvctl.client.session import BURST, Call, Session
-from kvnode.protocol.authors import Author
-from kvnode.protocol.messages import Error, Failed, Get, Got, Put
-from tests.harness.kvctl.sessions import get, owners, put, sent, session, start, welcome
+from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written
+from tests.harness.kvctl.sessions import (
+    ManualSession,
+    get,
+    owners,
+    put,
+    sent,
+    session,
+    start,
+    welcome,
+)
 
 
 def test_an_overloaded_node_is_asked_again_later_and_later() -> None:
@@ -71,7 +77,7 @@ def test_a_burst_is_sent_only_as_nodes_answer() -> None:
     while any(call.outcome is None for call in calls):
         asks = s.take()[address]
         sizes.append(len(asks))
-        s.now += 0.01
+        s.time += 0.01
         s.receive(address, [Got(ask.rid, 1, b"") for ask in asks])  # type: ignore[union-attr]
     assert sizes[:3] == [BURST, 2 * BURST, 4 * BURST]
     assert sum(sizes) == 5_000
@@ -103,7 +109,7 @@ def test_clients_that_were_refused_together_do_not_come_back_together() -> None:
     """Each rests for a time of its own."""
     rests = set()
     for number in range(20):
-        s = Session(("127.0.0.1:1",), number << 32, Author(Random(number)))
+        s = ManualSession(number)
         s.tick(10.0)
         s.receive("127.0.0.1:1", [welcome()])
         address, _ = flood(s, 1)
@@ -142,9 +148,10 @@ def number_after_a_wait(s: Session, call: Call) -> tuple[int, int]:
     """The number of a write as it was sent, and as it is sent again after the node had too much to
     do.
     """
-    _, before = sent(s)
+    s.take()
+    before = call.ask
     s.receive(
-        owners(b"k")[0],
+        call.address,
         [Failed(before.rid, 1, Error.OVERLOADED, "busy", maybe_applied=before.retry)],
     )  # type: ignore[union-attr]
     assert call.outcome is None
@@ -165,8 +172,9 @@ def test_a_write_that_was_sent_twice_keeps_its_number_and_is_tried_again() -> No
     third.
     """
     s = session()
-    ask = replace(put(s), retry=True)
-    before, after = number_after_a_wait(s, start(s, ask))
+    call = start(s, put(s))
+    s.lost(sent(s)[0])
+    before, after = number_after_a_wait(s, call)
     assert before == after
 
 
@@ -174,7 +182,8 @@ def test_a_write_that_waited_does_not_overtake_a_later_one_of_its_client() -> No
     """The one that was asked for last is to stand."""
     s = session()
     call = start(s, put(s))
-    put(s)
+    later = start(s, put(s))
+    s.receive(later.address, [Written(later.ask.rid, 1, 2, 2, 1, 1, {})])
     before, after = number_after_a_wait(s, call)
     assert before == after
 

@@ -3,7 +3,7 @@ a minute, things break.
 
     KVSIM_REAPING=1..60 python -m pytest tests/sim/healing/test_reaping.py      # others
 
-The grace of all other seeds is a day, so that nothing in them is ever reaped.
+Other seeds in mode `eventual` have a grace of a day.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from functools import partial
 import msgspec
 import pytest
 
+from kvctl.scenarios.simulating import run
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.sim.cases import campaign
@@ -86,7 +87,7 @@ def test_no_seed_undoes_a_delete_that_was_reaped(
     monkeypatch.setattr(campaign, "Settings", HASTY)
     monkeypatch.setattr(config, "CLOCK_AHEAD_MAX_MS", 10_000)  # else a grave takes minutes more
     monkeypatch.setitem(check.CLAIMS, "no_lost_write", no_lost_write)
-    report = campaign.run(case_of(seed, profile))
+    report = run(case_of(seed, profile))
     assert report.passed, (
         seed,
         profile,

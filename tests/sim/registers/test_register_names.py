@@ -4,9 +4,14 @@ what it did is told the truth. Clocks differ by as much as is allowed.
 
 from __future__ import annotations
 
+from functools import partial
+
+from kvctl.scenarios.sessions import SimSessions
+from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.functions.packing import unpack_reply
-from kvnode.protocol.messages import Error, Written
+from kvnode.protocol.authors import TO_BE_NAMED, Name
+from kvnode.protocol.messages import Condition, Error, Hello, Written
 from kvnode.sim.world.clients import Call
 from kvnode.sim.world.network import Weather
 from kvnode.sim.world.world import World
@@ -112,3 +117,43 @@ def test_no_attempt_is_told_what_another_one_did_not_answer() -> None:
 
     assert get(world, "n2").values == [b"4"]
     assert not isinstance(told, Written) or unpack_reply(told.reply) == 3
+
+
+def test_a_first_attempt_whose_id_was_dropped_meanwhile_is_no_conflict(monkeypatch) -> None:
+    """One peer has accepted Ann's lock. It is read and overwritten before her node hears of that."""
+    monkeypatch.setattr(config, "WRITE_IDS_MAX", config.WRITE_IDS_MIN)
+    world = World(seed=1)
+    world.native = SimSessions(world)
+    world.run(1_000)
+    write = partial(world.put, mode="strong", name=Name(TO_BE_NAMED, 0))
+    for via in ("n3", "n1"):
+        assert world.wait(write("other", "v", via)).written
+    for link in (("n1", "n3"), ("n2", "n1")):
+        world.network.weather[link] = Weather(delay=1_500)
+
+    lock = write("k", "ann", "n1", condition=Condition.ABSENT)
+    world.run_until(lambda: b"ann" in world.disk("n2").accepted(b"k"))
+    assert get(world, "n3").values == [b"ann"]
+    for _ in range(config.WRITE_IDS_MAX + 1):
+        assert world.wait(write("k", "bob", "n3")).written
+
+    assert world.wait(lock).failed.error == Error.INDETERMINATE
+
+
+def test_a_second_attempt_is_a_sure_conflict_only_if_its_condition_cannot_hold_again() -> None:
+    world = World(seed=1)
+    write = partial(world.put, "k", via="n1", mode="strong")
+    replaced = world.wait(write("first"))
+    world.wait(write("second"))
+    again = partial(write, "ann", name=world.name("k", "ann"), retry=True)
+
+    assert not world.wait(again(condition=Condition.MATCH, context=replaced)).failed.maybe_applied
+    assert world.wait(again(condition=Condition.ABSENT)).failed.maybe_applied
+
+
+def test_a_node_with_a_slow_clock_tells_clients_the_date_of_the_cluster() -> None:
+    world = World(seed=1)
+    world.wall_skew("n1", -15_000)
+    world.run(2_000)
+
+    assert abs(world.ask("n1", Hello(1)).date_ms - world.wall_ms) < 100

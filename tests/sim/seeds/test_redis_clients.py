@@ -11,9 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cli import run as kvctl
-from kvctl.scenarios.simulating import Wanted
+from kvctl.scenarios.simulating import Wanted, run
 from kvnode.protocol.types import Ballot
-from kvnode.sim.cases.campaign import run
 from kvnode.sim.judge.redis import NO_REPLY, Told
 from kvnode.sim.world.world import World
 from tests.harness.cases import later

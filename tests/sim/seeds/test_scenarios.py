@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from kvctl.cli import run as kvctl
 from kvctl.scenarios import shipped
 from kvctl.scenarios.running import run_in_sim, unmet
+from kvctl.scenarios.simulating import run
 from kvnode.protocol.faults import problem_of
-from kvnode.sim.cases.campaign import run
 from kvnode.sim.cases.case import INSIDE, SHARES
 from kvnode.sim.cases.scenario import ScenarioWrong, case_of, parse
 from tests.harness.cases import some

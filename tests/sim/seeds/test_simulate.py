@@ -14,10 +14,9 @@ import sys
 import pytest
 
 from kvctl.cli import run as kvctl
-from kvctl.scenarios.simulating import Wanted, run_all, shrunk
+from kvctl.scenarios.simulating import Wanted, run, run_all, shrunk
 from kvnode import config
 from kvnode.core.state.outbox import Outbox
-from kvnode.sim.cases.campaign import run
 from kvnode.sim.cases.case import KINDS, Case
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.shrink import numbers, shrink, spans
@@ -97,7 +96,7 @@ def test_the_profiles_differ_as_they_say() -> None:
 def test_a_seed_is_one_run_in_any_process() -> None:
     """Same seed, other process, other hash seed: the same trace."""
     script = (
-        "from kvnode.sim.cases.profiles import draw; from kvnode.sim.cases.campaign import run;"
+        "from kvnode.sim.cases.profiles import draw; from kvctl.scenarios.simulating import run;"
         "print(run(draw(5, 'hostile', minutes=1)).trace_hash)"
     )
     told = {

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.scenarios.simulating import run
 from kvnode.config import Settings
 from kvnode.protocol.messages import (
     Error,
@@ -19,7 +20,6 @@ from kvnode.protocol.messages import (
     Written,
 )
 from kvnode.protocol.types import NodeId
-from kvnode.sim.cases.campaign import run
 from kvnode.sim.cases.profiles import draw
 from kvnode.sim.cases.reshaping import Watch
 from kvnode.sim.world.world import World

@@ -1,0 +1,115 @@
+"""The stricter claims on a calm run: one without faults, stops or changes of the ring.
+
+Promises: they rest on what clients were told and when, and not on the causal histories that nodes
+report. Never: judges a request that has asked for fewer replicas than the default.
+
+    nothing_fails    no request fails, except by its own condition
+    reads_are_fresh  no read shows a value that a later write or delete, acknowledged before, replaces
+
+Redis and DynamoDB clients have the second claim from their own checkers, in every run.
+A cluster that is being restored refuses clients on purpose.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import accumulate
+
+from kvnode.core.operations.restore import UNFINISHED
+from kvnode.protocol.messages import Error, Failed, Got, Put, Scan, Scanned, Written
+from kvnode.protocol.types import Record, decode_record
+from kvnode.sim.cases.variations import LEFT
+from kvnode.sim.judge.check import Violation
+from kvnode.sim.judge.history import Dot, dot_of
+from kvnode.sim.world.clients import Call
+from kvnode.sim.world.clock import Tenths
+
+CALM_OUTCOMES = {
+    "answered": "a Redis command has its result",
+    "watched": "a watched key has changed",
+    "restoring": "the cluster is being restored",
+    "ok": "a DynamoDB call has its result",
+    "stale": "it has read one copy",
+    "Validation": "it has queried an index that is not ready",
+    "TransactionCanceled": "its condition has failed, or it has met another transaction",
+}
+
+
+def failed_calls(calls: Iterable[Call]) -> Iterator[Violation]:
+    """`nothing_fails` for native clients."""
+    for call in calls:
+        request, reply = call.ask, call.result
+        if isinstance(reply, Failed):
+            conditional = isinstance(request, Put) and request.condition
+            if reply.message in (LEFT, UNFINISHED) or (
+                conditional and reply.error == Error.CONFLICT
+            ):
+                continue
+        elif reply is not None:
+            continue
+        key = b"" if isinstance(request, Scan) else request.key
+        yield Violation("nothing_fails", key, f"{request} ended with {reply}")
+
+
+def failed_commands(outcomes: Mapping[str, int]) -> Iterator[Violation]:
+    """`nothing_fails` for Redis and DynamoDB clients, by the counts of their outcomes."""
+    for outcome, count in outcomes.items():
+        if count and outcome not in CALM_OUTCOMES:
+            yield Violation("nothing_fails", b"", f"{count} requests ended with {outcome}")
+
+
+def stale_values(calls: Iterable[Call]) -> Iterator[Violation]:
+    """`reads_are_fresh`. Each value of a key must be written by one call."""
+    writes: dict[bytes, list[Call]] = {}
+    reads: list[tuple[Call, bytes, Record]] = []
+    for call in calls:
+        request, reply = call.ask, call.result
+        if (request.w if isinstance(request, Put) else request.r) == 1:
+            continue
+        if isinstance(reply, Written):
+            writes.setdefault(call.written_key, []).append(call)
+        elif isinstance(reply, Got):
+            reads.append((call, call.written_key, call.record))
+        elif isinstance(reply, Scanned):
+            reads += [(call, row.key, decode_record(row.record)) for row in reply.rows]
+    replacements = {key: Replacements(calls) for key, calls in writes.items()}
+    for read, key, record in reads:
+        for value in replacements[key].stale(record, read.invoked) if key in writes else ():
+            text = f"read {read.ask.rid} shows {value!r}, which was replaced before it began"
+            yield Violation("reads_are_fresh", key, text)
+
+
+class Replacements:
+    """The acknowledged writes of one key. One with a context replaces what that has seen. One without
+    replaces all that was acknowledged before it began, unless it asks for siblings.
+    """
+
+    def __init__(self, writes: list[Call]) -> None:
+        self._acknowledged: dict[bytes | None, Tenths] = {}
+        self._seen_by: dict[Dot, Tenths] = {}
+        blind = []
+        for call in sorted(writes, key=_end):
+            put = call.ask
+            assert isinstance(put, Put)
+            self._acknowledged[put.args[0] if put.args else put.value] = _end(call)
+            for dot in call.saw:
+                self._seen_by.setdefault(dot, _end(call))
+            if not (put.context or put.siblings):
+                blind.append(call)
+        self._blind_ends = [_end(call) for call in blind]
+        self._latest_begin = list(accumulate((call.invoked for call in blind), max, initial=0))
+
+    def stale(self, record: Record, at: Tenths) -> Iterator[bytes]:
+        """The values of a record that were replaced before this time."""
+        began = self._latest_begin[bisect_left(self._blind_ends, at)]
+        for version in record:
+            overwritten = self._acknowledged.get(version.value, at) < began
+            seen = self._seen_by.get(dot_of(version), at) < at
+            if version.value is not None and (overwritten or seen):
+                yield version.value
+
+
+def _end(call: Call) -> Tenths:
+    assert call.replied is not None
+    return call.replied

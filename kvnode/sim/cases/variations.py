@@ -1,0 +1,114 @@
+"""Variations: the events and settings of an ordinary day, which each seed draws for its native clients.
+
+Promises: a report counts what has really happened of these, so that a campaign can fail if one never did.
+Never: draws a loss that the number of copies cannot survive.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from random import Random
+
+from msgspec.structs import replace
+
+from kvnode.config import Settings
+from kvnode.sim.cases.case import MIXED, Case, PlannedFault, PlannedOp
+from kvnode.sim.world.clock import derive, tenths
+from kvnode.sim.world.world import World
+
+COPIES = (1, 2, 3, 3, 3, 3, 4, 5)
+IDLE_MS = {"seconds": 1_000, "minutes": 60_000, "hours": 3_600_000, "days": 86_400_000}
+IDLE_EACH, LEAVES_EACH = 8, 30
+"""One operation in so many follows an idle time, and during or after one its client leaves."""
+LEFT = "the client has left"
+
+SHORT_GRACE = Settings(write_deadline_ms=2_000, grace_ms=4_200, repair_interval_ms=2_000)
+SHORT_REAPER_DELAYS = {
+    "BALLOT_LIFE_MS": 2_000,
+    "BALLOTS_DEAD_MS": 4_000,
+    "CLOCK_AHEAD_MAX_MS": 3_000,
+    "AUTHOR_AHEAD_MS_MAX": 4_500,
+}
+REAPED_WITHIN_MS = 25_000
+"""With those, most tombstones of both modes are gone after this time."""
+FEW_WRITE_IDS = {"WRITE_IDS_MIN": 1, "WRITE_IDS_MAX": 1}
+"""A register forgets its writes as it does on a key that is written thousands of times a second."""
+
+ALWAYS_POSSIBLE = (
+    *(f"idle for {unit}" for unit in IDLE_MS),
+    "clients that left",
+    *(f"runs with n={copies}" for copies in sorted(set(COPIES))),
+    "reaped records",
+    "reaped registers",
+)
+WITH_FAULTS = ("clean stops", "retried writes", "runs with few write ids")
+"""The names under which reports count what has happened."""
+
+
+def copies_of(seed: int, nodes: int, *, disks_lost: bool) -> int:
+    """How many copies of a key the cluster of a seed keeps."""
+    return min(nodes, max(derive(seed, "copies").choice(COPIES), 3 * disks_lost))
+
+
+def vary(case: Case, *, faults: bool) -> Case:
+    """A case with the variations of its seed."""
+    rng = derive(case.seed, "variations")
+    # The checker of versions follows each tombstone to the end of a run.
+    reaps = not rng.randrange(4) and case.load.mode == "strong"
+    few_write_ids = not rng.randrange(3) and faults and case.load.mode == "strong"
+    stops = [
+        _stop(rng, case) for _ in range(rng.randrange(3) * (faults and case.load.speaks == MIXED))
+    ]
+    return replace(
+        case,
+        ops=tuple(_with_habits(rng, op) for op in case.ops),
+        faults=tuple(sorted((*case.faults, *stops), key=lambda fault: fault.at_ms)),
+        reaps=reaps,
+        few_write_ids=few_write_ids,
+    )
+
+
+def _stop(rng: Random, case: Case) -> PlannedFault:
+    node = f"n{rng.randint(1, case.nodes)}"
+    at_ms = rng.randrange(case.lasts_ms)
+    return PlannedFault(at_ms=at_ms, lasts_ms=rng.randint(50, 600), kind="stop", nodes=(node,))
+
+
+def _with_habits(rng: Random, op: PlannedOp) -> PlannedOp:
+    if not rng.randrange(IDLE_EACH):
+        op = replace(op, idle_ms=int(rng.choice(list(IDLE_MS.values())) * rng.uniform(1, 20)))
+    if not rng.randrange(LEAVES_EACH):
+        op = replace(op, leaves_after_ms=rng.randint(1, 12))
+    return op
+
+
+def limits_of(case: Case) -> dict[str, int]:
+    """The limits of `kvnode.config` that a case changes."""
+    return (SHORT_REAPER_DELAYS if case.reaps else {}) | (
+        FEW_WRITE_IDS if case.few_write_ids else {}
+    )
+
+
+def begin_habits(world: World, client: bytes, op: PlannedOp) -> None:
+    """Before an operation: let its client have been idle, and leave later, as planned."""
+    assert world.native is not None
+    if op.idle_ms:
+        unit = [unit for unit, ms in IDLE_MS.items() if ms <= op.idle_ms][-1]
+        world.happened[f"idle for {unit}"] += 1
+        world.native.age(client, op.idle_ms)
+    if op.leaves_after_ms:
+        world.happened["clients that left"] += 1
+        world.timeline.after(tenths(op.leaves_after_ms), world.native.leave, client, LEFT)
+
+
+def happened(world: World, case: Case) -> dict[str, int]:
+    """How often each variation has happened in a run."""
+    counts = Counter(world.happened)
+    counts[f"runs with n={case.n}"] = 1
+    counts["runs with few write ids"] = int(case.few_write_ids)
+    for machine in world.nodes.values():
+        counters = machine.earlier_counters + machine.local.counters
+        counts["reaped records"] += counters["reaped"]
+        counts["reaped registers"] += counters["registers_reaped"]
+        counts["clean stops"] += machine.clean_stops
+    return dict(sorted((+counts).items()))
