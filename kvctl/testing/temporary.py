@@ -17,6 +17,7 @@ from weakref import WeakSet
 
 import msgspec
 
+from kvctl.client.aio import AsyncClient
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, KvError, Misused, Unavailable
 from kvctl.local import processes
@@ -85,7 +86,7 @@ class TemporaryCluster:
         self._cluster, self._machines, self._start_s = started, Machines(started), start_s
         self.nodes = tuple(node.name for node in started.spec.nodes)
         self.endpoints = ",".join(started.addresses)
-        """All nodes, for `AsyncClient` and `kvctl --connect`."""
+        """All nodes, for `kvctl --connect`."""
         first = self.node(self.nodes[0])
         self.redis_url = first.redis_url
         self.memcached_address = first.memcached_address
@@ -120,6 +121,11 @@ class TemporaryCluster:
         client = Client(self.endpoints, key="", **options)
         self._clients.add(client)
         return client
+
+    def async_client(self, **options: Any) -> AsyncClient:
+        """A new client for `async with`, with these arguments of `AsyncClient`."""
+        self._check_open()
+        return AsyncClient(self.endpoints, key="", **options)
 
     def close(self) -> None:
         """Close the clients, and refuse further use. The end of the `with` block does this."""
@@ -194,8 +200,12 @@ class TemporaryCluster:
         self._inflict(faults.SLOW_DISK, nodes, _ms(seconds))
 
     def full_disk(self, nodes: Nodes) -> None:
-        """Leave no room on the disks of nodes."""
+        """Make the next write fail for lack of room, which ends its node."""
         self._inflict(faults.FULL_DISK, nodes)
+
+    def nearly_full_disk(self, nodes: Nodes) -> None:
+        """Make nodes refuse new data. They go on serving reads and deletes."""
+        self._inflict(faults.NEARLY_FULL_DISK, nodes)
 
     def fail_fsync(self, nodes: Nodes) -> None:
         """Make the next commit fail, which ends its node."""

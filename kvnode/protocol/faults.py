@@ -39,6 +39,8 @@ DISKS = (SLOW_DISK, FULL_DISK, FAIL_FSYNC)
 KINDS = (*LINKS, *DISKS, SKEW)
 LAG, THROTTLE = OF_TABLES = "lag", "throttle"
 """Kinds that only DynamoDB clients meet (`fronts/dynamodb`). Scenarios have no such clients."""
+NEARLY_FULL_DISK = "nearly-full-disk"
+"""The node acts as with less than half of its headroom free. Only `kvctl.testing` orders it."""
 
 NodeNames = Annotated[tuple[NodeId, ...], Meta(max_length=config.MEMBERS_MAX)]
 
@@ -149,7 +151,7 @@ def spoilt(frame: bytes | bytearray, start: int, rng: Random) -> bytes:
 
 def problem_of(fault: Fault, members: Collection[str]) -> str:
     """Why there can be no such fault, as a sentence; empty when there can."""
-    if fault.kind not in KINDS + OF_TABLES:
+    if fault.kind not in (*KINDS, *OF_TABLES, NEARLY_FULL_DISK):
         return f"there is no fault {fault.kind!r}: {', '.join(KINDS + OF_TABLES)}"
     strangers = [node for node in (*fault.nodes, *fault.peers) if node not in members]
     if strangers:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import heapq
 import itertools
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from random import Random
 from typing import NamedTuple, Protocol
 
@@ -24,7 +24,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Sends
 from kvnode.core.values.store import Aside
 from kvnode.core.values.versions import Held
-from kvnode.protocol.faults import Fault
+from kvnode.protocol.faults import NEARLY_FULL_DISK, Fault
 from kvnode.protocol.messages import Message, Put
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 from kvnode.shell.faults import Copy, Faults, SlowCommits
@@ -324,7 +324,16 @@ class FaultyEngine:
 class Injector:
     """Gives the loop its transport and engine while a fault is in force, and its clock's error."""
 
-    def __init__(self, local: Local, engine: Commits, transport: Transport, rng: Random) -> None:
+    def __init__(
+        self,
+        local: Local,
+        engine: Commits,
+        transport: Transport,
+        rng: Random,
+        seem_full: Callable[[bool], None] | None = None,
+    ) -> None:
+        """`seem_full` tells the engine whether to act as if its disk were nearly full."""
+        self._seem_full = seem_full
         self._local = local
         self._real = engine, transport
         self._faults = Faults(local.me, rng, transport.counters)
@@ -374,6 +383,8 @@ class Injector:
         self.engine = self._bad_engine if bad_disk else self._real[0]
         self.transport = self._bad_transport if bad_network else self._real[1]
         self.skew_ms = faults.skew_ms
+        if self._seem_full is not None:
+            self._seem_full(any(fault.kind == NEARLY_FULL_DISK for fault in faults.all))
         self.active = bool(faults.all) or bad_disk or bad_network
         return lost
 

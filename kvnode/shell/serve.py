@@ -193,7 +193,9 @@ def assemble(
         transport.strangers.views,
         launch.in_force,
     )
-    faults = Injector(local, engine, transport, random.Random(secrets.randbits(64)))
+    faults = Injector(
+        local, engine, transport, random.Random(secrets.randbits(64)), engine.seem_full
+    )
     node = Node(
         local,
         vitals,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -97,6 +98,36 @@ def test_faults_outlast_a_restart_and_heal_keeps_the_data(c):
     assert kv.get("k", r=3).value == b"v" and kv.put("k", b"w", w=3).acked == 3
 
 
+def test_nearly_full_disks_refuse_new_data_and_serve_the_rest(c):
+    kv = c.client(timeout=10)
+    for mode in ("eventual", "strong"):
+        kv.put(mode, b"v", mode=mode)
+        c.nearly_full_disk(c.nodes)
+        with pytest.raises(KvError, match="is full"):
+            kv.put(mode, b"larger")
+        assert kv.get(mode).value == b"v"
+        kv.delete(mode)
+        c.heal()
+        kv.put(mode, b"larger")
+
+
+def test_an_async_client_ignores_the_users_key(c, monkeypatch):
+    async def count():
+        async with c.async_client(timeout=10) as kv:
+            return await kv.incr("n")
+
+    monkeypatch.setenv("KVCTL_KEY", "missing")
+    assert asyncio.run(count()) == 1
+
+
+def test_a_reset_with_flush_keeps_connections_open(c):
+    cache = Memcached(c.memcached_address)
+    cache.set("k", b"v", noreply=False)
+    c._needs_new_disks = False  # the last reset may have been slow
+    c.reset(flush=True)
+    assert cache.get("k") is None
+
+
 def test_a_throttled_transaction_is_cancelled(c, db):
     c.throttle("n1", 1)
     gets = [{"Get": {"TableName": "things", "Key": {"pk": {"S": str(n)}}}} for n in range(60)]
@@ -140,7 +171,11 @@ def test_a_wrong_argument_is_named(c):
 
 
 SUITE = """
-import sys
+import pytest, sys
+
+@pytest.fixture(scope="module")
+def url(kv_cluster_session):
+    return kv_cluster_session.redis_url
 
 def test_nothing_heavy_is_loaded():
     assert not {"zmq", "msgspec", "kvnode", "kvctl.client"} & sys.modules.keys()
@@ -150,7 +185,8 @@ def test_fails(kv_cluster):
     kv_cluster.restart("n1")
     assert False
 
-def test_is_reset(kv_cluster):
+def test_is_reset(kv_cluster, url):
+    assert url == kv_cluster.redis_url
     assert kv_cluster.nodes == ("n1",) and not list(kv_cluster.client().scan())
 """
 

@@ -15,6 +15,7 @@ from importlib.metadata import version
 from queue import SimpleQueue
 
 import pytest
+from packaging.requirements import Requirement
 from sqlitedict import SqliteDict
 
 from kvctl.cli.line.conversion import Plain
@@ -29,7 +30,6 @@ PRIVATE = {
         "textual.screen": ("_compositor_refresh", "_css_update_count"),
     },
     "textual-serve": {"textual_serve.server": ("_make_app",)},
-    "typer": {"typer.core": ("_runtime_param",)},
 }
 """Distribution -> its module -> the private names of that module which kvctl uses."""
 
@@ -53,6 +53,7 @@ def test_no_other_private_name_of_a_foreign_object_is_used() -> None:
     """A new one is dropped, or goes into `PRIVATE`."""
     known = {name for modules in PRIVATE.values() for names in modules.values() for name in names}
     known |= {"_asdict", "_exit", "_fields", "_make", "_replace"}  # public in the standard library
+    known.add("_runtime_param")  # of Typer; without it a command only starts more slowly
     wrong = [
         f"{path}:{node.lineno} {node.attr}"
         for path in SOURCES
@@ -96,3 +97,13 @@ def test_sqlitedict_has_the_internals_that_the_disk_worker_uses_and_is_pinned() 
 def test_typer_takes_the_quick_conversion() -> None:
     """Without it each command would load pydantic."""
     assert all(isinstance(p._runtime_param, Plain) for p in tree_of().commands["exists"].params[:1])
+
+
+def test_only_those_libraries_have_an_upper_bound_and_the_image_pins_all() -> None:
+    """kvctl is installed beside applications, which choose their own versions."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    text = (ROOT / "deploy/constraints.txt").read_text().replace("_", "-")
+    pinned = dict(re.findall(r"(?m)^([\w-]+)==(.+)", text))
+    for need in map(Requirement, project["dependencies"]):
+        assert pinned[need.name] in need.specifier
+        assert ("999" in need.specifier) == (need.name not in (*PRIVATE, "sqlitedict")), need

@@ -45,7 +45,7 @@ from kvnode.core.values.damage import (
 from kvnode.core.values.hashtree import HashTree, leaf_of
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage
-from kvnode.core.values.store import CUT, ROOMY, Aside, Hint, HintKey, Stored
+from kvnode.core.values.store import CUT, OVERFULL, ROOMY, Aside, Hint, HintKey, Stored
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import WallMillis
@@ -116,6 +116,7 @@ class SqliteEngine:
         self._frozen_at = self._next_look = 0.0
         self._next_look_bytes = 0
         self.fullness = ROOMY
+        self._injected_fullness = ROOMY
         self._flush_waits = False
         self._last_turn = 0
         self._flushes = 0
@@ -546,6 +547,11 @@ class SqliteEngine:
         """The room that the table will need without any further write."""
         return self._log.appended_bytes - self._flushed_bytes
 
+    def seem_full(self, full: bool) -> None:
+        """Begin or end the fault of a nearly full disk."""
+        self._injected_fullness = OVERFULL if full else ROOMY
+        self.fullness = max(self._space.fullness, self._injected_fullness)
+
     def _look_at_disk(self) -> None:
         """Go on with a recount, measure the free space, and begin a flush if that would free some."""
         space, layers, now = self._space, self._layers, time.monotonic()
@@ -554,7 +560,7 @@ class SqliteEngine:
         if self._old_tables.files:
             self._delete_old_tables()
         space.look(self._bytes_to_come(), layers.value_bytes)
-        self.fullness = space.fullness
+        self.fullness = max(space.fullness, self._injected_fullness)
         room = max(config.FLUSH_BYTES_MIN, space.free // config.FLUSH_FREE_SHARE)
         self._log_bytes_max = min(config.REPLAY_BYTES_MAX, room)
         self._next_look = now + config.DISK_LOOK_S
