@@ -24,7 +24,8 @@ WORKERS ?= 3
 # Long runs, which are left to test-sim and test-live.
 SIMULATED := $(addprefix tests/sim/,seeds healing registers topology disks judge requests/test_riak.py)
 LIVE := tests/live tests/net tests/manual/test_tutorial.py tests/manual/test_tours.py \
-	tests/console/test_data.py tests/console/test_editor.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py
+	tests/console/test_editor.py tests/console/test_monkey.py \
+	tests/console/test_data.py tests/console/test_hostile.py tests/kvctl/cli/test_formats.py tests/shell/test_disk_faults.py
 
 QUICK := $(addprefix tests/,core protocol fronts tables backup kvctl/render test_layers.py \
 	shell/test_engine_model.py console/test_snapshots.py)
@@ -179,6 +180,10 @@ test-calm: setup
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup
 	$(BIN)/kvctl simulate --clients dynamodb --profile hostile --nodes 4 --seconds 2 --rate 14 --seed $(or $(FOR),1..1000)
+
+# 200 seeds (or FOR=FIRST..LAST) of random keys in the console: five seconds each.
+test-console-seeds: setup
+	CONSOLE_SEEDS=$(or $(FOR),1..200) $(BIN)/pytest tests/console/test_monkey.py
 
 mutants: setup  ## plant bugs, and see that tests notice them
 	$(BIN)/python -m tests.mutants

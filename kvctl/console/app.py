@@ -26,7 +26,7 @@ from textual.driver import Driver
 from textual.drivers.linux_driver import LinuxDriver
 from textual.message import Message
 from textual.screen import Screen
-from textual.widgets import Input
+from textual.widgets import Input, OptionList
 
 from kvctl.client.endpoints import home
 from kvctl.client.errors import Invalid, KvError, Refused
@@ -397,6 +397,10 @@ class Console(App[None]):
                 tell = editor.warn if editor else partial(self.say, tone="bad")
                 tell(f"Nothing was pasted: the text {problem}.")
                 return
+        elif isinstance(event, events.Key) and event.key in ("pageup", "pagedown"):
+            lists = self.screen.query(OptionList)
+            if not all(options.scrollable_content_region for options in lists):
+                return  # Textual's palette fails to turn a page while its list has no room
         await super().on_event(event)
 
     # ---- navigation ------------------------------------------------------------------------

@@ -1,0 +1,258 @@
+"""Random keys, pastes and resizes in the console, while another client changes the data.
+
+The check knows only what a user sees. Before a key is delivered, it notes whether that key saves or
+confirms, and what the dialog names. Each change of the stored data must use up one such consent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections import Counter
+from random import Random
+from typing import NamedTuple
+
+from textual import events
+from textual.widgets import Input, TextArea
+
+from kvctl.client.items import Sibling
+from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.widgets.dialogs import Confirm, Form
+from kvctl.console.widgets.editor import ValueEditor
+from kvctl.console.widgets.tones import cut_middle
+from kvctl.operate.editing import KINDS, pack_members, without_escapes
+from kvctl.output import show
+from kvnode.protocol.types import pack_meta
+from tests.harness.kvctl.consolefuzz import any_bytes
+from tests.harness.kvctl.pilot import CALM, DRAINING, KILLED, SPLIT, settled, typed, view_of
+
+FIELDS = (b"name", b"role", b"visits", b"[/b]", b"\xff")
+NAMES = {
+    b"app:cart": "string",
+    b"app:hash": "hash",
+    b"hash": "hash",
+    b"list": "list",
+    b"long:" * 30: "string",
+    b"set[1]": "set",
+    b"zset\0": "zset",
+}
+PAGES = (
+    *(tab.name for tab in SCREEN_TABS),
+    *("gossip", "vnodes", "databases", "largest", "node n1", "item none a", "help"),
+)
+TEXT = (*'019aefHLnqUxy {}[]"\\é宽', "enter", "tab")
+PASTES = ("line\n" * 60, '{"a": [1, {"b": 2}]}', "宽\t" * 200, "7", "")
+SIZES = ((120, 36), (80, 24), (40, 12), (20, 6))
+ENDS = ("quit", "suspend_process")
+
+
+class Consent(NamedTuple):
+    """What a dialog named when the user saved or confirmed, and the text that was typed in it."""
+
+    subject: str
+    text: str | None = None
+
+
+def consent_of(app, key):
+    screen, focused = app.screen, app.focused
+
+    def shown(selector):
+        return str(screen.query_one(selector).content)
+
+    if isinstance(screen, ValueEditor) and key == "ctrl+s":
+        return Consent(f"Save {shown('.subject')}", screen.query_one(TextArea).text)
+    button = focused.id if focused else None
+    if isinstance(screen, Confirm) and (key == "y" or (key, button) == ("enter", "do")):
+        return Consent(shown(".means").removesuffix("."))
+    if (
+        isinstance(screen, Form)
+        and key == "enter"
+        and button != "cancel"
+        and screen.query("#field-to")
+    ):
+        return Consent(f"Rename {shown('.means')}", screen.query_one(Input).value)
+    return None
+
+
+def named(name):
+    return cut_middle(show(name), 100)
+
+
+def rows_of(values):
+    members = values[0].members if values else []
+    return Counter(members.items() if isinstance(members, dict) else ((each,) for each in members))
+
+
+def spells(text, value):
+    if isinstance(value, float):
+        return float(text) == value
+    return text.encode() == value or without_escapes(text) == value
+
+
+def allows(consent, key, old, new):
+    """Whether a consent covers this change of a key."""
+    subject, name = consent.subject, named(key)
+    if subject.startswith("Rename "):
+        return (subject == f"Rename {name}" and not new) or (not old and spells(consent.text, key))
+    if subject.startswith("Undo: "):
+        return subject.endswith(f" {name}")
+    if subject == f"Delete the key {name}":
+        return not new
+    if subject == f"Save {name}":
+        return len(new) == 1 and (new[0].kind != "string" or spells(consent.text, new[0].value))
+    part = re.fullmatch(rf"(?:Save|Delete) (?:a new \w+|\w+ (.*)) of {re.escape(name)}", subject)
+    if part is None:
+        return False
+    gone, added = rows_of(old) - rows_of(new), rows_of(new) - rows_of(old)
+    if gone.total() > 1 or added.total() != (consent.text is not None):
+        return False
+    touched = [*gone, *(row for row in added if len(row) == 2)]
+    return all(named(row[0]) == part[1] for row in touched) and all(
+        spells(consent.text, row[-1]) for row in added
+    )
+
+
+class Monkey:
+    """One seed."""
+
+    def __init__(self, seed, kv, app, pilot):
+        self.rng, self.kv, self.app, self.pilot = Random(seed), kv, app, pilot
+        self.seed = seed
+        self.consents = []
+        self.writes = Counter()
+        self.databases = {0}
+        self.last_change = {}
+        self.editor = None
+        """The editor that the next key must find, because no key has closed it."""
+        self._forward, app._turns._forward = app._turns._forward, self._deliver
+        app.asker.ask = self._ask
+
+    async def _deliver(self, event):
+        key, screen = getattr(event, "key", "paste"), self.app.screen
+        assert self.editor in (None, screen), "typing has left the editor"
+        stays = key not in ("escape", "ctrl+s") and not self.app.writes.busy
+        self.editor = screen if isinstance(screen, ValueEditor) and stays else None
+        if consent := consent_of(self.app, key):
+            self.consents.append(consent)
+        await self._forward(event)
+
+    def _data(self):
+        self.databases.add(self.app.state.db)
+        scans = (self.kv.database(db).scan() for db in self.databases)
+        return {(item.db, item.key): item.siblings for scan in scans for item in scan}
+
+    async def _ask(self, question):
+        await asyncio.sleep(self.rng.choice((0, 0, 0, 0.3)))
+        before = self._data()
+        try:
+            return question(self.kv.database(self.app.state.db))
+        finally:
+            after = self._data()
+            pairs = {key: (before.get(key, ()), after.get(key, ())) for key in before | after}
+            if changed := {key: pair for key, pair in pairs.items() if pair[0] != pair[1]}:
+                self._check(changed)
+
+    def _check(self, changed):
+        for consent in reversed(self.consents):
+            if all(allows(consent, key, *pair) for (_, key), pair in changed.items()):
+                break
+        else:
+            raise AssertionError(f"{changed} matches none of {self.consents}")
+        self.consents.remove(consent)
+        self.writes[consent.subject.split()[0]] += 1
+        if consent.subject.startswith("Undo"):
+            for key, (old, new) in changed.items():
+                earlier, written = self.last_change[key]
+                assert old == written and {v.value for v in new} == {v.value for v in earlier}
+        self.last_change = changed
+
+    def write_as_another_client(self, key):
+        rng, kind = self.rng, NAMES[key]
+        if kind == "string":
+            beside = not self.kv.fetch(key).register and rng.random() < 0.3
+            self.kv.put(key, rng.choice((b'{"a":1}', any_bytes(rng))), siblings=beside)
+            return
+        names = rng.choices(FIELDS, k=rng.randint(1, 6))
+        members = {
+            "hash": {name: rng.choice((b"1", b"1", b"2")) for name in names},
+            "zset": {name: rng.choice((1.0, 1.0, 2.0)) for name in names},
+        }.get(kind, names)
+        value = Sibling(pack_members(members, kind), 0, 0, 0, pack_meta(KINDS[kind], 0, 0))
+        self.kv.put(key, value, mode="strong")
+
+    def _keys(self):
+        """Any key that is bound now, Textual's own included, or one that leads towards a write."""
+        rng, screen = self.rng, self.app.screen
+        bound = [
+            key
+            for key, active in sorted(screen.active_bindings.items())
+            if not active.binding.action.endswith(ENDS)
+            and not active.binding.action.startswith("go(")
+        ]
+        if isinstance(screen, ValueEditor):
+            useful = (
+                *rng.sample(TEXT, 3),
+                "ctrl+z",
+                "ctrl+y",
+                "f4",
+                "1 ctrl+s",
+                "ctrl+s",
+                "escape escape",
+            )
+        elif isinstance(screen, Confirm):
+            useful = ("y", "y", "y escape")
+        elif isinstance(self.app.focused, Input):
+            useful = (rng.choice(TEXT), "k enter", "enter", "escape")
+        elif getattr(screen, "NAME", "") in ("key", "keys"):
+            useful = ("down", "enter", "down enter", "ctrl+d", "e H", "n", "N", "U")
+        else:
+            useful = ("enter", "down", "escape")
+        if rng.random() < 0.55:
+            return rng.choice(useful).split() or ["space"]
+        return rng.choices(bound, k=rng.choice((1, 1, 3)))
+
+    async def _step(self):
+        rng, app = self.rng, self.app
+        chance = rng.random()
+        if chance < 0.12:
+            key = rng.choice(list(NAMES))
+            if chance < 0.02:
+                self.kv.delete(key)
+            else:
+                self.write_as_another_client(key)
+            if hasattr(app.asker, "on_item"):
+                app.asker.on_item(self.kv.fetch(key))
+            app.feed.show(view_of(rng.choice((CALM, SPLIT, KILLED, DRAINING))))
+        elif chance < 0.15:
+            await self.pilot.resize_terminal(*rng.choice(SIZES))
+        elif chance < 0.22:
+            app.post_message(events.Paste(rng.choice((*PASTES, os.fsdecode(any_bytes(rng))))))
+        else:
+            typed(app, *self._keys())
+        await settled(self.pilot)
+        if not app.writes.busy:
+            self.consents.clear()
+
+    async def _visit(self, line, steps):
+        while len(self.app.screen_stack) > 1 or isinstance(self.app.focused, Input):
+            await self.pilot.press("escape")
+        self.app.command(line)
+        await settled(self.pilot)
+        for _ in range(steps):
+            await self._step()
+
+    async def run(self):
+        """Visit the data, and a sixth of the other pages: six seeds in a row cover all."""
+        self.app.exit = lambda *_, **__: None  # the palette and the prompt can quit
+        try:
+            for key in NAMES:
+                self.write_as_another_client(key)
+            await self._visit("keys", 40)
+            for key in self.rng.sample(list(NAMES), 2):
+                await self._visit(f"key {key.decode()}", 25)
+            for page in PAGES[self.seed % 6 :: 6]:
+                await self._visit(page, 8)
+            await self.app.writes.finished()
+        finally:
+            del self.app.exit
