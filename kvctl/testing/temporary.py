@@ -229,6 +229,7 @@ class TemporaryCluster:
         """End all faults, and wait until all nodes serve and reach each other. The data stays."""
         self._check_open()
         self._note("heal")
+        was_full = any(fault.kind == faults.NEARLY_FULL_DISK for fault in self._faults)
         self._faults.clear()
         deadline = time.monotonic() + START_S
         while True:
@@ -236,6 +237,8 @@ class TemporaryCluster:
                 self._machines.rise(name)
             with suppress(KvError):
                 if not nodefaults.heal(self._admin, "", 1.0).failed and self._is_whole():
+                    if was_full:
+                        self._await_heartbeats(deadline)
                     return
             if time.monotonic() > deadline:
                 events = "\n".join(self.events())
@@ -283,6 +286,17 @@ class TemporaryCluster:
     def _copy_disks(self, source: str, target: str) -> None:
         for directory in map(self._cluster.directory, self.nodes):
             shutil.copytree(directory / source, directory / target)
+
+    def _await_heartbeats(self, deadline: float) -> None:
+        """Nodes learn that a peer's disk has room again from a heartbeat that it makes after now."""
+        made = time.monotonic() + 2 * config.BEAT_MS / 1_000
+        while (now := time.monotonic()) < deadline:
+            reports = filter(None, self._admin.admin.status().reports)
+            if all(
+                now - peer.silent_ms / 1_000 > made for report in reports for peer in report.peers
+            ):
+                return
+            time.sleep(LOOK_S)
 
     def _is_whole(self) -> bool:
         return all(

@@ -105,6 +105,10 @@ class Engine(Store, Protocol):
         """
         ...
 
+    def seem_full(self, full: bool) -> None:
+        """Begin or end the fault of a nearly full disk."""
+        ...
+
     def gather(self, more: bool) -> None:
         """Say that a turn begins which may write (True), and that it has ended (False).
 
