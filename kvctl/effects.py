@@ -97,7 +97,9 @@ class Invocation(Struct, frozen=True, kw_only=True):
 
     def leaves(self, cluster: str | None) -> bool:
         """Whether it names addresses, or a local cluster other than this one."""
-        return "connect" in self.options or ("name" in self.options and self.cluster != cluster)
+        if "connect" in self.options or "use_context" in self.options:
+            return True
+        return "name" in self.options and self.cluster != cluster
 
     @property
     def question(self) -> str:

@@ -84,8 +84,10 @@ def inherited_target() -> Target | None:
         raise Invalid(f"{INHERITED} cannot be read: {error}", f"unset {INHERITED}") from None
 
 
-def resolve_target(connect: str | None) -> Target:
-    """The target that `--connect` or the settings select now. Raises `KvError`."""
+def resolve_target(connect: str | None, use_context: str | None = None) -> Target:
+    """The target that `--connect`, `--use-context` or the settings select now. Raises `KvError`."""
+    if use_context is not None:
+        return named_target(use_context)
     if not connect and (inherited := inherited_target()):
         return inherited
     found = endpoints.resolve(connect)

@@ -41,7 +41,7 @@ A module adds its commands with `register(app)`."""
 HOMES = {name: module for group in GROUPS.values() for name, module in group.items()}
 MODULES = tuple(dict.fromkeys(HOMES.values()))
 """All of these modules, in the order of the help text."""
-WITH_VALUE = ("-o", "--output", "--connect", "--timeout", "--db")
+WITH_VALUE = ("-o", "--output", "--connect", "--use-context", "--timeout", "--db")
 
 
 def needed(argv: list[str]) -> set[str]:

@@ -55,6 +55,8 @@ def fault_kinds(nodes: Sequence[str], scenarios: Mapping[str, str]) -> dict[str,
     slower = Asked("time", "how much longer: 200ms", "100ms")
     kinds["slow-disk"] = Kind("Each commit of a node takes longer.", (node, slower, lasts))
     kinds |= {kind: Kind(about, (node, lasts)) for kind, about in DISKS.items()}
+    rots = Asked("part", choices=("value", "key", "page"))
+    kinds["bitrot"] = Kind("Damages a node's table file. The node repairs it.", (node, rots))
     clock = Asked("clock", "ahead by 5s, or behind by -5s", "5s")
     kinds["skew"] = Kind("The clock of a node is wrong.", (node, clock, lasts))
     stale, items = Asked("time", "how stale: 2s", "2s"), Asked("rate", "items a second: 20", "20")
@@ -73,6 +75,8 @@ def fault_command(draft: Draft, nodes: Sequence[str], cluster: str = "") -> Acti
         where = ("--on", "cluster", "--name", cluster)
         return Action(("scenario", "run", values[SCENARIO], *where))
     words = ["fault", kind]
+    if kind == "bitrot":
+        return Action((*words, values["node"], "--part", values["part"]))
     if kind == PARTITION:
         side = values["side"].split(",")
         words += [values["side"], ",".join(node for node in nodes if node not in side)]

@@ -15,7 +15,7 @@ from kvnode.protocol.types import AUTHOR_BIT, Version
 
 Dot: TypeAlias = tuple[int, int]
 """An actor and a time."""
-LEGEND = "Sx:2 is the second write that node Sx coordinated. A node may have several names"
+LEGEND = "Sx is the first node that coordinated a write, Sy the next; numbers count writes"
 ACTOR_LETTERS = "xyzwvutsrqponmlkjihgfedcba"
 
 

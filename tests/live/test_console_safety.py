@@ -16,6 +16,7 @@ from textual import events
 from kvctl.cli.line.running import Shared
 from kvctl.cli.programs.dashboard import live_console
 from kvctl.cli.programs.shell import Lines
+from kvctl.client.errors import Refused
 from kvctl.console.actions import Action, Outcome
 from kvctl.target import named_target
 from tests.harness.kvctl.commandlines import every_line
@@ -125,6 +126,22 @@ def test_a_shell_stays_on_its_cluster_until_a_line_of_its_own_moves_it(here):
             assert [item.key for item in client.scan()] == [key]
 
 
+def test_use_context_chooses_the_cluster_of_one_command(here):
+    connect = here.up(1, "-q", "16", "--name", "other", "-o", "json").json["connect"]
+    here.up(1, "-q", "16")
+    here("config", "set", "connect", connect, "--context", "prod")
+    here("config", "set", "output", "json", "--context", "prod")
+    assert here("--use-context", "prod", "incr", "a").json["value"] == 1
+    assert here("get", "a", "--use-context", "other").text == "1\n"
+    assert here("down", "--use-context", "prod").code == 2
+    assert here("get", "a").code == 5
+    assert "no context" in here("put", "a", "1", "--use-context", "").errors
+    console = live_console(named_target("prod"), readonly=False)
+    assert console.state.context == "prod"
+    with pytest.raises(Refused):
+        console.runner.resolve(Action(("get", "a", "--use-context", "local")))
+
+
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed")
 def test_a_console_keeps_cluster_credential_and_database_until_it_is_told_to_switch(here, tmp_path):
     here.up(1, "-q", "16", "--name", "shown", "--secure")
@@ -144,7 +161,9 @@ def test_a_console_keeps_cluster_credential_and_database_until_it_is_told_to_swi
         terminal.wait(r"On cluster shown, database 1[\s\S]*Do it \(y\)", 60)
         terminal.press("y")
         terminal.wait("CANNOT SEE", 60)
-        terminal.enter(":ctx local")
+        terminal.enter(":ctx")
+        terminal.wait("▸ local", 60)
+        terminal.press("Enter")
         terminal.wait("local .*1 up", 60)
         terminal.enter(":put mark 2")
         terminal.wait("mark 2: acked", 60)

@@ -76,15 +76,14 @@ def scan(
     most = ON_A_TERMINAL + 1 if short else limit
     if table is not None and after:
         raise Usage("--after cannot be used with --table: items are not in the order of their keys")
-    if "*" in prefix and match is None:
-        ctl.note(f"'{prefix}' was taken as a prefix. For wildcards, use kvctl scan --match PATTERN")
+    start_of_keys = ctl.prefix(prefix)
     if match is None and table is None:
-        items = ctl.client().scan(key_bytes(prefix), most, after=key_bytes(after))
+        items = ctl.client().scan(start_of_keys, most, after=key_bytes(after))
     else:
         from kvctl.client import requests
         from kvctl.operate.browse import KeySearch
 
-        search = KeySearch(key_bytes(prefix), None if match is None else key_bytes(match), table)
+        search = KeySearch(start_of_keys, None if match is None else key_bytes(match), table)
         start = requests.key_bytes(key_bytes(after)) if after else b""
         items = islice(search.items(ctl.client(), start), most and min(most, sys.maxsize))
     if count:
@@ -161,7 +160,7 @@ def watch(
 
     if (key is None) == (prefix is None):
         raise Usage("watch takes a KEY, or --prefix P", "kvctl watch KEY")
-    name = key_bytes(key or prefix or "")
+    name = ctl.prefix(prefix) if prefix else key_bytes(key or "")
     state = KeyWatch(name, prefix=key is None, every=seconds(every) or 0.001, mode=key_mode(mode))
     end = time.monotonic() + (float("inf") if for_ is None else seconds(for_))
     while (left := end - time.monotonic()) > 0 or not state.started:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from kvctl.cli.keys.options import Prefix
-from kvctl.cli.line.command import Ctl, command, key_bytes
+from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
 from kvctl.client.errors import Invalid, KvError
 from kvctl.effects import Changes, Reads
@@ -77,17 +77,18 @@ def export(
     if file == "":
         raise Usage("--file needs the name of a file")
     client, started = ctl.client(), time.monotonic()
+    start_of_keys = ctl.prefix(prefix)
     sources = list(databases(client)) if ctl.shared.db is None else [client]
     if ctl.shared.db is None and any(list_tables(client)):
         ctl.note("the tables of DynamoDB clients are left out: kvctl backup create holds them")
     if file is None and ctl.form_given in ("table", "wide", "tsv", "csv", "name"):
         for other in sources[1:]:
-            if any(other.scan(key_bytes(prefix), 1)):
+            if any(other.scan(start_of_keys, 1)):
                 ctl.note(f"database {other.db} is left out: a table shows one, as --db says")
         del sources[1:]
 
     def counted(tick: Callable[[int], None]) -> Iterator[Exported]:
-        for one in (one for source in sources for one in exported(source, key_bytes(prefix))):
+        for one in (one for source in sources for one in exported(source, start_of_keys)):
             if one.beside:
                 what = "a register with values of another mode beside it, which import cannot write"
                 ctl.note(f"key '{show(one.item.key)}': {what}")
@@ -98,7 +99,7 @@ def export(
         lines = (export_line(*one) for one in counted(tick))
         if file is not None:
             count, checksum = write_export(
-                file, key_bytes(prefix), lines, keep_permissions=keep_permissions
+                file, start_of_keys, lines, keep_permissions=keep_permissions
             )
         elif ctl.form_given in (None, "jsonl"):
             sys.stdout.flush()

@@ -238,7 +238,7 @@ def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: b
     """Delete every key that begins with the prefix, each in the mode in which it was written."""
     from kvctl.output import Table, View, show, tally
 
-    found = [item.key for item in ctl.client().scan(key_bytes(prefix))]
+    found = [item.key for item in ctl.client().scan(ctl.prefix(prefix))]
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:
@@ -329,7 +329,7 @@ def cp(
         typer.Option(
             metavar="MODE",
             help="eventual, quorum or strong, for both keys.",
-            show_default="eventual; strong for a register, a hash or a value with flags",
+            show_default="that of TO if it exists, otherwise that of FROM",
         ),
     ] = None,
 ) -> None:
@@ -340,7 +340,7 @@ def cp(
     if given is None:
         # Redis and memcached clients can change registers only.
         there = client.fetch(key_bytes(target), r="one")
-        strong = there.register or (item.register and only.meta != 0 and not there.found)
+        strong = there.register or (item.register and not there.found)
         mode = "strong" if strong else "eventual"
     written = client.put(
         key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True

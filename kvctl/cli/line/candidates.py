@@ -151,6 +151,13 @@ def clusters(slot: Slot) -> list[Candidate]:
     return [(name, "") for name in local.names()]
 
 
+def targets(slot: Slot) -> list[Candidate]:
+    """The contexts that name a cluster, and the local clusters."""
+    from kvctl.target import target_names
+
+    return [(name, "") for name in target_names()]
+
+
 def scenarios(slot: Slot) -> list[Candidate]:
     """The scenarios that come with kvctl."""
     from kvctl.scenarios import shipped
@@ -239,6 +246,8 @@ def _source(slot: Slot) -> Callable[[Slot], list[Candidate]]:
         return words("one", "quorum", "all")
     if name == "prefix":
         return keys
+    if name == "use_context":
+        return targets
     by_name = BY_NAME.get(f"{slot.path} {name}")
     if by_name is not None:
         return by_name

@@ -1,7 +1,7 @@
 """How a function becomes a command, with the options that all commands share.
 
-Promises: `-o`, `--json`, `--connect`, `--timeout` and `--db` work before and after every command, and
-always mean the same.
+Promises: `-o`, `--json`, `--connect`, `--use-context`, `--timeout` and `--db` work before and after
+every command, and always mean the same.
 
     @command(app, Reads())                         the decorator adds the shared options, and takes
     def get(ctl: Ctl, key: ..., ...) -> None:      them away again: the function sees a `Ctl`
@@ -13,13 +13,14 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Callable
-from typing import Annotated, Any, Concatenate, ParamSpec, TypeVar
+from typing import Annotated, Any, Concatenate, ParamSpec, TypeVar, get_args
 
 import typer
 
 from kvctl.cli.line.descriptors import BROKEN_PIPE
 from kvctl.cli.line.help import Command, Group
 from kvctl.cli.line.running import Ctl, Shared, key_bytes
+from kvctl.cli.line.words import Usage
 from kvctl.effects import Changes, Destroys, Reads
 
 P = ParamSpec("P")
@@ -38,6 +39,10 @@ JSON = Annotated[bool, typer.Option("--json", help="The same as -o json.")]
 CONNECT = Annotated[
     str | None,
     typer.Option("--connect", metavar="HOST:PORT,...", help="Addresses of one or more nodes."),
+]
+USE_CONTEXT = Annotated[
+    str | None,
+    typer.Option("--use-context", metavar="NAME", help="The context or local cluster to use."),
 ]
 TIMEOUT = Annotated[
     str | None,
@@ -59,6 +64,7 @@ SHARED = {
     "output": OUTPUT,
     "as_json": JSON,
     "connect": CONNECT,
+    "use_context": USE_CONTEXT,
     "timeout": TIMEOUT,
     "db": DB,
     "header": HEADER,
@@ -76,12 +82,7 @@ def command(
         signature = inspect.signature(function, eval_str=True)
         own = list(signature.parameters.values())[1:]
         shared = [
-            inspect.Parameter(
-                n,
-                inspect.Parameter.KEYWORD_ONLY,
-                annotation=a,
-                default=False if a is JSON else None,
-            )
+            _option(n, a)
             for n, a in SHARED.items()
             if n not in signature.parameters  # `wait --timeout` is its own
         ]
@@ -124,7 +125,40 @@ def settled(context: typer.Context, given: dict[str, Any]) -> Ctl:
     if not isinstance(shared, Shared):
         shared = context.find_root().obj = Shared()
     shared.take(**given)
+    if shared.use_context is not None:
+        _refuse_other_cluster(context, shared.use_context)
     return Ctl(shared)
+
+
+def _refuse_other_cluster(context: typer.Context, chosen: str) -> None:
+    """`--name` has a default in `up` and `down`, which must not win over `--use-context`."""
+    for param in context.command.params:
+        name = context.params.get(param.name or "")
+        if "--name" in param.opts and name not in (None, chosen):
+            raise Usage(
+                f"this command is about the local cluster {name}, not about {chosen}",
+                "give --name in place of --use-context",
+            )
+
+
+def _option(name: str, annotation: Any) -> inspect.Parameter:
+    default = False if get_args(annotation)[0] is bool else None
+    return inspect.Parameter(
+        name, inspect.Parameter.KEYWORD_ONLY, annotation=annotation, default=default
+    )
+
+
+def shared_options(**eager: Any) -> Callable[..., None]:
+    """The callback by which a group takes the shared options, and others that act by themselves."""
+
+    def before(context: typer.Context, **given: Any) -> None:
+        settled(context, {name: given[name] for name in SHARED})
+
+    context = inspect.Parameter("context", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)
+    parameters = [context, *(_option(*option) for option in (SHARED | eager).items())]
+    before.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    before.__annotations__ = {p.name: p.annotation for p in parameters}
+    return before
 
 
 def group(help_text: str) -> typer.Typer:
@@ -136,22 +170,8 @@ def group(help_text: str) -> typer.Typer:
         pretty_exceptions_enable=False,
         rich_markup_mode=None,
     )
-
-    def before(
-        context: typer.Context,
-        output: OUTPUT = None,
-        as_json: JSON = False,
-        connect: CONNECT = None,
-        timeout: TIMEOUT = None,
-        db: DB = None,
-        header: HEADER = None,
-    ) -> None:
-        given = {"output": output, "as_json": as_json, "connect": connect, "timeout": timeout}
-        settled(context, given | {"header": header, "db": db})
-
-    before.__annotations__ = {"context": typer.Context} | SHARED
-    app.callback()(before)
+    app.callback()(shared_options())
     return app
 
 
-__all__ = ["Ctl", "DryRun", "Yes", "command", "group", "key_bytes", "settled"]
+__all__ = ["Ctl", "DryRun", "Yes", "command", "group", "key_bytes", "settled", "shared_options"]

@@ -66,9 +66,9 @@ def view(
             except KvError:
                 source = "default"
         entries.append({"name": name, "value": value, "origin": source})
-    entries.append(
-        {"name": "context", "value": settings.current_context(), "origin": "config.toml"}
-    )
+    context = ctl.shared.use_context or settings.current_context()
+    chosen_by = "flag" if ctl.shared.use_context else "config.toml"
+    entries.append({"name": "context", "value": context, "origin": chosen_by})
     entries.append(_key_in_use(ctl))
     rows = tuple((e["name"], show(e["value"] or "-"), show(e["origin"])) for e in entries)
     table = Table(("NAME", "VALUE", "ORIGIN"), rows, wide_from=3)
@@ -110,6 +110,7 @@ def set_(
         READ[name](value)
         value = str(Path(value).expanduser().absolute()) if name == "key" else value
     current = settings.current_context()
+    context = context or ctl.shared.use_context
     where = context or current or DEFAULT
     if name_problem(where):
         raise Usage(name_problem(where))

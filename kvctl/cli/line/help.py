@@ -20,7 +20,7 @@ from kvctl.cli.commands import GROUPS, HOMES
 from kvctl.cli.line.aliases import near
 from kvctl.cli.line.words import Usage
 
-SHARED = ("output", "as_json", "connect", "timeout", "db", "header")
+SHARED = ("output", "as_json", "connect", "use_context", "timeout", "db", "header")
 """The options that every command takes."""
 WIDEST = 120
 """How wide a page gets at most. Longer lines are hard to read."""

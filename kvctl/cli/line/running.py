@@ -60,6 +60,7 @@ class Shared:
     def __init__(self) -> None:
         self.output: str | None = None
         self.connect: str | None = None
+        self.use_context: str | None = None
         self.target: Target | None = None
         """The cluster and credential, once they have been resolved."""
         self.retargets = False
@@ -80,14 +81,19 @@ class Shared:
         timeout: str | None,
         header: bool | None = None,
         db: str | None = None,
+        use_context: str | None = None,
     ) -> None:
         """Take the options of one place in the command line. Raises `Usage`."""
         if as_json and output not in (None, "json"):
             raise Usage(f"--json and -o {output} contradict each other")
         given = "json" if as_json else output
         self.output = form(given) if given else self.output
-        if connect is not None:
-            self.connect, self.target = connect, None
+        if connect is not None and use_context is not None:
+            raise Usage("--connect and --use-context cannot be used together")
+        if connect is not None or use_context is not None:
+            self.connect = connect
+            self.use_context = use_context
+            self.target = None
         self.timeout = timeout if timeout is not None else self.timeout
         self.header = header if header is not None else self.header
         if db is not None:
@@ -143,12 +149,20 @@ class Ctl:
     def target(self) -> Target:
         """The cluster, credential and database. The first use fixes them. Raises `KvError`."""
         if self.shared.target is None:
-            self.shared.target = resolve_target(self.connect)
+            self.shared.target = resolve_target(self.connect, self.shared.use_context)
         return self.shared.target.in_database(self.shared.db or 0)
+
+    def prefix(self, text: str) -> bytes:
+        """A prefix of keys. Warns if it looks like a pattern."""
+        if "*" in text:
+            self.note(
+                f"'{text}' was taken as a prefix. For wildcards, use kvctl scan --match PATTERN"
+            )
+        return key_bytes(text)
 
     def setting(self, name: str) -> Setting:
         """A setting, and the source that it comes from."""
-        return read_setting(name, getattr(self.shared, name, None))
+        return read_setting(name, getattr(self.shared, name, None), self.shared.use_context)
 
     @property
     def timeout_s(self) -> float:

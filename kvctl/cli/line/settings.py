@@ -32,17 +32,18 @@ class Setting(Struct, frozen=True):
     """`flag`, `env`, `context NAME` or `default`."""
 
 
-def read_setting(name: str, flag: str | None) -> Setting:
-    """The value that is in force. Raises `Invalid`."""
+def read_setting(name: str, flag: str | None, use_context: str | None = None) -> Setting:
+    """The value that is in force. `use_context` replaces the current context. Raises `Invalid`."""
     if flag is not None:
         return Setting(flag, "flag")
     env = os.environ.get(f"KVCTL_{name.upper()}")
-    if env:
+    if env and not (use_context and name == "connect"):
         return Setting(env, "env")
     config = read_config()
-    value = getattr(config.in_use(), name) if config.context in config.contexts else None
+    context = use_context or config.context
+    value = getattr(config.contexts[context], name) if context in config.contexts else None
     if value is not None:
-        return Setting(str(value), f"context {config.context}")
+        return Setting(str(value), f"context {context}")
     return Setting(KEYS[name], "default")
 
 

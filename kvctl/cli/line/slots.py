@@ -10,6 +10,7 @@ makes no sense. There is no slot in such a line.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from kvctl.target import Target, resolve_target
@@ -31,21 +32,25 @@ class Slot(NamedTuple):
     """The value of `--connect`, if it was given."""
     pinned: Target | None = None
     """The target of the console or shell in which the line is typed."""
+    use_context: str | None = None
 
     @property
     def target(self) -> Target:
         """The cluster to ask for candidates. Raises `KvError`."""
-        return self.pinned if self.pinned and not self.connect else resolve_target(self.connect)
+        if self.pinned and not (self.connect or self.use_context):
+            return self.pinned
+        return resolve_target(self.connect, self.use_context)
 
 
 def slot_of(tree: Any, words: Sequence[str], typed: str) -> Slot | None:
     """The slot of the word that follows these words. None if nothing can stand there."""
-    command, path, connect = tree, "", None
+    command, path = tree, ""
+    given: dict[str, str] = {}
     option: Any = None
     literal, place = False, 0
     for word in words:
         if option is not None:
-            connect = word if option.name == "connect" else connect
+            given[option.name] = word
             option = None
         elif word == "--" and not literal:
             literal = True
@@ -57,20 +62,23 @@ def slot_of(tree: Any, words: Sequence[str], typed: str) -> Slot | None:
             command, path = command.commands[word], f"{path} {word}".strip()
         else:
             return None
+    slot = partial(
+        Slot, command, path, connect=given.get("connect"), use_context=given.get("use_context")
+    )
     if option is not None:
-        return Slot(command, path, option, typed, connect=connect)
+        return slot(option, typed)
     if typed.startswith("-") and not literal:
         name, equals, value = typed.partition("=")
         option = _takes_value(command, name) if equals else None
         if option is not None:
-            return Slot(command, path, option, value, name + equals, connect)
-        return None if equals else Slot(command, path, None, typed, connect=connect)
+            return slot(option, value, name + equals)
+        return None if equals else slot(None, typed)
     if getattr(command, "commands", None) is not None:
-        return Slot(command, path, None, typed, connect=connect)
+        return slot(None, typed)
     places = [param for param in command.params if param.param_type_name == "argument"]
     if place >= len(places) and not (places and places[-1].nargs == -1):
         return None
-    return Slot(command, path, places[min(place, len(places) - 1)], typed, connect=connect)
+    return slot(places[min(place, len(places) - 1)], typed)
 
 
 def _takes_value(command: Any, word: str) -> Any:

@@ -15,7 +15,9 @@ from typer.exceptions import Abort, TyperException
 
 from kvctl.cli.commands import MODULES, needed, place_of_command, wants_json
 from kvctl.cli.line.aliases import TOO_MANY, instead_of, translated
-from kvctl.cli.line.command import CONNECT, DB, HEADER, JSON, OUTPUT, TIMEOUT, settled
+from kvctl.cli.line.command import (
+    shared_options,
+)
 from kvctl.cli.line.conversion import quicken
 from kvctl.cli.line.help import SETTINGS, Root
 from kvctl.cli.line.running import Shared
@@ -30,20 +32,9 @@ def _version(asked: bool) -> None:
         raise typer.Exit
 
 
-def _before(
-    context: typer.Context,
-    output: OUTPUT = None,
-    as_json: JSON = False,
-    connect: CONNECT = None,
-    timeout: TIMEOUT = None,
-    db: DB = None,
-    header: HEADER = None,
-    version: Annotated[
-        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
-    ] = False,
-) -> None:
-    given = {"output": output, "as_json": as_json, "connect": connect, "timeout": timeout, "db": db}
-    settled(context, given | {"header": header})
+VERSION = Annotated[
+    bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
+]
 
 
 def tree_of(modules: Collection[str] = MODULES, *, typer_completes: bool = False) -> Any:
@@ -59,7 +50,7 @@ def tree_of(modules: Collection[str] = MODULES, *, typer_completes: bool = False
         pretty_exceptions_enable=False,
         rich_markup_mode=None,
     )
-    app.callback()(_before)
+    app.callback()(shared_options(version=VERSION))
     for module in MODULES:
         if module in modules:
             import_module(f"kvctl.cli.{module}").register(app)

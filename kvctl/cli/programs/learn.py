@@ -84,8 +84,8 @@ def checked_lab(ctl: Ctl, name: str) -> Lab:
     """Read a lab; of a teacher's file also check the commands. Raises `KvError`."""
     from kvctl.labs import COURSE, load
 
-    if ctl.connect:
-        raise Usage("a lab runs on a cluster of its own, so it takes no --connect")
+    if ctl.connect or ctl.shared.use_context:
+        raise Usage("a lab runs on a cluster of its own, so it takes no --connect or --use-context")
     return load(name, None if name in COURSE else line_problem)
 
 

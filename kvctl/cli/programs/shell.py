@@ -107,9 +107,9 @@ class Lines:
         self._given.target = None
         forget_dots()
         with suppress(KvError):
-            self._given.target = resolve_target(self._given.connect).in_database(
-                self._given.db or 0
-            )
+            self._given.target = resolve_target(
+                self._given.connect, self._given.use_context
+            ).in_database(self._given.db or 0)
 
     def split(self, line: str) -> list[str]:
         """The words of a line. There are none if it is empty, a comment, or cannot be read."""

@@ -279,7 +279,7 @@ class KeyPage(QuestionPage[KeyDetails]):
             await action(self, *arguments)
             self.action_again()
 
-        self.run_worker(change)
+        self.run_worker(change())
 
     def action_edit(self) -> None:
         """Edit the whole value, or merge its siblings."""

@@ -68,11 +68,14 @@ def status_lines(
     whether the cluster can be read and written.
     """
     availability = answer_of(state, view, now_ms)
+    word = availability.word if answer else ""
+    if word == "READ-WRITE" and state.readonly and state.position is None:
+        word = "AVAILABLE"  # beside VIEW ONLY it would seem to be said of the console
     first = [
         Part(0, (" kvctl ", "head")),
         *(_members(view, view.ring, state.context) if view.ring is not None else ()),
         Part(0, "  "),
-        Part(0, (availability.word if answer else "", TONES[availability.level])),
+        Part(0, (word, TONES[availability.level])),
     ]
     if state.notice:
         second = fitted([Part(0, (f" {state.notice}", "warn"))], [], width)

@@ -247,3 +247,14 @@ def test_an_export_keeps_the_mode_of_the_old_file_only_on_request(node: Node, tm
         node("export", "--file", str(path), *flags)
         assert path.stat().st_mode & 0o777 == mode
         path.chmod(0o640)
+
+
+def test_the_copy_of_a_counter_counts_on(node) -> None:
+    node("incr", "counter")
+    node("cp", "counter", "copied")
+    assert node("incr", "copied") == b"2\n"
+
+
+def test_every_prefix_that_looks_like_a_pattern_gets_a_warning(node) -> None:
+    for line in ("export", "delete --prefix", "convert --prefix", "watch --for 1ms --prefix"):
+        assert "taken as a prefix" in node.kvctl(*line.split(), "user:*").errors, line

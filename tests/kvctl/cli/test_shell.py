@@ -145,7 +145,7 @@ def test_a_word_without_an_equal_names_the_right_command() -> None:
         ("getendpoints k", "kvctl explain KEY"),
         ("endpoint health", "kvctl check"),
         ("ring status", "kvctl ring show"),
-        ("snapshot save a.db", "kvctl export"),
+        ("snapshot save a.db", "kvctl backup create"),
         ("get --prefix cart", "kvctl scan PREFIX"),
         ("get --watch k", "kvctl watch KEY"),
         ("status -w", "kvctl status --watch"),
