@@ -49,6 +49,11 @@ def losses(samples: Samples) -> str:
                 faster.append(f"{name} ({factor:.{2 if factor < 2 else 1}f}×)")
         if faster:
             lines.append(f"- **{system} is faster** than mode `strong` at {', '.join(faster)}.")
+    if lines:
+        lines.insert(
+            0,
+            "Each factor is the median over paired rounds, not the quotient of the figures above.\n",
+        )
     return "\n".join(lines)
 
 

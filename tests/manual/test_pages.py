@@ -19,7 +19,6 @@ from kvnode.shell.flags import FLAGS, option
 from kvnode.shell.monitoring.metrics import METRICS
 from tests.harness.source import ROOT
 from tests.manual.pages import (
-    ON_HOSTS,
     TUTORIAL,
     Example,
     commands,
@@ -27,7 +26,6 @@ from tests.manual.pages import (
     flags_in,
     pages,
     read,
-    user_pages,
 )
 
 DIARY = re.compile(
@@ -132,9 +130,10 @@ def test_output_may_differ_only_in_spacing_numbers_and_omissions() -> None:
 
 
 def test_the_readme_leads_to_every_page() -> None:
-    """Its table is the index of the manual."""
-    readme = read("README.md")
-    assert [page for page in (*user_pages()[1:], *ON_HOSTS) if f"]({page}" not in readme] == []
+    """It links to the index of the manual, which has them all."""
+    assert "](docs/README.md)" in read("README.md")
+    names = [page.removeprefix("docs/") for page in pages("docs/*.md")]
+    assert [name for name in names if f"]({name}" not in read("docs/README.md")] == ["README.md"]
 
 
 def test_the_changelog_begins_with_this_version() -> None:
