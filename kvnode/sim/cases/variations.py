@@ -33,6 +33,7 @@ REAPED_WITHIN_MS = 25_000
 """With those, most tombstones of both modes are gone after this time."""
 FEW_WRITE_IDS = {"WRITE_IDS_MIN": 1, "WRITE_IDS_MAX": 1}
 """A register forgets its writes as it does on a key that is written thousands of times a second."""
+HOT_REQUESTS = 16
 
 ALWAYS_POSSIBLE = (
     *(f"idle for {unit}" for unit in IDLE_MS),
@@ -59,6 +60,8 @@ def vary(case: Case, *, faults: bool) -> Case:
     stops = [
         _stop(rng, case) for _ in range(rng.randrange(3) * (faults and case.load.speaks == MIXED))
     ]
+    if few_write_ids and case.load.speaks != MIXED:
+        case = _with_hot_keys(rng, case)
     return replace(
         case,
         ops=tuple(_with_habits(rng, op) for op in case.ops),
@@ -66,6 +69,20 @@ def vary(case: Case, *, faults: bool) -> Case:
         reaps=reaps,
         few_write_ids=few_write_ids,
     )
+
+
+def _with_hot_keys(rng: Random, case: Case) -> Case:
+    """Runs of requests go to one key, and some frames are late, so that rounds overtake each other.
+
+    The key changes, because a long history of unknown outcomes takes too long to judge.
+    """
+    nodes = tuple(f"n{number}" for number in range(1, case.nodes + 1))
+    late = PlannedFault(
+        at_ms=0, lasts_ms=case.lasts_ms, kind="reorder", nodes=nodes, amount=rng.choice((5, 10, 25))
+    )
+    ops = tuple(replace(op, key=b"k%d" % (op.number // HOT_REQUESTS)) for op in case.ops)
+    load = replace(case.load, keys=len({op.key for op in ops}))
+    return replace(case, ops=ops, faults=(late, *case.faults), load=load)
 
 
 def _stop(rng: Random, case: Case) -> PlannedFault:
