@@ -182,7 +182,8 @@ def with_lost_leaf():
 def test_a_loss_without_another_owner_fails_check_and_scans_until_it_is_waived():
     world = with_lost_leaf()
     assert "has lost the only copy" in finding(world).detail
-    assert "n1 has lost the only copy" in world.wait(world.scan("n1")).result.message
+    reply = world.wait(world.scan("n1")).result
+    assert isinstance(reply, Failed) and "n1 has lost the only copy" in reply.message
     assert get(world, "other", "strong") == [b"v"]
     world.order("n1", WaiveVotes(1))
     world.run(100)
