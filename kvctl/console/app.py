@@ -453,8 +453,10 @@ class Console(App[None]):
         viewer = self.is_web or (self.state.readonly and self.feed.replay is None)
         if action == "suspend_process" and viewer:
             return False  # it would hand a shell to the viewer
-        if action in ("command_palette", "quit") and isinstance(self.screen, ValueEditor):
-            return False  # both would leave unsaved text behind
+        if action == "command_palette" and not isinstance(self.screen, Page | TextDialog):
+            return False  # a dialog would stay behind, and take the keys when its screen returns
+        if action == "quit" and isinstance(self.screen, ValueEditor):
+            return False  # it may have unsaved text
         if action == "traffic" and self.traffic is None:
             return False
         if action in keymap.CHANGING and self.state.readonly:

@@ -12,6 +12,7 @@ from textual.widgets import TextArea
 from kvctl.client.errors import Conflict
 from kvctl.client.items import Sibling
 from kvctl.console.actions import Outcome
+from kvctl.console.widgets.dialogs import Confirm
 from kvctl.console.widgets.editor import ValueEditor
 from kvctl.operate.editing import KINDS, ValueDraft, pack_members
 from kvctl.operate.fields import FieldDraft, FieldName
@@ -247,3 +248,13 @@ async def test_the_prefix_tree_skips_the_keys_of_a_large_branch():
         assert listed() == {"b:c/": "2 keys", "b:f": "1 B"}
         await pilot.press("escape")
         assert rows.cell(rows.cursor_key, 0) == "b:"
+
+
+@awaited
+async def test_the_palette_leaves_no_confirmation_behind_and_survives_early_page_keys():
+    async with browsing(Listing({b"a": (b"v",)})) as (app, pilot):
+        typed(app, "ctrl+p", "pageup", "a", "pagedown")
+        await settled(pilot)
+        await pilot.resize_terminal(20, 4)
+        await pilot.press("backspace", "pageup", "escape", "ctrl+d", "ctrl+p")
+        assert isinstance(app.screen, Confirm)
