@@ -333,6 +333,9 @@ class Session:
     def _end(self, call: Call, outcome: Outcome) -> None:
         if call.outcome is not None:
             return  # an earlier attempt was answered while this one waited to be sent
+        if outcome is call.refused and retries.may_have_been_applied(call.ask):
+            # That node has left no trace, but a later one may have.
+            outcome = retries.unanswered(call.ask, outcome.message, connected=True)
         call.outcome = outcome
         if call.notify is not None:
             call.notify(call)

@@ -12,7 +12,7 @@ from random import Random
 from msgspec.structs import replace
 
 from kvnode.config import Settings
-from kvnode.sim.cases.case import MIXED, Case, PlannedFault, PlannedOp
+from kvnode.sim.cases.case import MIXED, Case, Kind, PlannedFault, PlannedOp
 from kvnode.sim.world.clock import derive, tenths
 from kvnode.sim.world.world import World
 
@@ -33,7 +33,7 @@ REAPED_WITHIN_MS = 25_000
 """With those, most tombstones of both modes are gone after this time."""
 FEW_WRITE_IDS = {"WRITE_IDS_MIN": 1, "WRITE_IDS_MAX": 1}
 """A register forgets its writes as it does on a key that is written thousands of times a second."""
-HOT_REQUESTS = 16
+HOT_REQUESTS, SLOW_LINK_EACH_MS = 40, 80
 
 ALWAYS_POSSIBLE = (
     *(f"idle for {unit}" for unit in IDLE_MS),
@@ -72,17 +72,26 @@ def vary(case: Case, *, faults: bool) -> Case:
 
 
 def _with_hot_keys(rng: Random, case: Case) -> Case:
-    """Runs of requests go to one key, and some frames are late, so that rounds overtake each other.
+    """Clients read and then write one key, and some links are slow, so that rounds overtake each other.
 
     The key changes, because a long history of unknown outcomes takes too long to judge.
     """
     nodes = tuple(f"n{number}" for number in range(1, case.nodes + 1))
-    late = PlannedFault(
-        at_ms=0, lasts_ms=case.lasts_ms, kind="reorder", nodes=nodes, amount=rng.choice((5, 10, 25))
-    )
-    ops = tuple(replace(op, key=b"k%d" % (op.number // HOT_REQUESTS)) for op in case.ops)
+    slow_links = []
+    for at_ms in range(0, case.lasts_ms, SLOW_LINK_EACH_MS) if case.nodes > 1 else ():
+        sender, receiver = rng.sample(nodes, 2)
+        delay = PlannedFault(
+            at_ms=at_ms, lasts_ms=rng.randint(100, 600), kind="delay", amount=rng.randint(20, 150)
+        )
+        slow_links.append(replace(delay, nodes=(sender,), others=(receiver,)))
+    ops = []
+    for op in case.ops[::2]:
+        key = b"k%d" % (op.number // HOT_REQUESTS)
+        ops.append(replace(op, key=key, kind=Kind.GET))
+        condition = rng.choice(("match", "match", ""))
+        ops.append(replace(op, key=key, kind=Kind.PUT, number=op.number + 1, condition=condition))
     load = replace(case.load, keys=len({op.key for op in ops}))
-    return replace(case, ops=ops, faults=(late, *case.faults), load=load)
+    return replace(case, ops=tuple(ops), faults=(*slow_links, *case.faults), load=load)
 
 
 def _stop(rng: Random, case: Case) -> PlannedFault:

@@ -557,3 +557,19 @@ def test_a_client_that_asks_only_one_node_looks_for_a_new_ring_when_that_is_lost
     s.lost(address)
     ((other, (ask,)),) = s.take().items()
     assert other != address and isinstance(ask, Hello)
+
+
+def test_an_early_refusal_does_not_deny_an_attempt_that_came_after_it() -> None:
+    s = session()
+    call = start(s, put(s, STRONG))
+    address, ask = sent(s)
+    s.receive(address, [Failed(ask.rid, 1, Error.UNAVAILABLE, "no majority")])
+    s.lost(sent(s)[0])
+    address, ask = sent(s)
+    s.receive(address, [Failed(ask.rid, 1, Error.OVERLOADED, "busy", maybe_applied=True)])
+    for member in RING.members:
+        s.lost(member.address)
+    s.tick(s.now + 0.1)
+
+    assert isinstance(call.outcome, Indeterminate)
+    assert call.outcome.applied == "maybe"
