@@ -258,3 +258,16 @@ async def test_the_palette_leaves_no_confirmation_behind_and_survives_early_page
         await pilot.resize_terminal(20, 4)
         await pilot.press("backspace", "pageup", "escape", "ctrl+d", "ctrl+p")
         assert isinstance(app.screen, Confirm)
+
+
+@awaited
+async def test_undo_is_about_the_last_confirmed_write_even_if_an_earlier_one_was_slow(kv):
+    kv.put_many({"order:1": b"v", "order:2": b"v"})
+    async with browsing(kv, "keys /order") as (app, pilot):
+        app.asker.pause_s = 3
+        await pilot.press("ctrl+d", "y")
+        app.asker.pause_s = 0
+        await pilot.press("down", "ctrl+d", "y")
+        await app.writes.finished()
+        await pilot.press("U", "y")
+    assert [item.key for item in kv.scan("order:")] == [b"order:2"]

@@ -1,7 +1,7 @@
 """The writes that the user has confirmed in the data browser.
 
-Promises: a write runs to its end, even if its page or the console closes first. Never: remembers more
-than the last change.
+Promises: writes run in the order of their confirmations, and to their end, even if their page or the
+console closes first. Never: remembers more than the last change.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ class Writes:
     def __init__(self) -> None:
         self.last: Undoable | None = None
         self._running: set[asyncio.Task[None]] = set()
+        self._turn = asyncio.Lock()
 
     @property
     def busy(self) -> bool:
@@ -34,10 +35,14 @@ class Writes:
 
     async def run(self, write: Coroutine[Any, Any, None]) -> None:
         """Wait for a write. Cancelling the caller does not cancel it."""
-        task = asyncio.create_task(write)
+        task = asyncio.create_task(self._in_turn(write))
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         await asyncio.shield(task)
+
+    async def _in_turn(self, write: Coroutine[Any, Any, None]) -> None:
+        async with self._turn:
+            await write
 
     async def finished(self) -> None:
         """Wait for all writes under way."""
