@@ -23,6 +23,7 @@ from kvnode import config
 from kvnode.core.driver import Driver
 from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
+from kvnode.core.topology.negotiation import RANGES
 from kvnode.protocol.messages import Event, Message
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
@@ -56,6 +57,7 @@ class Loop:
         self._engine: Commits = faults.engine
         self._transport: Links = faults.transport
         self._sockets = faults.sockets
+        self._sockets.load_protocols(self._local.outbox.fact(RANGES))
         self._local.protocol = self._sockets.negotiation.protocol
         self._tell = tell
         self._told = 0
@@ -184,6 +186,8 @@ class Loop:
         """What the sockets hold. Clients that do not read, or ask for too much, are turned away."""
         transport = self._transport
         self._follow_ring()  # a ring that this turn began with decides who speaks as a member
+        if self._sockets.negotiation.unsaved and not self._local.store.fullness:
+            self._local.outbox.note(RANGES, self._sockets.negotiation.save())
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:

@@ -354,6 +354,11 @@ class Transport:
                 del self._callers[next(iter(self._callers))]
         return peer, messages
 
+    def load_protocols(self, fact: bytes) -> None:
+        """Begin with the protocol that the peers knew in an earlier boot."""
+        self.negotiation.load(fact)
+        self._speakers.speak(self.negotiation.protocol)
+
     def _negotiate(self, greeting: Greeting) -> bool:
         """Note which protocols a node knows. Returns whether its frame may be acted on."""
         negotiation, speakers = self.negotiation, self._speakers

@@ -80,9 +80,12 @@ class Build(NamedTuple):
 TODAY = Build(__version__, ROOT)
 
 
-def last_release(directory: Path) -> Build | None:
-    """Release 0.3.0, from the history of this checkout; None if that lacks it."""
-    command = ["git", "-C", ROOT, "archive", "397f16b2", "kvnode"]
+COMMITS = {"0.3.0": "397f16b2", "0.4.0": "1db3384e"}
+
+
+def released(directory: Path, version: str) -> Build | None:
+    """An earlier release, from the history of this checkout; None if that lacks it."""
+    command = ["git", "-C", ROOT, "archive", COMMITS[version], "kvnode"]
     packed = (
         subprocess.run(command, capture_output=True, check=False) if shutil.which("git") else None
     )
@@ -90,7 +93,7 @@ def last_release(directory: Path) -> Build | None:
         return None
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
         extract_all(archive, directory)
-    return Build("0.3.0", directory)
+    return Build(version, directory)
 
 
 def later(directory: Path, releases: int, *, new_format: bool = False) -> Build:

@@ -17,7 +17,7 @@ from kvnode.protocol.codec import MEMBER_PROTOCOL
 from kvnode.protocol.reports import NodeReport
 from kvnode.shell.disk.format import FORMAT
 from tests.conftest import Kvctl, Ran, eventually
-from tests.ops.builds import TODAY, Build, last_release, later
+from tests.ops.builds import TODAY, Build, later, released
 from tools.live.procs import START_S, Cluster
 
 MODES = ("eventual", "quorum", "strong")
@@ -132,9 +132,12 @@ def total(reports: list[NodeReport], counter: str) -> int:
     return sum(report.counters.get(counter, 0) for report in reports)
 
 
-def test_the_last_release_is_upgraded_node_by_node_under_load(tmp_path: Path, kvctl: Kvctl) -> None:
-    """No request fails. Afterwards that release refuses the directories."""
-    old = last_release(tmp_path / "old")
+@pytest.mark.parametrize(("version", "protocol", "data_format"), [("0.3.0", 3, 4), ("0.4.0", 4, 5)])
+def test_an_earlier_release_is_upgraded_node_by_node_under_load(
+    tmp_path: Path, kvctl: Kvctl, version, protocol, data_format
+) -> None:
+    """No request fails. Afterwards that release refuses the directories, if their format is newer."""
+    old = released(tmp_path / "old", version)
     if old is None:
         pytest.skip("needs the history of the repository")
     with closing(Fleet(tmp_path, kvctl)) as fleet:
@@ -143,13 +146,16 @@ def test_the_last_release_is_upgraded_node_by_node_under_load(tmp_path: Path, kv
             for count, name in enumerate(fleet.names, 1):
                 fleet.install(name, TODAY)
                 builds = [TODAY] * count + [old] * (3 - count)
-                reports = fleet.wait_for(3 if old in builds else MEMBER_PROTOCOL, *builds)
+                reports = fleet.wait_for(protocol if old in builds else MEMBER_PROTOCOL, *builds)
                 more()
                 assert not total(reports, "dropped_messages") + total(reports, "dropped_malformed")
         assert fleet.stop("n1") == 0
         fleet.start("n1", wrap=old.wrap)
+        if data_format == FORMAT:
+            fleet.wait_for(protocol, old, TODAY, TODAY)
+            return
         assert fleet.processes["n1"].wait(START_S) == 1
-        assert f"has format {FORMAT}, this kvnode reads format 4" in fleet.log("n1")
+        assert f"has format {FORMAT}, this kvnode reads format {data_format}" in fleet.log("n1")
 
 
 def test_two_releases_are_rolled_out_under_load_and_no_request_fails(

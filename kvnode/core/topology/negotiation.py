@@ -2,7 +2,7 @@
 
 Promises: the protocol in force is one that this node knows, and that each peer knows as far as it has
 been heard. It rises once all peers know a newer one, and falls as soon as an older release is heard.
-Never: stores anything, or stops a node: a stray process of an old release must not end new ones.
+Never: stops a node: a stray process of an old release must not end new ones.
 
     n1 knows 2..3   n2 knows 2..3   n3 knows 2..2    all speak 2
     n1 knows 2..3   n2 knows 2..3   n3 is down       they stay at 2
@@ -10,17 +10,23 @@ Never: stores anything, or stops a node: a stray process of an old release must 
 
 A node that has not heard every peer since its start goes by what the others speak. Otherwise each
 restart beside a dead member would take it back to its oldest protocol, which newer peers may not
-know (docs/internals/network.md "Protocol versions").
+know (docs/internals/network.md "Protocol versions"). After a restart of all nodes nobody speaks the
+newest yet, so each also stores the ranges that it has heard.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+import msgspec
+
 from kvnode import config
 from kvnode.protocol.codec import MEMBER_PROTOCOL, OLDEST_PROTOCOL, Greeting
 from kvnode.protocol.names import protocol_range
 from kvnode.protocol.types import NodeId
+
+RANGES = "protocol-ranges"
+"""The fact that has the oldest and the newest protocol of each peer, as it was last heard."""
 
 
 class Negotiation:
@@ -35,6 +41,24 @@ class Negotiation:
         """The protocol in force. Invariant: `oldest <= protocol <= newest`."""
         self.agreed: dict[NodeId, Greeting] = {}
         """Peer -> a greeting that `admits` has passed since the protocol last changed."""
+        self._ranges: dict[NodeId, tuple[int, int]] = {}
+        self.unsaved = False
+        """Whether `save` would return anything new."""
+
+    def load(self, fact: bytes) -> None:
+        """Go by the ranges that an earlier boot has saved, for each peer until it is heard."""
+        try:
+            saved = msgspec.msgpack.decode(fact, type=dict[NodeId, tuple[int, int]])
+        except msgspec.MsgspecError:
+            return
+        self._ranges = saved | self._ranges
+        self._choose()
+
+    def save(self) -> bytes:
+        """The fact `RANGES`."""
+        self.unsaved = False
+        self._ranges = {peer: known for peer, known in self._ranges.items() if peer in self._peers}
+        return msgspec.msgpack.encode(self._ranges)
 
     def set_peers(self, peers: Iterable[NodeId]) -> None:
         """These nodes count from now on: the other members, and the known outsiders."""
@@ -74,10 +98,17 @@ class Negotiation:
         return {peer: self._heard[peer] for peer in self._peers if peer in self._heard}
 
     def _choose(self) -> None:
-        heard = self._counted().values()
-        protocol = min([self._newest, *(greeting.known[1] for greeting in heard)])
-        if len(heard) < len(self._peers):
-            protocol = min(protocol, max([self._oldest, *(greeting.version for greeting in heard)]))
+        heard = self._counted()
+        for peer, greeting in heard.items():
+            if self._ranges.get(peer) != greeting.known:
+                self._ranges[peer] = greeting.known
+                self.unsaved = True
+        protocol = min([self._newest, *(greeting.known[1] for greeting in heard.values())])
+        unheard = [peer for peer in self._peers if peer not in heard]
+        if unheard:
+            saved = min(self._ranges.get(peer, (0, 0))[1] for peer in unheard)
+            spoken = [greeting.version for greeting in heard.values()]
+            protocol = min(protocol, max(self._oldest, saved, *spoken))
         assert self._oldest <= protocol <= self._newest, f"protocol {protocol} is not known here"
         if protocol != self.protocol:
             self.protocol = protocol

@@ -133,3 +133,19 @@ def test_the_greeting_of_any_later_release_is_read() -> None:
         (frame,) = encode_batches(prefix, [m.Report(1)])
         assert decoder.read(bytes(frame)) == Frame(greeting, read)
         assert decoder.read(prefix + b"\xc1") == Frame(greeting, [])
+
+
+@pytest.mark.parametrize(("missing", "spoken"), [(NEXT, 3), (OLD, 2)])
+def test_after_a_power_cut_a_missing_member_counts_as_it_was_last_heard(missing, spoken) -> None:
+    members = Members(NEXT, NEXT, missing)
+    members.settle()
+    del members.up["n3"]
+    for name in ("n1", "n2"):
+        assert members.up[name].unsaved
+        saved = members.up[name].save()
+        members.start(name, NEXT)
+        members.up[name].load(saved)
+
+    assert members.settle() == [spoken, spoken] and not members.up["n1"].unsaved
+    members.start("n3", OLD)
+    assert members.settle() == [2, 2, 2] and members.all_hear_each_other()
