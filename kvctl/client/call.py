@@ -32,6 +32,7 @@ class Call:
         "address",
         "ask",
         "author",
+        "began",
         "deadline",
         "due",
         "fixed_author",
@@ -44,7 +45,6 @@ class Call:
         "refused",
         "sent_at",
         "tried",
-        "undated_since",
     )
 
     def __init__(
@@ -71,8 +71,8 @@ class Call:
         self.notify = notify
         self.address = ""
         self.sent_at = 0.0
-        self.undated_since = 0.0
-        """When it began to wait for its node to tell the time."""
+        self.began = 0.0
+        """When its session started it first."""
         self.tried: tuple[str, ...] = ()
         self.lost = False
         """Whether a connection broke while the request was there. Then nodes that are not owners

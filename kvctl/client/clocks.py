@@ -5,7 +5,8 @@ has lain in a socket for minutes is not applied. The name of a write carries the
 client reads both from a node's answer to `Hello`, and counts on from there by its own clock.
 
 Clocks drift, so a reading expires. An answer tells the time at which it was sent, so a reading is
-behind by as long as the answer took to be read. A slow one is used only for want of a better one.
+behind by as long as the answer took to be read. If it may have lain unread, it serves only the calls
+that had begun when it was asked for.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ class ClockReading(NamedTuple):
     ahead_ms: float
     renew_at: float
     expires_at: float
+    """It serves the calls that have begun before this time."""
 
 
 UNKNOWN = ClockReading(0.0, -inf, -inf)
@@ -44,7 +46,7 @@ UNKNOWN = ClockReading(0.0, -inf, -inf)
 class Clocks:
     """The readings of one session."""
 
-    __slots__ = ("_questions", "date", "nodes")
+    __slots__ = ("_awake_since", "_polled_at", "_questions", "date", "nodes")
 
     def __init__(self) -> None:
         self.nodes: dict[str, ClockReading] = {}
@@ -53,6 +55,15 @@ class Clocks:
         """The time of day. Invariant: it expires no earlier than any of `nodes`."""
         self._questions: dict[str, dict[int, float]] = {}
         """Address -> request id of each question without an answer -> when it was asked."""
+        self._polled_at = -inf
+        self._awake_since = -inf
+        """Since when the client has looked for answers without a pause."""
+
+    def polls(self, now: float) -> None:
+        """Note that the client looks for answers."""
+        if now - self._polled_at > FRESH_S:
+            self._awake_since = now
+        self._polled_at = max(now, self._polled_at)
 
     def wall_ms(self, now: float) -> int:
         """The time of day, by the cluster's clocks."""
@@ -76,33 +87,38 @@ class Clocks:
         recent = {each: asked for each, asked in earlier.items() if now - asked < EXPIRES_S}
         self._questions[address] = recent | {rid: now}
 
-    def learn(self, address: str, welcome: Welcome, now: float, needed_since: float) -> None:
-        """Take the time from a node's answer.
-
-        needed_since: since when a request has waited for it. An answer to a question of that time
-        is good enough for that request, however slow it was.
-        """
+    def learn(self, address: str, welcome: Welcome, now: float) -> None:
+        """Take the time from a node's answer."""
+        self.polls(now)
         asked = self._questions.get(address, {}).pop(welcome.rid, -inf)
-        # `wall_ms` is the node's steady clock. Where the wall clock was wrong when the node
-        # started, that one stays wrong, so the date is the better source.
-        date_ahead_ms = (welcome.date_ms or welcome.wall_ms) - now * 1000
-        if self.date is UNKNOWN:
-            self.date = UNKNOWN._replace(ahead_ms=date_ahead_ms)
         fresh = now - asked <= FRESH_S
-        renew_at = now + RENEW_S if fresh else now
-        reading = ClockReading(welcome.wall_ms - now * 1000, renew_at, now + EXPIRES_S)
-        if self.knows(address, now):
-            useful = fresh or reading.ahead_ms > self.nodes[address].ahead_ms
-        else:
-            useful = fresh or needed_since - asked <= FRESH_S
-        if not useful:
+        read_at_once = fresh or self._awake_since - asked <= FRESH_S
+        steady = ClockReading(
+            ahead_ms=welcome.wall_ms - now * 1000,
+            renew_at=now + RENEW_S if fresh else asked,
+            expires_at=now + EXPIRES_S if read_at_once else asked + FRESH_S,
+        )
+        # Where the wall clock was wrong when the node started, its steady clock stays wrong. So that
+        # is the time of day only for want of another.
+        date = steady._replace(ahead_ms=(welcome.date_ms or welcome.wall_ms) - now * 1000)
+        known = self.nodes.get(address, UNKNOWN)
+        if fresh or _improves(steady, known, now):
+            self.nodes[address] = steady
+        if date.expires_at < self.date.expires_at:
             return
-        self.nodes[address] = reading
-        if not welcome.date_ms and now < self.date.expires_at:
-            date_ahead_ms = self.date.ahead_ms
-        self.date = reading._replace(ahead_ms=date_ahead_ms)
+        due = fresh or now >= self.date.renew_at
+        if now >= self.date.expires_at or (due and welcome.date_ms):
+            self.date = date
+        else:
+            self.date = self.date._replace(expires_at=date.expires_at)
 
     def forget(self, address: str) -> None:
         """The clock of this node may have changed: it is asked for the time before the next put."""
         self.nodes.pop(address, None)
         self._questions.pop(address, None)
+
+
+def _improves(slow: ClockReading, known: ClockReading, now: float) -> bool:
+    """Whether a slow reading is better than the known one. No reading is ahead of its clock."""
+    needed = now >= known.expires_at or slow.ahead_ms > known.ahead_ms
+    return needed and slow.expires_at > known.expires_at

@@ -29,13 +29,15 @@ def give_name(call: Call, wall_ms: int) -> None:
 def correct_name(call: Call, now: float, wall_ms: int) -> None:
     """Name a write anew if the cluster's time has turned out to be later than its name assumed.
 
-    That happens after a virtual machine was paused together with all its clocks.
+    That happens after a virtual machine was paused together with all its clocks. The write must not
+    overtake a later one of its client, though.
     """
     put = call.ask
     if type(put) is not Put or put.retry or call.author is None:
         return
-    began_ms = wall_ms + (call.deadline - now) * 1000 - put.timeout_ms
-    if time_to_wall(put.number) < began_ms - FRESH_S * 1000:
+    began_ms = wall_ms + (call.began - now) * 1000
+    stale = time_to_wall(put.number) < began_ms - FRESH_S * 1000
+    if stale and (put.mode == STRONG or not call.author.has_later(put.key, put.number)):
         give_name(call, wall_ms)
 
 

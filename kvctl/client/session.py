@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import chain
-from math import inf
 from random import Random
 
 import msgspec
@@ -35,6 +34,7 @@ from kvnode.protocol.codec import Greeting
 from kvnode.protocol.faults import SetFault
 from kvnode.protocol.requests import (
     AFTER_DEADLINE,
+    STOPPING,
     ClientReply,
     ClientRequest,
     Failed,
@@ -159,6 +159,7 @@ class Session:
         # Every request comes through here. The usual way, to the first owner of a key, is written
         # out: each further function call would cost a get several per cent of its time.
         ask, routes, now = call.ask, self._routes, self.clock()
+        call.began = call.began or now
         if type(ask) is Put and ask.author and not ask.number and call.author is None:
             call.author = self.author
             call.fixed_author = 0 if ask.author == TO_BE_NAMED else ask.author
@@ -191,8 +192,7 @@ class Session:
             ahead_ms, renew_at, expires_at = self._clocks.nodes.get(address, UNKNOWN)
             if now >= renew_at:
                 self.ask_time(address)
-            if now >= expires_at:
-                call.undated_since = now
+            if call.began >= expires_at:
                 self._undated[ask.rid] = call
                 return
             if type(ask) is not Transact:
@@ -260,19 +260,20 @@ class Session:
     def welcomed(self, address: str, welcome: Welcome, heard_at: float) -> None:
         """Take a node's answer to `Hello`, and send what has waited for its time."""
         clocks, now = self._clocks, self.now
-        waiting = self._undated_at(address)
         self._routes.heard(address)
-        clocks.learn(address, welcome, heard_at, waiting[0].undated_since if waiting else inf)
+        clocks.learn(address, welcome, heard_at)
         self._learn(welcome)
-        if now < clocks.date.expires_at:
-            for call in self._unnamed:
-                if call.outcome is None:
-                    naming.give_name(call, clocks.wall_ms(now))
-            self._unnamed.clear()
-        for call in waiting if clocks.knows(address, now) else ():
-            self._forget_attempt(call.ask.rid)
-            naming.correct_name(call, now, clocks.wall_ms(now))
-            self.start(call, released=True)
+        unnamed, self._unnamed = self._unnamed, []
+        for call in unnamed:
+            if call.began >= clocks.date.expires_at:
+                self._unnamed.append(call)
+            elif call.outcome is None:
+                naming.give_name(call, clocks.wall_ms(now))
+        for call in self._undated_at(address):
+            if clocks.knows(address, call.began):
+                self._forget_attempt(call.ask.rid)
+                naming.correct_name(call, now, clocks.wall_ms(now))
+                self.start(call, released=True)
 
     def _undated_at(self, address: str) -> list[Call]:
         return [call for call in self._undated.values() if call.address == address]
@@ -351,7 +352,7 @@ class Session:
             self._follow(address)
         if call is None:
             return
-        if failed.error == Error.REFUSED and self.knows_time(address):
+        if failed.error == Error.REFUSED and self._clocks.knows(address, call.began):
             # The node's clock may have jumped, so that the deadline of the request made no sense.
             self._clocks.forget(address)
         in_time = self.now < call.deadline
@@ -372,8 +373,8 @@ class Session:
                 call, maybe_applied=False
             ):
                 return
-            if failed.message == AFTER_DEADLINE:
-                # One of the two clocks has jumped. The next attempt reads the node's again.
+            if failed.message == AFTER_DEADLINE or (failed.message == STOPPING and not call.pinned):
+                # A clock has jumped, and is read again; or the node may be back in a moment.
                 call.tried = ()
                 self._paused.back_off(call, self.now, self._rng)
                 return
@@ -445,6 +446,7 @@ class Session:
     def tick(self) -> None:
         """Let time pass: resume what was paused, and end what is overdue."""
         now = self.now
+        self._clocks.polls(now)
         if self.ring is None:
             # A greeting is lost where nobody listens yet, and that node may be starting.
             for address in self._routes.avoided.keys() - self._routes.greeted.keys():
@@ -551,6 +553,7 @@ class Session:
             return
         self.retried[len(call.tried) > 1] += bool(call.tried)
         if self.now < self._clocks.date.expires_at:
+            naming.correct_name(call, self.now, self._clocks.wall_ms(self.now))
             naming.renumber(call, self._clocks.wall_ms(self.now))
         call.ask = msgspec.structs.replace(call.ask, rid=self.next_rid())
         self.start(call, released=released)

@@ -134,6 +134,10 @@ class Author:
         self._edited.clear()
         return number
 
+    def has_later(self, key: bytes, number: Time) -> bool:
+        """Whether this author may have named a write of this key after the one with this number."""
+        return self._last.get(zlib.crc32(key) % GROUPS, 0) > number
+
     def renumber(self, key: bytes, name: Name, wall_ms: int) -> Time:
         """A later number for a blind write that has waited and left no trace. It keeps the old one
         if this author has named a later write of that key, because that one is to stand.

@@ -110,7 +110,7 @@ class Scanner:
         if ask.cursor and page.told[local.me].end:
             return self._after_cursor(page)
         self._pages[rid] = page
-        self._deadlines.add(rid, page.deadline)
+        self._deadlines.add(rid, local.now + timeout / 2)
         for peer in sorted(waiting):
             local.outbox.send(peer, question)
         return self._step(rid, page)
@@ -196,10 +196,17 @@ class Scanner:
         return self._deadlines.first if self._pages else NO_TIMER
 
     def on_tick(self, now: Millis) -> None:
-        """Make do with those who answered in time."""
-        for rid in self._deadlines.due(now):
+        """Make do with those who answered in time. If they suffice, half of the time is kept for
+        settling rows.
+        """
+        for rid in list(self._deadlines.due(now)):
             page = self._pages.get(rid)
-            if page is not None:
+            if page is None:
+                continue
+            needs_more = page.ask.cursor or page.ask.strays or self._gap(page)
+            if needs_more and now < page.deadline:
+                self._deadlines.add(rid, page.deadline)
+            else:
                 page.silent |= page.waiting
                 page.waiting.clear()
                 self._step(rid, page)
@@ -246,7 +253,7 @@ class Scanner:
         """
         owners_of, told = self._local.routes.owners, page.told
         lost = {node: part.lost for node, part in told.items() if part.lost}
-        if page.silent or lost:
+        if page.silent or page.waiting or lost:
             for partition, owners in enumerate(owners_of):
                 need = _need(page.ask.r, owners)
                 if len(owners) == 1 and partition in lost.get(owners[0], ()):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from kvctl.client import requests
 from kvctl.client.errors import Conflict, Indeterminate
 from kvnode.protocol.messages import Error, Failed, Hello, Put
-from kvnode.protocol.requests import AFTER_DEADLINE
+from kvnode.protocol.requests import AFTER_DEADLINE, STOPPING
 from kvnode.protocol.transactions import KeyStep, Transact
 from tests.harness.kvctl.sessions import owners, put, sent, session, start, welcome
 
@@ -21,7 +21,9 @@ def tell_time(s, wall_ms, *, after_s=0.0, date_ms=None):
     """Answer the only message that the session sends, which must be a question for the time."""
     ((address, (hello,)),) = s.take().items()
     assert isinstance(hello, Hello)
-    s.time += after_s
+    for _ in range(2):
+        s.tick()
+        s.time += after_s / 2
     s.receive(
         address, [replace(welcome(rid=hello.rid), wall_ms=wall_ms, date_ms=date_ms or wall_ms)]
     )
@@ -162,3 +164,42 @@ def test_a_write_that_may_have_been_applied_is_no_conflict(options, node_is_unsu
     s.receive(SECOND, [Failed(again.rid, 1, Error.CONFLICT, "no", maybe_applied=node_is_unsure)])
 
     assert (type(call.outcome), call.outcome.applied) == (error, applied)
+
+
+def test_an_answer_that_lay_unread_serves_no_write_that_began_meanwhile():
+    """An event loop was blocked between a put and a delete."""
+    s = session()
+    s.time += 61
+    start(s, put(s), seconds=30)
+    (hello,) = s.take()[FIRST]
+    s.time += 7
+    delete = start(s, put(s, value=None), seconds=30)
+    (again,) = s.take()[FIRST]
+
+    s.receive(FIRST, [replace(welcome(rid=hello.rid), wall_ms=WALL + 61_000)])
+    assert sent(s)[1].value == b"v"
+    s.receive(FIRST, [replace(welcome(rid=again.rid), wall_ms=WALL + 68_000)])
+    assert times_of(delete.ask) == (WALL + 68_000, WALL + 98_000)
+
+
+def test_a_corrected_name_does_not_overtake_a_later_write_of_its_client():
+    s = session()
+    s.lost(SECOND)
+    s.time += 2
+    earlier, later = start(s, put(s)), start(s, put(s))
+    s.take()
+    s.receive(FIRST, [Failed(earlier.ask.rid, 1, Error.UNAVAILABLE, "no")])
+
+    assert tell_time(s, WALL + 2_900) == SECOND
+    assert sent(s)[1].number < later.ask.number
+
+
+def test_a_call_outlasts_a_stop_of_all_its_owners():
+    s = session()
+    call = start(s, requests.get(s, 2_000, "k"))
+    for _ in owners(b"k"):
+        address, request = sent(s)
+        s.receive(address, [Failed(request.rid, 1, Error.REFUSED, STOPPING)])
+    s.tick(s.now + 0.05)
+
+    assert call.outcome is None and sent(s)[0] == FIRST

@@ -180,3 +180,16 @@ def test_a_request_with_almost_no_time_left_does_not_fail_the_next_ones() -> Non
 
     assert world.wait(world.put("k", "v", via="n1", mode="strong", timeout_ms=3)).failed
     assert not world.node("n1").local.peers.avoided
+
+
+def test_a_scan_beside_a_paused_node_has_time_to_settle_a_row() -> None:
+    world = World(seed=1)
+    world.run(1_000)
+    world.network.holds_cut = 0
+    world.partition(["n1"], ["n2"], one_way=True)
+    assert world.wait(world.put("k", "v", via="n1", mode="strong")).written
+    world.heal()
+    world.pause("n3")
+    world.deadline_ms = 500
+
+    assert [row.key for row in world.wait(world.scan("n1")).result.rows] == [b"k"]
