@@ -11,7 +11,7 @@ import secrets
 import msgspec
 
 from kvnode.core.values.contents import Contents
-from kvnode.core.values.store import Aside, Hint, HintKey
+from kvnode.core.values.store import OVERFULL, ROOMY, Aside, Hint, HintKey
 from kvnode.core.values.versions import Held
 from kvnode.protocol.ring import Ring
 from kvnode.shell.store import EngineStats, Identity
@@ -44,6 +44,10 @@ class MemoryEngine(Contents):
         self.apply(writes, aside)
         self._turn = number
         self._wake.ring()
+
+    def seem_full(self, full: bool) -> None:
+        """Begin or end the fault of a nearly full disk."""
+        self.fullness = OVERFULL if full else ROOMY
 
     def gather(self, more: bool) -> None:
         """Nothing waits for a disk here."""
