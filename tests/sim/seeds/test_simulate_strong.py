@@ -15,6 +15,7 @@ import pytest
 from kvctl.cli import run as kvctl
 from kvctl.scenarios.simulating import Wanted, run_one
 from kvnode.config import Settings
+from kvnode.core.registers import acceptor
 from kvnode.core.state.promises import Promises
 from kvnode.core.values.consensus import NOT_ACCEPTED
 from tests.harness.cases import many, some
@@ -49,7 +50,9 @@ def test_a_leave_may_wait_for_a_wiped_node_that_is_still_down_when_the_run_ends(
 
 
 def promises_bind_nobody(patch: pytest.MonkeyPatch) -> None:
-    """An acceptor takes whatever comes, under whatever ballot."""
+    """An acceptor takes whatever comes, under whatever ballot, and asserts nothing."""
+    patch.setattr(acceptor, "assert_acceptable", lambda *_: None)
+    patch.setattr(Promises, "_assert_not_lower", lambda *_: None)
     patch.setattr(Promises, "of", lambda self, keys, *_: [NOT_ACCEPTED] * len(keys))
 
 
