@@ -226,7 +226,11 @@ VERIFY_KEYS_MAX = 32
 otherwise only with the index."""
 
 VERIFIED_REMEMBERED = 4096
-"""Rows that were verified together with another one of their leaf. Beyond this all are forgotten."""
+"""The most leaves that are remembered as too large for that, and the least room for fingerprints."""
+
+CACHE_BYTES_PER_FINGERPRINT = 8
+"""A node keeps one fingerprint of 4 bytes for so many of `cache_bytes` at most. Further leaves are read
+whole for each of their rows."""
 
 FILTER_SWEEP_ROWS, FILTER_SWEEP_BYTES = 256, 1024
 """The sweep of the key filter moves on for at most so many dropped rows of a turn. So many unused bytes

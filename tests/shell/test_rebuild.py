@@ -27,6 +27,7 @@ from kvnode.shell.disk import directory
 from kvnode.shell.disk.format import encode_register_row
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.rebuild.accounts import LeafAccounts
+from kvnode.shell.sqlite.layers import Layers
 from tests.harness.cases import many
 from tests.harness.shell import rot
 from tests.harness.shell.model import until
@@ -278,6 +279,20 @@ def test_an_old_row_in_a_shared_leaf_is_not_served(count, later, tmp_path):
         row = encode_register_row(key, old)
         edit(tmp_path / "table.db", "REPLACE INTO registers VALUES (?, ?)", key, row)
         assert engine.registers_of([key]) == [None] and engine.health.damage
+
+
+def test_a_shared_leaf_is_read_whole_only_once(tmp_path, monkeypatch):
+    key, dropped, *others = keys = neighbours(5)
+    old, new = register(b"old", 1), register(b"new", 2)
+    with opening(tmp_path, rot.NO_CACHE) as engine:
+        engine.submit(1, {}, Aside({}, {}, dict.fromkeys(keys, old)))
+        rot.flush(engine)
+        assert engine.register(key) == old
+        engine.submit(2, {}, Aside({}, {}, {key: new, dropped: b""}))
+        rot.flush(engine)
+        with monkeypatch.context() as patch:
+            patch.setattr(Layers, "adds_up", lambda *_: pytest.fail("the leaf is read again"))
+            assert engine.registers_of([key, *others]) == [new, old, old, old]
 
 
 def test_a_missing_row_in_a_shared_leaf_is_not_absent(table, model):

@@ -45,6 +45,8 @@ NOTHING = bytes(HASH_BYTES)
 
 Change = tuple[int, bytes, bytes, bytes]
 """A leaf, a key in it, its old digest and its new one."""
+EntryChange = tuple[int, int, int]
+"""A leaf, and the first words of the old and the new entry of one row; 0 for none."""
 Flip = tuple[int, int, int]
 """A leaf, and two words to lay over it."""
 
@@ -139,8 +141,10 @@ class HashTree:
         """A key went from one digest to another; empty for no record."""
         self.change_all([(leaf_of(key), key, old, new)])
 
-    def change_all(self, changes: Sequence[Change]) -> None:
-        """The same for many keys."""
+    def change_all(
+        self, changes: Sequence[Change], replaced: list[EntryChange] | None = None
+    ) -> None:
+        """The same for many keys. `replaced` gets the changes of those that had a record."""
         # As `contribution`, without the calls: each write comes here.
         flips, begin = [], _leaf_hash.copy
         for leaf, key, old, new in changes:
@@ -153,8 +157,12 @@ class HashTree:
                 hashed = begin()
                 hashed.update(old + key)
                 was_first, was_second = _words(hashed.digest())
+                if replaced is not None:
+                    replaced.append((leaf, was_first, first))
                 first ^= was_first
                 second ^= was_second
+            elif old and replaced is not None:
+                replaced.append((leaf, first, 0))
             flips.append((leaf, first, second))
         self.flip(flips)
 
@@ -211,13 +219,13 @@ class HashTree:
         page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
         return page is None or not (page[at] or page[at + 1])
 
-    def is_only(self, leaf: int, key: bytes, digest: bytes) -> bool:
-        """Whether a leaf has this key with this digest, and nothing else."""
+    def words(self, leaf: int) -> tuple[int, int]:
+        """The hash of a leaf, as `contribution` gives an entry."""
         page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
-        return contribution(key, digest) == ((page[at], page[at + 1]) if page else (0, 0))
+        return (page[at], page[at + 1]) if page else (0, 0)
 
     def has_exactly(self, leaf: int, entries: Iterable[tuple[bytes, bytes]]) -> bool:
-        """The same for any number of keys and digests."""
+        """Whether a leaf has these keys with these digests, and nothing else."""
         page, at = self._pages.get(leaf >> 6), (leaf & 63) * 2
         return leaf_hash(entries) == (_pack(page[at], page[at + 1]) if page else NOTHING)
 

@@ -3,6 +3,7 @@
 log.py         the commit log: one row and one fsync for each group of turns. Read this first
 memtable.py    recent writes in memory; `cache.py` holds records that were read
 keyfilter.py   tells without the disk that a key has no row
+fingerprints.py  verifies a row without reading the others of its leaf
 format.py      rows and batches as bytes, with checksums
 directory.py   the data directory: locked, checked, numbered
 escaping.py    renames the keys of older directories that look like those of a database

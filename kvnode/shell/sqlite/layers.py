@@ -57,8 +57,10 @@ from kvnode.core.values.bulk import (
 from kvnode.core.values.damage import LOST_LEAVES, decode_leaves
 from kvnode.core.values.hashtree import (
     SLOT_LEAVES,
+    EntryChange,
     HashTree,
     Span,
+    contribution,
     leaf_hash,
     leaf_of,
     leaves_of,
@@ -79,6 +81,7 @@ from kvnode.core.values.store import GONE, HOLE, Aside, Hint, HintKey, Stored, U
 from kvnode.core.values.tombstones import TombstoneCount
 from kvnode.core.values.versions import Held
 from kvnode.shell.disk.cache import HotCache
+from kvnode.shell.disk.fingerprints import Fingerprints
 from kvnode.shell.disk.format import Damaged
 from kvnode.shell.disk.keyfilter import RECORDS, REGISTERS, KeyFilter
 from kvnode.shell.disk.memtable import EMPTY, Emptied, Memtable
@@ -123,10 +126,11 @@ class Layers:
         self._registers_kept = self.key_filter.any_registers
         self._doubtful: set[int] = set()
         """Leaves whose hash is unknown, because a write replaced a damaged row in them."""
-        self._verified: set[int] = set()
-        """Hashes of key and digest of rows whose leaf has added up since the last flush."""
+        self._fingerprints = Fingerprints(
+            max(cache_bytes // config.CACHE_BYTES_PER_FINGERPRINT, config.VERIFIED_REMEMBERED)
+        )
         self._crowded: set[int] = set()
-        """Leaves that were found too large for that since then."""
+        """Leaves that were found too large to add up, since the last flush."""
         self.dropped_rows = 0
         """Rows that were dropped since the last step of `filtersweep.py`."""
 
@@ -241,11 +245,14 @@ class Layers:
         """
         if self._lost and self.is_lost(leaf):
             raise Unreadable(key)
-        if self.table.checks_pages or self.tree.is_only(leaf, key, digest):
+        if self.table.checks_pages:
+            return
+        entry, expected = contribution(key, digest), self.tree.words(leaf)
+        if entry == expected:
             return
         if not found and not self.key_filter.is_alone(key, leaf):
             return  # the table has asked its index
-        if hash((key, digest)) in self._verified:
+        if digest and self._fingerprints.prove(leaf, entry[0], expected[0]):
             return
         try:
             keys = self.keys_unless_crowded(leaf)
@@ -275,12 +282,14 @@ class Layers:
     def adds_up(self, leaf: int, keys: Iterable[bytes], *known: tuple[bytes, bytes]) -> bool:
         """Whether a leaf consists of the rows of these keys, and of the `known` keys and digests."""
         rows = self._read_rows(leaf, keys)
-        entries = rows.entries()
-        if rows.damaged() or not self.tree.has_exactly(leaf, (*entries, *known)):
+        entries = [contribution(*entry) for entry in (*rows.entries(), *known)]
+        first, second = self.tree.words(leaf)
+        for entry in entries:
+            first ^= entry[0]
+            second ^= entry[1]
+        if rows.damaged() or first or second:
             return False
-        if len(self._verified) >= config.VERIFIED_REMEMBERED:
-            self._verified.clear()
-        self._verified.update(map(hash, entries))
+        self._fingerprints.remember(leaf, [entry[0] for entry in entries])
         return True
 
     def scan(self, after: bytes, prefix: bytes, limit: int) -> Iterator[Stored]:
@@ -493,11 +502,14 @@ class Layers:
             self.register_rows += olds.count(b"") - news.count(b"")
             self.dropped_rows += news.count(b"")
         flips, from_bytes, grown = [], int.from_bytes, 0
+        replaced: list[EntryChange] | None = [] if self._fingerprints.count else None
         for leaf, key, (was_first, was_second, was), (first, second, size) in zip(
             leaves, keys, terms_of(keys, olds), terms_of(keys, news), strict=True
         ):
             if first != was_first:
                 flips.append((leaf, first ^ was_first, second ^ was_second))
+                if replaced is not None:
+                    replaced.append((leaf, was_first, first))
             if size != was:
                 if was == NOT_LIVE:
                     self.keys, grown = self.keys + 1, grown + len(key) + from_bytes(size)
@@ -512,6 +524,8 @@ class Layers:
                 self.tombstones.add(key, bool(first) - bool(was_first))
         self.value_bytes += grown
         self.tree.flip(flips)
+        if replaced:
+            self._fingerprints.follow(replaced)
 
     def _replace_registers(
         self, keys: list[bytes], leaves: list[int], news: list[bytes]
@@ -591,7 +605,10 @@ class Layers:
             elif not live:
                 self.dropped_rows += held is GONE
                 self.tombstones.replace(key, old, held)
-        self.tree.change_all(changes)
+        replaced: list[EntryChange] | None = [] if self._fingerprints.count else None
+        self.tree.change_all(changes, replaced)
+        if replaced:
+            self._fingerprints.follow(replaced)
         self.memtable.order.seal()
         self.memtable.bytes += grown
         self.keys += keys
@@ -694,7 +711,6 @@ class Layers:
         thawed, self.frozen = self.frozen, EMPTY
         self.summary = None
         self.table.placed_early = ()
-        self._verified.clear()
         self._crowded.clear()
         return self.cache.inherit(thawed) + thawed.dismantle()
 
