@@ -12,8 +12,10 @@ import pytest
 from textual import events
 from textual.widgets import TextArea
 
+from kvctl.client.errors import Invalid
 from kvctl.client.items import Sibling
 from kvctl.console.keymap import SCREEN_TABS
+from kvctl.console.screens.partition import fetch_details
 from kvctl.console.widgets.editor import ValueEditor
 from kvnode.protocol.redis.kinds import pack_collection
 from kvnode.protocol.types import HASH, pack_meta
@@ -199,3 +201,8 @@ async def test_the_page_of_a_key_follows_its_value_but_not_its_replicas(kv):
 
         await pilot.press("v")
         assert asker.stopped.is_set()
+
+
+def test_a_partition_that_the_cluster_no_longer_has_is_an_error_and_no_crash(kv):
+    with pytest.raises(Invalid, match="no partition 16"):
+        fetch_details(kv, 16)

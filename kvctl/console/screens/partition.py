@@ -15,7 +15,7 @@ from textual.binding import BindingType
 from textual.widget import Widget
 
 from kvctl.client.blocking import Client
-from kvctl.client.errors import KvError
+from kvctl.client.errors import Invalid, KvError
 from kvctl.console.actions import Action
 from kvctl.console.board import Board
 from kvctl.console.keymap import REPAIR_PARTITION, bindings
@@ -56,6 +56,8 @@ def fetch_details(client: Client, partition: int) -> PartitionDetails:
     """
     cluster = look(client, roots=True)
     ring = cluster.ring
+    if partition >= ring.q:  # the cluster was founded anew since the ring was drawn
+        raise Invalid(f"the cluster has no partition {partition}: it has {ring.q} partitions")
     roots = {
         str(report.id): root.hash
         for report in cluster.reports
