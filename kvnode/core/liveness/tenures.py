@@ -107,6 +107,10 @@ class Tenures:
         """Whether the next boot must go by that one as well."""
         self._lost = history.lost
         self._settled = history.settled
+        unused = not (history.settled or local.store.tree.slots() or local.store.hints())
+        self._new = self._before == NONE or unused
+        """Whether this disk began empty, and was never vouched for. It can bring nothing back, however
+        long ago it was first started."""
         self._moved = moved or history.moved
         self._mine = self._begin(max([self._lost, *self._own]) + 1)
         """The present tenure. Invariant: its number is above all that was lost, and no other member
@@ -274,7 +278,7 @@ class Tenures:
         # A copy lacks all that happened since, also while this node was down. A power cut takes
         # the last moments only.
         until = tenure.at if self._cut else max(tenure.at, local.steady)
-        missed = until - self._heard.at if self._before != NONE else 0
+        missed = until - self._heard.at if not self._new else 0
         if missed > local.settings.grace_ms // 2:
             # What was deleted since the copy was made may have been reaped everywhere, and this copy
             # would bring it back.
@@ -298,11 +302,7 @@ class Tenures:
             self._stand_aside("")
             # Nobody agrees. If tombstones had been reaped, all other owners would remember this
             # member for as long.
-        what = (
-            "is new"
-            if self._before == NONE
-            else f"is a copy from the past, and lacks {missed // 1000} s"
-        )
+        what = "is new" if self._new else f"is a copy from the past, and lacks {missed // 1000} s"
         local.event(
             "amnesia", f"{sender} remembers more of {local.me} than this disk does, which {what}"
         )

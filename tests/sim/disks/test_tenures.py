@@ -437,3 +437,22 @@ def test_too_old_a_copy_that_began_without_a_network_spreads_nothing() -> None:
 
     remembered(hand, N2)
     assert hand.wait(300)
+
+
+def test_an_empty_disk_that_was_started_once_and_heard_by_nobody_is_no_old_copy() -> None:
+    world = World(seed=1, settings=Settings(write_deadline_ms=2_000, grace_ms=4_000))
+    assert world.wait(world.put("k", "v", via="n1")).written
+    world.run(1_000)
+    world.wipe("n3")
+    world.network.holds_cut = 0
+    world.partition(["n3"], ["n1", "n2"])
+    world.restart("n3")
+    world.run(100)
+    world.crash("n3")
+    world.heal()
+    world.run(5_000)
+
+    world.restart("n3")
+    world.converge()
+
+    assert [version.value for version in world.replicas("k")["n3"]] == [b"v"]
