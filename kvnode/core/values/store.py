@@ -149,7 +149,7 @@ class Store(Protocol):
         ...
 
     def hints(self) -> dict[HintKey, Hint | None]:
-        """All hints, as they were when the store was opened; None for a damaged one. Called once,
+        """All hints, as they were when the store was opened; None for a damaged one. Called only
         at boot.
         """
         ...
