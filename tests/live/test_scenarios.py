@@ -28,6 +28,7 @@ from kvctl.local import processes
 from kvctl.local.cluster import load
 from kvctl.scenarios.live import LiveClients
 from kvnode.protocol import messages as m
+from kvnode.protocol.authors import TO_BE_NAMED, Name
 from kvnode.protocol.types import NodeId
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.world.clients import Call, Context
@@ -314,20 +315,19 @@ def test_a_cluster_of_ones_own_is_broken_only_if_told_to_and_healed(
 # ---- the history -------------------------------------------------------------------------------
 
 
-def live(made: Session, *, routed: bool) -> tuple[LiveClients, list[int]]:
+def live(made: Session) -> tuple[LiveClients, list[int]]:
     """Clients on a session that nobody carries anything for, and their clock."""
     clock = [10_000]
     addresses = {str(member.id): member.address for member in RING.members}
     pump = SimpleNamespace(session=made)
-    return LiveClients(pump, addresses, lambda: clock[0], routed=routed), clock  # type: ignore[arg-type]
+    return LiveClients(pump, addresses, lambda: clock[0], lambda _: made.author), clock  # type: ignore[arg-type]
 
 
-def test_a_put_that_the_session_tried_twice_is_two_attempts_at_one_write_in_the_history() -> None:
-    """Of the first nobody was told anything; by their name the checker knows that they are one."""
+def test_a_put_that_the_session_tried_twice_is_one_write_in_the_history() -> None:
+    """By its name the checker knows the versions of both attempts."""
     made = session()
-    clients, clock = live(made, routed=True)
+    clients, clock = live(made)
     done: list[Call] = []
-    name = made.name(b"k", None, alone=False)
     ask = m.Put(
         rid=clients.next_number(),
         key=b"k",
@@ -335,12 +335,11 @@ def test_a_put_that_the_session_tried_twice_is_two_attempts_at_one_write_in_the_
         w=0,
         mode=0,
         timeout_ms=2_000,
-        author=name.author,
-        number=name.number,
+        author=TO_BE_NAMED,
     )
-    call = clients.call(b"c1", NodeId("n1"), ask)
+    call = clients.call(b"c1", NodeId(""), ask)
     call.on_done = done.append
-    address, _ = said(made)
+    address, first = said(made)
 
     made.lost(address)  # its answer will not come
     other, again = said(made)
@@ -351,21 +350,18 @@ def test_a_put_that_the_session_tried_twice_is_two_attempts_at_one_write_in_the_
     )
 
     assert other != address
-    (second,) = done
-    first_op, second_op = (op for each in clients.calls for op in each.ops())
-    assert (first_op.outcome, first_op.ended, first_op.name) == (Fate.UNKNOWN, None, name)
-    assert (second_op.outcome, second_op.ended, second_op.name) == (Fate.OK, 10_500, name)
-    assert second_op.dot == (7, 70)
-    assert first_op.invoked == second_op.invoked == 10_000
-    assert first_op.number != second_op.number
+    assert done == clients.calls == [call]
+    (op,) = call.ops()
+    assert (op.outcome, op.invoked, op.ended, op.dot) == (Fate.OK, 10_000, 10_500, (7, 70))
+    assert op.name == Name(made.author.id, first.number) == Name(again.author, again.number)
     assert clients.waiting == 0
-    assert second.context.saw == {(7, 70)}
+    assert call.context.saw == {(7, 70)}
 
 
 def test_a_pinned_operation_goes_to_its_node_and_no_other() -> None:
     """A side of a partition is a place: whoever asks there must not be answered elsewhere."""
     made = session()
-    clients, _ = live(made, routed=False)
+    clients, _ = live(made)
     stranger = next(member for member in RING.members if member.address not in owners(b"k"))
     call = clients.call(
         b"c1",
@@ -386,7 +382,7 @@ def test_a_pinned_operation_goes_to_its_node_and_no_other() -> None:
 def test_what_was_refused_is_known_not_to_be_done() -> None:
     """And what was refused after it may have been done is not."""
     made = session()
-    clients, _ = live(made, routed=False)
+    clients, _ = live(made)
     for maybe, outcome in ((False, Fate.FAILED), (True, Fate.UNKNOWN)):
         token = Context(b"", frozenset())
         call = clients.call(

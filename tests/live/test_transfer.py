@@ -19,7 +19,7 @@ from tests.conftest import eventually
 from tests.harness.live.dying import after
 from tests.harness.shell.engines import needs_rocksdict
 from tests.harness.shell.store import assert_tree_is_exact, everything
-from tests.ops.builds import last_release
+from tests.ops.builds import released
 from tools.live.operators import Operator, processes
 
 pytestmark = pytest.mark.timeout(600)
@@ -194,7 +194,7 @@ def test_nor_does_a_refill(nodes, engine):
 @pytest.mark.parametrize("receiver_is_old", [False, True])
 def test_a_cluster_of_two_releases_replaces_and_refills(nodes, tmp_path, receiver_is_old):
     """All sources have one release, and the receiver the other."""
-    if (old := last_release(tmp_path / "old")) is None:
+    if (old := released(tmp_path / "old", "0.3.0")) is None:
         pytest.skip("needs the history of the repository")
     sources, receiver = ((), old.wrap) if receiver_is_old else (old.wrap, ())
     story = Story(nodes, sources)

@@ -140,7 +140,7 @@ def test_an_endpoint_that_is_only_slow_is_heard_before_the_cluster_is_chosen() -
 
 def test_a_stall_of_the_client_does_not_choose_its_cluster(monkeypatch) -> None:
     clock = SimpleNamespace(now=0.0)
-    monkeypatch.setattr(pump, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(pump, "monotonic", lambda: clock.now)
     client = pump.Pump((A, B, C), Author(Random(1)))
     client._collect([(C, [welcome(OTHER)])])
     clock.now = 30.0
