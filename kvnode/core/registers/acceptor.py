@@ -30,6 +30,7 @@ from kvnode.core.values.consensus import (
     LOCKED,
     NO_REGISTER,
     NOT_ACCEPTED,
+    PROMISED,
     VALUED,
     PackedBallot,
     pack_ballot,
@@ -145,7 +146,7 @@ class Acceptor:
                 or (may_hide_versions and self.newest_beside(keys[place], own))
             ):
                 votes[place] = _outbid(place, promised[place])
-            elif ballot == own[ACCEPTED] and register[HEAD_BYTES:] != own[HEAD_BYTES:]:
+            elif ballot == promised[place] and _is_second_value(own, register):
                 local.counters["malformed_records"] += 1
                 votes[place] = KeyVote(place, Verdict.REFUSED, reason=SECOND_VALUE)
             elif short_of_room and not register_fits(
@@ -153,8 +154,11 @@ class Acceptor:
             ):
                 votes[place] = KeyVote(place, Verdict.REFUSED, reason=DISK_FULL)
             else:
-                assert_acceptable(keys[place], own, register, in_memory)
-                accepted[keys[place]] = register
+                key = keys[place]
+                # Any other ballot keeps all rules, and the call would cost a write 2 %.
+                if ballot <= own[PROMISED] or ballot < in_memory.get(key, ballot):
+                    assert_acceptable(key, own, register, in_memory)
+                accepted[key] = register
         self._outbox.keep_registers(accepted)
         local.promises.forget(accepted)
         self._prepares.close(sender, accepted)
@@ -235,6 +239,10 @@ class Acceptor:
         """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
         vacant = kept < VALUED or kept[0] & (DELETED | LOCKED) == DELETED
         return newest_version(self._local, key) if vacant and self._outbox.any_records else 0
+
+
+def _is_second_value(own: bytes, register: bytes) -> bool:
+    return register[ACCEPTED] == own[ACCEPTED] and register[HEAD_BYTES:] != own[HEAD_BYTES:]
 
 
 def _outbid(place: int, promised: PackedBallot) -> KeyVote:
