@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from kvnode.sim.judge.history import Fate
@@ -36,7 +37,28 @@ def unserializable(history: Sequence[Transaction], most: int = STEPS_MAX) -> Tra
     """The answered transaction that no order gets past; None if the history is strictly
     serializable. Raises `TooMuch`.
     """
+    likely = _without_unread_appends(history)
+    if len(likely) < len(history):
+        with suppress(TooMuch):
+            if Search(likely, most // 10).run() is None:
+                return None
     return Search(history, most).run()
+
+
+def _without_unread_appends(history: Sequence[Transaction]) -> list[Transaction]:
+    """Leave out each append of unknown outcome that no reply shows. It may be nowhere, so an order of
+    the rest is an order of all. A stopping node leaves many of them.
+    """
+    read = [data for transaction in history for data in _values_in(transaction.told)]
+    required = {transaction.requires for transaction in history}
+
+    def is_unread(transaction: Transaction) -> bool:
+        return all(
+            words[0] == b"APPEND" and not any(words[2] in data for data in read)
+            for words in transaction.commands
+        )
+
+    return [t for t in history if t.fate is not Fate.UNKNOWN or t in required or not is_unread(t)]
 
 
 class Search:

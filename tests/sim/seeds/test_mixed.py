@@ -93,3 +93,14 @@ def test_the_checker_judges_many_appends_of_unknown_outcome(value, fits) -> None
     read = Transaction(client="r", commands=((b"GET", b"k"),), told=[value], invoked=2, ended=3)
 
     assert (unserializable([*appends, read]) is None) == fits
+
+
+def test_the_checker_is_quick_beside_many_appends_that_nobody_has_read() -> None:
+    def transaction(at, told, *words):
+        return Transaction(client="c", commands=(words,), told=told, invoked=at, ended=at + 1)
+
+    history = [transaction(0, UNSURE, b"APPEND", b"k", b"%d;" % number) for number in range(10, 40)]
+    history.append(transaction(2, [13], b"APPEND", b"k", b"x"))
+    history.append(transaction(4, [b"39;17;25;11;x"], b"GET", b"k"))
+
+    assert unserializable(history, most=10_000) is None
