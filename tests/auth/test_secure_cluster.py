@@ -324,7 +324,9 @@ def test_a_stopping_node_delivers_unread_messages_over_tls(secure: Secure) -> No
 
         os.kill(secure.cluster.process("n1").pid, signal.SIGTERM)
 
-        assert [subscriber.get_message(timeout=WAIT_S)["data"] for _ in payloads] == payloads
+        # `get_message` gives up on a socket that the server has closed, even if data is left in it.
+        messages = subscriber.listen()
+        assert [next(messages)["data"] for _ in payloads] == payloads
     assert eventually(lambda: secure.cluster.process("n1") is None, WAIT_S)
     assert "n1 stopped" in (secure.cluster.directory("n1") / "log").read_text()
     assert secure.kvctl("node", "start", "n1").code == 0

@@ -65,6 +65,13 @@ class History(Struct, frozen=True, array_like=True):
     """Whether this disk has a new address, and not all members have confirmed a tenure there."""
 
 
+def _is_unused(local: Local, history: History) -> bool:
+    """Whether a disk is empty, and was never vouched for. It can bring nothing back, however long ago
+    it was first started.
+    """
+    return not (history.settled or local.store.tree.slots() or local.store.hints())
+
+
 class Tenures:
     """This node's tenures, and the last tenure of each other member."""
 
@@ -107,10 +114,7 @@ class Tenures:
         """Whether the next boot must go by that one as well."""
         self._lost = history.lost
         self._settled = history.settled
-        unused = not (history.settled or local.store.tree.slots() or local.store.hints())
-        self._new = self._before == NONE or unused
-        """Whether this disk began empty, and was never vouched for. It can bring nothing back, however
-        long ago it was first started."""
+        self._new = self._before == NONE or _is_unused(local, history)
         self._moved = moved or history.moved
         self._mine = self._begin(max([self._lost, *self._own]) + 1)
         """The present tenure. Invariant: its number is above all that was lost, and no other member
