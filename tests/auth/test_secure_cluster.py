@@ -321,6 +321,11 @@ def test_a_stopping_node_delivers_unread_messages_over_tls(secure: Secure) -> No
         assert subscriber.get_message(timeout=WAIT_S)["type"] == "subscribe"
         for payload in payloads:
             server.publish("c", payload)
+        # PUBLISH is answered before its message is in the subscriber's buffer. SUBSCRIBE is answered
+        # in order with messages, so afterwards all of them are there.
+        with server.pubsub() as later:
+            later.subscribe("other")
+            assert later.get_message(timeout=WAIT_S)["type"] == "subscribe"
 
         os.kill(secure.cluster.process("n1").pid, signal.SIGTERM)
 
