@@ -329,7 +329,7 @@ def cp(
         typer.Option(
             metavar="MODE",
             help="eventual, quorum or strong, for both keys.",
-            show_default="that of TO if it exists, otherwise that of FROM",
+            show_default="eventual; strong for a register, a hash or a value with flags",
         ),
     ] = None,
 ) -> None:
@@ -340,7 +340,7 @@ def cp(
     if given is None:
         # Redis and memcached clients can change registers only.
         there = client.fetch(key_bytes(target), r="one")
-        strong = there.register or (item.register and not there.found)
+        strong = there.register or (item.register and only.meta != 0 and not there.found)
         mode = "strong" if strong else "eventual"
     written = client.put(
         key_bytes(target), only, w=count(w, "w"), mode=mode, if_absent=if_absent, story=True

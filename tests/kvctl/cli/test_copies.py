@@ -249,9 +249,11 @@ def test_an_export_keeps_the_mode_of_the_old_file_only_on_request(node: Node, tm
         path.chmod(0o640)
 
 
-def test_the_copy_of_a_counter_counts_on(node) -> None:
+def test_the_copy_of_a_counter_is_strong_only_on_request(node) -> None:
     node("incr", "counter")
-    node("cp", "counter", "copied")
+    node("cp", "counter", "plain")
+    node("put", "plain", "text", "--mode", "eventual")
+    node("cp", "counter", "copied", "--mode", "strong")
     assert node("incr", "copied") == b"2\n"
 
 
