@@ -138,7 +138,7 @@ class SimNode:
             generation=self._first_ring.generation(self.name),
         )
         if around.upgrading:
-            self.local.protocol = rng.choice((OLDEST_PROTOCOL, MEMBER_PROTOCOL))
+            self.local.protocol = rng.randint(OLDEST_PROTOCOL, MEMBER_PROTOCOL)
         self.node = Node(
             self.local,
             self._vitals,
