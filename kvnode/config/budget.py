@@ -6,7 +6,7 @@ Promises: beside clients all steps are small. Never: slows a node that has no cl
 from __future__ import annotations
 
 CLIENTS_REQUESTS, CLIENTS_WINDOW_MS = 10, 1_000
-"""A node serves clients if it has coordinated so many requests within this time."""
+"""A node serves clients if it has received so many requests within this time."""
 
 BUDGET_SHARE_OF_IDLE = 0.5
 """Background work takes this part of the time that clients leave. The rest absorbs their bursts."""

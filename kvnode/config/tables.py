@@ -105,7 +105,7 @@ SURVEY_MS, SURVEY_IDLE_MS, SURVEY_TABLES = 500, 10_000, 64
 
 TABLE_JOBS_MAX, JOB_ROWS, JOB_REST, JOB_REST_MS = 8, 64, 20, 2_000
 """Jobs of a node at once, the rows of one step, how many times as long as it has read a job or a count
-rests, and a job's shortest rest."""
+rests between two passes, and a job's shortest rest."""
 
 JOB_SLACK_MS = 1_000
 """How much longer than a lease and a request a job waits for requests with an earlier schema."""

@@ -53,6 +53,7 @@ from kvnode.core.transfer.wiring import Transfers
 from kvnode.core.values.hashtree import span_of
 from kvnode.protocol import messages as m
 from kvnode.protocol.activity import AskActivity, AskHotKeys
+from kvnode.protocol.counts import DOOR_PREFIX
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId, WallMillis
 
@@ -403,6 +404,10 @@ class Node:
         if self.stopping is not None and not (messages := self.stopping.admit(sender, messages)):
             return
         if peer is None:
+            if sender[: len(DOOR_PREFIX)] != DOOR_PREFIX:
+                counts = local.requests.native
+                for message in messages:
+                    counts[type(message)] += 1
             local.activity.arrived(sender, messages)
             messages = self._reception.take_list(sender, messages)
         for message in messages:
@@ -442,6 +447,7 @@ class Node:
     def turn_away(self, client: Address, asks: list[m.Message]) -> None:
         """Take nothing on from a client that does not read what it is told."""
         for ask in asks:
+            self._local.requests.native[type(ask)] += 1
             if type(ask) in self._from_client:
                 self._admission.refuse(client, ask)
 
@@ -501,7 +507,7 @@ class Node:
             mechanism.on_tick(now)
         if now >= self._next_slow:
             self._next_slow = now + config.SLOW_TICK_MS
-            self._local.budget.on_tick(now, self._local.latency.total)
+            self._local.budget.on_tick(now, self._local.requests.total)
             for slow in self._at_slow_tick:
                 slow.on_tick(now)
             for service in self.services:

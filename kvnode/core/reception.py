@@ -31,6 +31,7 @@ from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Tasks
 from kvnode.core.transactions.coordinator import Transactions
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Stale, Transact, Written
+from kvnode.protocol.redis.databases import TABLES_HEADER
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import EVENTUAL, STRONG, Address, NodeId
 
@@ -94,6 +95,8 @@ class Reception:
 
     def on_get(self, sender: Address, ask: Get, *, glance: bool = True) -> None:
         """A get of a client, or one that a member has forwarded."""
+        if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
+            self._local.budget.forwarded += 1
         if self.admission.pressed and glance and not self.admission.admits(sender, ask):
             return None
         if self.glances.load >= config.PENDING_MAX:
@@ -121,6 +124,8 @@ class Reception:
 
     def on_put(self, sender: Address, ask: Put) -> None:
         """A put of a client, or one that a member has forwarded."""
+        if ask.forwarded and ask.key < TABLES_HEADER:  # a key of a table may be that of a job
+            self._local.budget.forwarded += 1
         if self.admission.pressed and not self.admission.admits(sender, ask):
             return
         local, routes = self._local, self._local.routes

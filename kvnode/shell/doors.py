@@ -27,6 +27,7 @@ from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
+from kvnode.protocol.counts import DOOR_PREFIX, CommandCounts
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 from kvnode.shell.closing import LingeringSockets, has_hung_up
@@ -34,7 +35,7 @@ from kvnode.shell.descriptors import DescriptorLimit
 from kvnode.shell.fanout import ChunkQueue, SharedChunks
 from kvnode.shell.guests import IN, OUT, Door, Guest, address_text
 
-MARK = b"front:"
+MARK = DOOR_PREFIX
 """What the names of these clients begin with. ZeroMQ's names begin with a zero byte."""
 SHARED = ClientId(MARK + b"0")
 """The name under which the lone commands of all connections are asked, one list in each turn."""
@@ -93,6 +94,8 @@ class Doors:
         self.guests: dict[ClientId, Guest] = {}
         self.bugs: list[Exception] = []
         """Each has cost a client its connection. The loop takes them out, and reports them."""
+        self.counts: dict[str, CommandCounts] = {}
+        """Protocol -> the commands that its door has received."""
         self.oversized = Oversized()
         self.warnings: list[tuple[str, str]] = []
         """Kinds and texts of events. The loop takes them out, and logs them."""
@@ -147,7 +150,8 @@ class Doors:
         """
         listener = listener_at(host, port)
         address = advertised or address_text(*listener.getsockname()[:2])
-        self._doors[listener.fileno()] = Door(protocol, listener, speaks, address)
+        door = self._doors[listener.fileno()] = Door(protocol, listener, speaks, address)
+        self.counts[protocol] = door.counts
         self._selector.register(listener.fileno(), IN)
 
     def descriptors(self) -> list[tuple[int, int]]:
@@ -322,6 +326,7 @@ class Doors:
             desk = (HttpDesk if door.protocol == "dynamodb" else Desk)(
                 door.speaks(self._number), self._rng, self._tell, door.lookups, self.oversized
             )
+            desk.connection.counts = door.counts
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)
@@ -359,7 +364,7 @@ class Doors:
         if self._stopping and data:
             return []  # read all the same, for a client that reads only after it has written
         if data and not (guest.out or guest.backlog or speaker.lone or now < self._shares_from):
-            door.commands += speaker.receive_alone(data)
+            speaker.receive_alone(data)
             if speaker.lone is not None:
                 self._rid = rid = self._rid + 1
                 if (message := guest.desk.ask_alone(rid, wall)) is not None:
@@ -384,9 +389,7 @@ class Doors:
     def _parse(self, guest: Guest, data: bytes, now: Millis, wall: WallMillis) -> list[Message]:
         speaker = guest.desk.connection
         if data:
-            before = speaker.commands
             speaker.receive(data)
-            guest.door.commands += speaker.commands - before
         if guest.ended and not guest.backlog:
             speaker.end()
         return self._serve(guest, now, wall)

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import selectors
 import socket
+from collections import defaultdict
 from collections.abc import Callable
 
 from kvnode import config
 from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Lookups
+from kvnode.protocol.counts import CommandCounts
 from kvnode.protocol.messages import DoorView
 from kvnode.protocol.types import ClientId, Millis
 from kvnode.shell.fanout import ChunkQueue
@@ -46,12 +48,16 @@ class Door:
         """Connections since the boot."""
         self.received_bytes = self.sent_bytes = 0
         self.lookups = Lookups()
-        self.commands = 0
-        """Commands since the boot."""
+        self.counts: CommandCounts = defaultdict(int)
         self.per_s = 0.0
         """Commands a second, lately."""
         self._counted = 0
         """The commands when they were counted last."""
+
+    @property
+    def commands(self) -> int:
+        """Commands since the boot."""
+        return sum(self.counts.values())
 
     def count(self, passed: Millis) -> None:
         """So much time has passed since this was called last."""

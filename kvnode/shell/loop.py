@@ -68,6 +68,8 @@ class Loop:
         self._look_at_engine = 0.0
         self._wake_at: Millis = 0.0
         self._doors = doors
+        if doors is not None:
+            self._local.requests.doors = doors.counts
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self._lua = LuaProcess()

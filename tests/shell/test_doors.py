@@ -191,7 +191,8 @@ def test_gets_are_no_list_where_the_connection_gives_them_another_meaning(state)
     connection.receive(pack_command(state.encode().split()))
     connection.take()
 
-    assert connection.receive_alone(pack_command([b"GET", b"k"]) * 2) == 2
+    connection.receive_alone(pack_command([b"GET", b"k"]) * 2)
+    assert connection.counts["get"] == 2
     assert connection.lone is None
 
 

@@ -163,7 +163,8 @@ class Observer:
         local = self._local
         p50, p99 = local.latency.since(self._counted[0]).percentiles_ms((50, 99))
         vitals = self._vitals()
-        derived = {"requests": local.latency.total, "leaves_used": local.store.tree.leaves_used()}
+        derived = local.requests.counters()
+        derived["leaves_used"] = local.store.tree.leaves_used()
         derived["serving_clients"] = int(local.budget.serving)
         derived["background_percent"] = local.budget.minimum_percent
         report = msgspec.structs.replace(

@@ -26,6 +26,7 @@ class Background(IntEnum):
     HINTS = 64
     REPAIR = 48
     MOVE = 32
+    TABLES = 16
     SCRUB = 4
     CLEANUP = 2
 
@@ -48,6 +49,8 @@ class Budget:
         self.minimum_percent = minimum_percent
         self.busy_us = 0
         """The time that the loop has spent in turns during this slice. The shell adds to it."""
+        self.forwarded = 0
+        """Requests that entered at another node, and whose clients wait for this one."""
         self.serving = False
         """Whether this node serves clients."""
         self.limited = False
@@ -104,7 +107,8 @@ class Budget:
         self._source_serves_until = now + 2 * config.CLIENTS_WINDOW_MS
 
     def on_tick(self, now: Millis, requests: int) -> None:
-        """Begin the next slice. `requests`: how many this node has coordinated since its start."""
+        """Begin the next slice. `requests`: how many clients have sent since the node's start."""
+        requests += self.forwarded
         many = requests - self._requests >= config.CLIENTS_REQUESTS
         if many or now - self._window_began >= config.CLIENTS_WINDOW_MS:
             self.serving = many

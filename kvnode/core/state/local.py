@@ -33,6 +33,7 @@ from kvnode.core.state.standing import Standing
 from kvnode.core.values.clock import HybridClock
 from kvnode.core.values.store import Store
 from kvnode.protocol.codec import MEMBER_PROTOCOL
+from kvnode.protocol.counts import RequestCounts
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import Millis, NodeId, WallMillis
@@ -75,6 +76,7 @@ class Local:
         "promises",
         "protocol",
         "questions",
+        "requests",
         "rng",
         "routes",
         "settings",
@@ -130,6 +132,7 @@ class Local:
         self.events = EventLog(me)
         self.counters: Counter[str] = Counters()
         self.activity = Activity(self, functions.reads, settings.slow_request_ms)
+        self.requests = RequestCounts()
         self.latency = Histogram()
         self.turns = Histogram()
         """How long turns took, as the shell has measured. Every request waits for one."""

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
+from kvnode import config
+from kvnode.core.state.budget import Background
 from kvnode.core.state.dispatch import Handled
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
@@ -119,6 +121,11 @@ class CoreApi:
         first = self.sleep(ms)
         future.waiters.append(lambda _: first.resolve())
         return first
+
+    def wait_for_budget(self, task: Background) -> Coroutine[None]:
+        """Wait until a background task may take its next step."""
+        while not self.local.budget.admits(task):
+            yield self.sleep(config.TICK_MS)
 
     def unavailable(self, why: str) -> Exception:
         """The error for a request that too few owners can answer."""

@@ -10,6 +10,7 @@ Promises: whoever moves the bytes needs to know no protocol. Never: blocks or wa
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
@@ -21,6 +22,7 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Question, Run, Together
 from kvnode.fronts.common.pipeline import Packer, Pipeline
+from kvnode.protocol.counts import CommandCounts
 from kvnode.protocol.notifications import Push
 
 TOO_LONG = Problem(
@@ -61,7 +63,16 @@ class Connection(ABC):
     """One client of a front door."""
 
     # CPython reads the attributes of an instance quickly only while it has fewer than 30 in its dict.
-    __slots__ = ("__dict__", "__weakref__", "_pipeline", "hung_up", "listener", "lone", "refused")
+    __slots__ = (
+        "__dict__",
+        "__weakref__",
+        "_pipeline",
+        "counts",
+        "hung_up",
+        "listener",
+        "lone",
+        "refused",
+    )
 
     functions: ClassVar[Functions] = Functions()
     """Those that its commands may name."""
@@ -71,6 +82,8 @@ class Connection(ABC):
     def __init__(self, number: int) -> None:
         self.number = number
         """Which connection of the node this is."""
+        self.counts: CommandCounts = defaultdict(int)
+        """Received commands by name. The connections of a port share one dictionary."""
         self.name = b""
         """What the client calls itself, if its protocol lets it."""
         self.db = 0
@@ -108,20 +121,13 @@ class Connection(ABC):
         """Whether none of its commands is under way, or waits."""
         return not (self._pipeline.entries or self.lone)
 
-    @property
-    def commands(self) -> int:
-        """How many commands the client has sent."""
-        return self._pipeline.commands
-
     @abstractmethod
     def receive(self, data: bytes) -> None:
         """Bytes from the client."""
 
-    def receive_alone(self, data: bytes) -> int:
-        """The same, but a single command on one key may become `lone`. Returns how many commands came."""
-        before = self.commands
+    def receive_alone(self, data: bytes) -> None:
+        """The same, but a single command on one key may become `lone`."""
         self.receive(data)
-        return self.commands - before
 
     def enqueue(self) -> None:
         """Let the lone command go the way of all others; GETs in smaller groups."""

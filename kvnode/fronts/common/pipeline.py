@@ -84,12 +84,9 @@ class Pipeline:
         self._asked: dict[int, list[Entry]] = {}
         """Question -> the entries that it is for: several if they are asked as one."""
         self._number = 0
-        self.commands = 0
-        """How many there have been."""
 
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins when those before it are over."""
-        self.commands += 1
         entry = Entry(request, packer, self.ordered)
         self.entries.append(entry)
         if type(request) is Known:

@@ -23,6 +23,7 @@ from kvnode.fronts.common.desk import Desk, Errand
 from kvnode.fronts.dynamodb.dates import amz_date, http_date, signed_at
 from kvnode.fronts.dynamodb.operations import OPERATIONS
 from kvnode.fronts.dynamodb.signatures import HttpRequest, authorize, unsigned
+from kvnode.protocol.counts import UNKNOWN_COMMAND
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.messages import TableReply, TableRequest
@@ -67,7 +68,7 @@ class HttpConnection(Guarded):
         """Bytes since the last end of a head or part of a body."""
         self._waiting: deque[HttpRequest] = deque()
         self._asked: HttpRequest | None = None
-        self._kept_bytes = self._received = self._answered = 0
+        self._kept_bytes = self._answered = 0
         self._output = self._date = b""
 
     @property
@@ -79,11 +80,6 @@ class HttpConnection(Guarded):
     def idle(self) -> bool:
         """Whether all requests are answered."""
         return not (self._waiting or self._asked)
-
-    @property
-    def commands(self) -> int:
-        """How many requests have come."""
-        return self._received
 
     def _refusal_text(self) -> bytes:
         return b""
@@ -173,7 +169,7 @@ class HttpConnection(Guarded):
         elif b"expect" in self._headers and not (request.is_http_10 or self._skips):
             self._awaits_continue = b"100-continue" in self._headers[b"expect"].lower()
         self._head_bytes = 0
-        self._received += 1
+        self.counts[TARGETS.get(self._headers.get(b"x-amz-target", b""), UNKNOWN_COMMAND)] += 1
 
     def on_body(self, part: bytes) -> None:
         self._head_bytes = 0

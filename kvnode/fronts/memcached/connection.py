@@ -44,6 +44,7 @@ from kvnode.fronts.memcached.meta import META
 from kvnode.fronts.memcached.packets import REQUEST, Packet, Packets, ResponseStatus
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.memcached.text import STORAGE, CommandLine, Lines, error_line
+from kvnode.protocol.counts import UNKNOWN_COMMAND
 
 MEMCACHED_VERSION = "1.6.18"
 """The version whose meaning this is. Libraries ask for it."""
@@ -94,6 +95,7 @@ class MemcachedConnection(Connection):
         if self._parser is None:
             self._parser = Packets() if data[0] == REQUEST else Lines()
         for command in self._parser.feed(data):
+            self.counts[_name_of(command)] += 1
             if isinstance(command, Packet):
                 self._accept_packet(command)
             elif command.words == [b"quit"] or _is_http(command):
@@ -165,6 +167,13 @@ class MemcachedConnection(Connection):
     def _counted(self, request: Request, packer: Packer, reply: Reply) -> bytes:
         self._tally.count(request, reply)
         return packer(reply)
+
+
+def _name_of(command: Packet | CommandLine) -> str:
+    if isinstance(command, Packet):
+        opcode = OPCODES.get(command.opcode)
+        return UNKNOWN_COMMAND if opcode is None else opcode.name
+    return NAMES.get(command.words[0], UNKNOWN_COMMAND) if command.words else UNKNOWN_COMMAND
 
 
 def _within(limit: int, request: Request, oversized: Oversized) -> Request:
@@ -370,4 +379,8 @@ PLAIN: dict[bytes, Callable[[Words], Request]] = {
     b"verbosity": _verbosity,
     b"cache_memlimit": lambda words: Known(NO_LIMIT),
     b"version": lambda words: Known(Simple(f"VERSION {MEMCACHED_VERSION}")),
+}
+NAMES = {
+    word: word.decode()
+    for word in (*PLAIN, *META, *STORAGE, b"get", b"gets", b"gat", b"gats", b"stats", b"quit")
 }

@@ -35,6 +35,7 @@ from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.transaction import transaction
+from kvnode.protocol.counts import UNKNOWN_COMMAND
 from kvnode.protocol.notifications import Push, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
@@ -43,6 +44,8 @@ from kvnode.protocol.types import MODES, STRONG
 Args = Sequence[bytes]
 Better = Callable[[int], Problem | None]
 """Slot -> MOVED, if another node is the better one to ask."""
+
+NAMES = {name.upper().encode(): name for name in TOP}
 
 AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
 """Commands that a transaction does not queue."""
@@ -165,16 +168,24 @@ class RedisConnection(Connection):
             return
         if self.refused:
             # Each gets its error: a client that lost its connection would send all of it again.
-            self.refusals += len(self._requests.feed(data))
+            self.refusals += len(self._parse(data))
             return
-        self._take_on(self._requests.feed(data))
+        self._take_on(self._parse(data))
 
-    def receive_alone(self, data: bytes) -> int:
+    def _parse(self, data: bytes) -> list[Command]:
+        commands = self._requests.feed(data)
+        for command in commands:
+            word = command[0]
+            self.counts[NAMES.get(word) or NAMES.get(word.upper(), UNKNOWN_COMMAND)] += 1
+        return commands
+
+    def receive_alone(self, data: bytes) -> None:
         """The same, but a single command on one key may become `lone`, and so may any number of GETs,
-        which every role may send. Returns how many commands came.
+        which every role may send.
         """
         if self._pipeline.entries or self._closing or self.refused or not self._is_known():
-            return super().receive_alone(data)
+            self.receive(data)
+            return
         unusual = self.db or self._follows or self._silent or self._skips or self.mode != STRONG
         if (
             not unusual
@@ -183,15 +194,15 @@ class RedisConnection(Connection):
             and (keys := self._requests.keys_of_gets(data))
         ):
             self.lone = keys, PACKERS[self.version]
-            return len(keys)
-        commands = self._requests.feed(data)
+            self.counts["get"] += len(keys)
+            return
+        commands = self._parse(data)
         if len(commands) != 1 or self._requests.problem is not None:
             self._take_on(commands)
-            return len(commands)
+            return
         self._alone = True
         self._accept_all(commands)
         self._alone = False
-        return 1
 
     def _is_known(self) -> bool:
         """Whether the client may send more than a login."""

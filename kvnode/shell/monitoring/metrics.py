@@ -16,6 +16,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from kvnode.config import keystate
+from kvnode.protocol.counts import COUNTER_PREFIX
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
 from kvnode.protocol.ring import majority
@@ -52,6 +53,14 @@ def _table_errors(sample: Figures) -> Value:
     met = [name for name in sample.report.counters if name.startswith(COUNTED)]
     names = INTERNAL, UNAVAILABLE, THROTTLED, *(name.removeprefix(COUNTED) for name in met)
     return _counters(COUNTED, names)(sample)
+
+
+def _client_requests(sample: Figures) -> Value:
+    return {
+        tuple(name.split(":")[1:]): count
+        for name, count in sample.report.counters.items()
+        if name.startswith(COUNTER_PREFIX)
+    }
 
 
 def _info(sample: Figures) -> Value:
@@ -130,6 +139,8 @@ METRICS = (
              _in_one_rack),
     Declared("partitions_recovering", "Partitions in which this node counts for no quorum yet.",
              lambda s: max(s.report.recovering, s.report.voteless)),
+    Declared("client_requests_total", "Requests of all protocols, counted where they enter.",
+             _client_requests, ("protocol", "command")),
     Declared("requests_total", "Requests that clients sent to this node.", lambda s: s.requests,
              ("kind", "mode", "outcome")),
     Declared("request_duration_seconds", "Time of the gets and puts that this node coordinated.",

@@ -9,7 +9,7 @@ Never: loses bytes of a wire that lasts, or limits them: buffers belong to `shel
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from random import Random
 
@@ -22,6 +22,7 @@ from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDesk, HttpDoor
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol.counts import DOOR_PREFIX, CommandCounts
 from kvnode.protocol.messages import Message
 from kvnode.protocol.types import Address, NodeId, WallMillis
 from kvnode.sim.judge.redis import NO_REPLY, ErrorReply, Told, Words
@@ -32,7 +33,7 @@ TAKES: tuple[Tenths, Tenths] = (1, 20)
 """Shortest and longest time that bytes take on a wire."""
 CUT_EACH = 4
 """One packet in so many arrives in two parts."""
-GUEST = b"front:"
+GUEST = DOOR_PREFIX
 """What the names of connections begin with."""
 NO_PROCESS = Problem("ERR a simulated node has no process to tell of")
 
@@ -129,6 +130,7 @@ class SimDoor:
         self._rng = rng
         self._wake = wake
         self._number = 0
+        self.counts: dict[str, CommandCounts] = {}
         self._stopping = False
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
         self.due: list[tuple[Address, bytes | list[Message]]] = []
@@ -156,6 +158,8 @@ class SimDoor:
         if self._stopping:
             wire.close()
         else:
+            protocol = "dynamodb" if isinstance(desk, HttpDesk) else "redis"
+            desk.connection.counts = self.counts.setdefault(protocol, defaultdict(int))
             self.guests[name] = desk, wire
 
     def stop(self, wall: WallMillis) -> None:
@@ -170,6 +174,7 @@ class SimDoor:
         for _, wire in self.guests.values():
             wire.close()
         self.guests.clear()
+        self.counts.clear()
         self._stopping = False
         self.due.clear()
 

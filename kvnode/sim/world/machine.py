@@ -154,6 +154,7 @@ class SimNode:
         self._epoch = self.node.ring.epoch
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
+        self.local.requests.doors = self.door.counts
         self._debts = Debts()
         self._turn_at = 0
         self.wake()
