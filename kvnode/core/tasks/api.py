@@ -122,9 +122,9 @@ class CoreApi:
         future.waiters.append(lambda _: first.resolve())
         return first
 
-    def wait_for_budget(self, task: Background) -> Coroutine[None]:
-        """Wait until a background task may take its next step."""
-        while not self.local.budget.admits(task):
+    def wait_for_budget(self) -> Coroutine[None]:
+        """Wait until a background job may take its next step."""
+        while not self.local.budget.admits(Background.TABLES):
             yield self.sleep(config.TICK_MS)
 
     def unavailable(self, why: str) -> Exception:

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, span_under, value_in
-from kvnode.core.state.budget import Background
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine
 from kvnode.core.values.store import HOLE, Unreadable
@@ -137,7 +136,7 @@ class TableJobs:
                 yield self._core.sleep(config.TABLE_LEASE_MS)
             self._working += 1
             try:
-                yield from self._core.wait_for_budget(Background.TABLES)
+                yield from self._core.wait_for_budget()
                 began, deadline = local.now, local.now + config.TABLE_REQUEST_MS
                 page = yield from self._ranges.read(
                     span, EVERY_PARTITION, config.JOB_ROWS, deadline, everyone=everyone, live=live

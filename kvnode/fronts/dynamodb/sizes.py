@@ -14,7 +14,6 @@ from msgspec import Struct, field
 
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, span_under
-from kvnode.core.state.budget import Background
 from kvnode.core.tasks.api import CoreApi
 from kvnode.core.tasks.scheduler import Coroutine, Future
 from kvnode.fronts.dynamodb.items.change import entry_of
@@ -103,7 +102,7 @@ class TableSizes:
             if sample.of("") > estimate.sample.of(""):
                 estimate.sample = sample
             if local.now - began > config.SAMPLE_MS:
-                yield from self._core.wait_for_budget(Background.TABLES)
+                yield from self._core.wait_for_budget()
             span = span.beyond(page.end)
         estimate.sample = sample
         estimate.again_at = local.now + min(asked - began, config.SAMPLE_MS) * config.JOB_REST
