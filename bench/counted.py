@@ -28,11 +28,14 @@ import hiredis
 from bench.lockstep import LockstepCluster, VirtualClock
 from kvnode.protocol.messages import Failed, Get, Message, Put
 from kvnode.protocol.types import AUTHOR_BIT, DEFAULT, EVENTUAL, STRONG, NodeId
+from kvnode.shell.disk.cache import HotCache
 from kvnode.shell.serve import tune_interpreter
 
 VALUE = random.Random(1).randbytes(50).hex().encode()
 IN_FLIGHT, FEW, PIPELINE = 256, 8, 16
 STEP_MS, LONE_STEP_MS = 2.0, 0.2
+SAME_LEAF = b"000042 123491 604235 896799 964011".split()
+"""Keys that differ only in these endings share a Merkle leaf, as in a store of millions of keys."""
 RELEASE = (
     b"if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])"
 )
@@ -187,6 +190,8 @@ class Workload(NamedTuple):
     """How many requests it makes, as a share of the usual number."""
     hot: bool = False
     """Whether all requests are about one key."""
+    uncached: bool = False
+    """Whether each request finds its row only in the table, in a shared leaf that was read before."""
 
 
 SET, GET, LIMIT = at_door(sets), at_door(gets), at_door(limits)
@@ -210,6 +215,12 @@ WORKLOADS = {
     "eventual get, one in flight": Workload(FETCH, PUT, in_flight=1, share=1 / 8),
     "eventual put": Workload(PUT, PUT),
     "eventual put, one in flight": Workload(PUT, PUT, in_flight=1, share=1 / 16),
+    "SET, uncached": Workload(SET, SET, share=1 / 4, uncached=True),
+    "SET, uncached, one in flight": Workload(SET, SET, in_flight=1, share=1 / 16, uncached=True),
+    "eventual put, uncached": Workload(PUT, PUT, share=1 / 4, uncached=True),
+    "eventual put, uncached, one in flight": Workload(
+        PUT, PUT, in_flight=1, share=1 / 16, uncached=True
+    ),
     "GET, five nodes": Workload(GET, SET, nodes=5),
     "SET, five nodes": Workload(SET, SET, nodes=5),
     "GET, nine nodes, 768 in flight": Workload(GET, SET, nodes=9, in_flight=768),
@@ -249,8 +260,13 @@ def measure(name: str, cluster: LockstepCluster, keys: list[bytes], counter: Cou
     """Run one row after a warm-up. Returns what the engines have counted."""
     work, nodes = WORKLOADS[name], list(cluster.nodes.values())
     warm_up = keys[: max(work.in_flight, len(keys) // 8)]
+    if work.uncached:
+        warm_up = keys
+        empty_caches(cluster)
     work.load(cluster, warm_up, work.in_flight)()
     settle(cluster)
+    if work.uncached:
+        empty_caches(cluster)
     run, before = work.load(cluster, keys, work.in_flight), logged(cluster)
     with counter.part(f"{name}/requests"):
         counter.without_clients(cluster, run)
@@ -261,6 +277,19 @@ def measure(name: str, cluster: LockstepCluster, keys: list[bytes], counter: Cou
             for node in nodes:
                 node.flush()
     return {"row": name, "requests": len(keys), "log": log_bytes, "syncs": syncs, "fill": fill}
+
+
+def empty_caches(cluster: LockstepCluster) -> None:
+    """Make every node forget the rows that it has cached."""
+    for node in cluster.nodes.values():
+        node.engine._layers.cache = HotCache(node.local.settings.cache_bytes)
+
+
+def key_names(count: int, *, shared_leaves: bool) -> list[bytes]:
+    """The keys of a cluster."""
+    if shared_leaves:
+        return [b"key:%06d" % n + end for n in range(count // len(SAME_LEAF)) for end in SAME_LEAF]
+    return [b"key:%012d" % n for n in range(count)]
 
 
 def logged(cluster: LockstepCluster) -> tuple[int, int]:
@@ -282,14 +311,15 @@ def settle(cluster: LockstepCluster) -> None:
 def main(marks: str, key_count: int, requests: int, rows: Iterable[str]) -> None:
     """Measure these rows."""
     clock, counter = VirtualClock(), Counter(marks)
-    keys = [b"key:%012d" % n for n in range(key_count)]
-    groups: dict[tuple[Load, int], list[str]] = defaultdict(list)
+    groups: dict[tuple[Load, int, bool], list[str]] = defaultdict(list)
     for name in rows:
-        groups[WORKLOADS[name].fill, WORKLOADS[name].nodes].append(name)
+        work = WORKLOADS[name]
+        groups[work.fill, work.nodes, work.uncached].append(name)
     tune_interpreter()
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    for (fill, size), names in groups.items():
+    for (fill, size, uncached), names in groups.items():
+        keys = key_names(key_count, shared_leaves=uncached)
         with (
             tempfile.TemporaryDirectory() as home,
             closing(LockstepCluster(clock, Path(home), size)) as cluster,
@@ -299,7 +329,8 @@ def main(marks: str, key_count: int, requests: int, rows: Iterable[str]) -> None
                 settle(cluster)
                 work = WORKLOADS[name]
                 among = keys[:1] if work.hot else keys
-                chosen = random.Random(name).choices(among, k=int(requests * work.share))
+                rng, count = random.Random(name), int(requests * work.share)
+                chosen = rng.sample(among, count) if uncached else rng.choices(among, k=count)
                 print(json.dumps(measure(name, cluster, chosen, counter)), flush=True)
 
 

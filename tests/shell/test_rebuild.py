@@ -281,6 +281,28 @@ def test_an_old_row_in_a_shared_leaf_is_not_served(count, later, tmp_path):
         assert engine.registers_of([key]) == [None] and engine.health.damage
 
 
+@pytest.mark.parametrize("name", ["kv", "registers"])
+def test_an_old_row_among_rows_that_are_read_together_is_not_served(name, tmp_path):
+    keys, file = neighbours(5), tmp_path / "table.db"
+    for turn in (1, 2):
+        with opening(tmp_path, rot.NO_CACHE) as engine:
+            if name == "kv":
+                engine.submit(1, dict.fromkeys(keys, rot.held(b"v", turn)), Aside({}, {}, {}))
+            else:
+                engine.submit(1, {}, Aside({}, {}, dict.fromkeys(keys, register(b"v", turn))))
+            rot.flush(engine)
+            if turn == 1:
+                old = engine._layers.table.rows(b"", b"", 9, registers=name != "kv")[0][keys[0]]
+    with opening(tmp_path) as engine:
+        edit(file, f"REPLACE INTO {name} VALUES (?, ?)", keys[0], old)
+        if name == "kv":
+            engine.prefetch(keys)
+            with pytest.raises(Unreadable):
+                engine.get(keys[0])
+        else:
+            assert engine.registers_of(keys)[0] is None
+
+
 def test_a_shared_leaf_is_read_whole_only_once(tmp_path, monkeypatch):
     key, dropped, *others = keys = neighbours(5)
     old, new = register(b"old", 1), register(b"new", 2)

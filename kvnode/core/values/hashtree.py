@@ -40,6 +40,7 @@ PAGE_BYTES = SLOT_LEAVES * HASH_BYTES
 """The leaves of one slot, as they are saved."""
 SAMPLE_STEP = 127
 """One slot in so many is looked at for an estimate. A prime meets all partitions alike."""
+ENTRIES_REMEMBERED = 512
 NOTHING = bytes(HASH_BYTES)
 """The hash of an empty leaf, and of any span of only empty ones."""
 
@@ -47,6 +48,8 @@ Change = tuple[int, bytes, bytes, bytes]
 """A leaf, a key in it, its old digest and its new one."""
 EntryChange = tuple[int, int, int]
 """A leaf, and the first words of the old and the new entry of one row; 0 for none."""
+Words = tuple[int, int]
+"""An entry or the hash of a leaf, as two words of 64 bits."""
 Flip = tuple[int, int, int]
 """A leaf, and two words to lay over it."""
 
@@ -88,7 +91,8 @@ def span_of(partition: Partition, q: int) -> Span:
 
 def leaf_of(key: bytes) -> int:
     """The leaf of a key."""
-    return hash_slot(key) << 6 | zlib.crc32(key) & (SLOT_LEAVES - 1)
+    slot = hash_slot(key) if TAG_BEGINS in key else crc_hqx(key, 0) % SLOTS
+    return slot * SLOT_LEAVES + zlib.crc32(key) % SLOT_LEAVES
 
 
 def leaves_of(keys: Sequence[bytes]) -> list[int]:
@@ -123,7 +127,7 @@ def leaf_hash(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
 class HashTree:
     """The tree of one node."""
 
-    __slots__ = ("_pages", "_slots", "_written", "second")
+    __slots__ = ("_entries", "_pages", "_slots", "_written", "second")
 
     def __init__(self) -> None:
         self._pages: dict[int, array[int]] = {}
@@ -134,8 +138,22 @@ class HashTree:
         """The present second, on the scale that callers of `changed` use. It only grows."""
         self._written = [0] * SLOTS
         """Slot -> the second in which it changed last; 0 if it has not changed in this boot."""
+        self._entries: dict[bytes, Words] = {}
+        """Digest and key -> their entry, for records that may be replaced soon."""
 
     # ---- writing ---------------------------------------------------------------------------
+
+    def remember_entry(self, key: bytes, digest: bytes) -> Words:
+        """`contribution`. A write that soon replaces this record does not hash it again."""
+        if not digest:
+            return 0, 0
+        if len(self._entries) >= ENTRIES_REMEMBERED:
+            self._entries.clear()
+        name = digest + key
+        hashed = _leaf_hash.copy()
+        hashed.update(name)
+        entry = self._entries[name] = _words(hashed.digest())
+        return entry
 
     def change(self, key: bytes, old: bytes, new: bytes) -> None:
         """A key went from one digest to another; empty for no record."""
@@ -147,6 +165,7 @@ class HashTree:
         """The same for many keys. `replaced` gets the changes of those that had a record."""
         # As `contribution`, without the calls: each write comes here.
         flips, begin = [], _leaf_hash.copy
+        entries = self._entries
         for leaf, key, old, new in changes:
             if old == new:
                 continue
@@ -154,9 +173,12 @@ class HashTree:
             hashed.update((new or old) + key)
             first, second = _words(hashed.digest())
             if old and new:
-                hashed = begin()
-                hashed.update(old + key)
-                was_first, was_second = _words(hashed.digest())
+                entry = entries.pop(old + key, None) if entries else None
+                if entry is None:
+                    hashed = begin()
+                    hashed.update(old + key)
+                    entry = _words(hashed.digest())
+                was_first, was_second = entry
                 if replaced is not None:
                     replaced.append((leaf, was_first, first))
                 first ^= was_first

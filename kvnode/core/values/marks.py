@@ -101,10 +101,11 @@ def terms_of(keys: Sequence[bytes], registers: Sequence[bytes]) -> list[Terms]:
         terms = list(map(_terms, registers))
         if all(map(itemgetter(0), terms)):
             return terms
-    return list(map(_terms_of_one, keys, registers))
+    return list(map(terms_of_one, keys, registers))
 
 
-def _terms_of_one(key: bytes, register: bytes) -> Terms:
+def terms_of_one(key: bytes, register: bytes) -> Terms:
+    """`terms_of` for one register."""
     if register < VALUED:
         return 0, 0, NOT_LIVE
     if register < HOLE_BYTE and (terms := _terms(register))[0]:

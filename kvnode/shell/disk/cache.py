@@ -14,6 +14,7 @@ the keys that were written again during its flush.
 from __future__ import annotations
 
 from collections.abc import Iterable, KeysView, Sequence
+from itertools import filterfalse
 
 from msgspec import Struct
 
@@ -35,12 +36,14 @@ class Generation(Struct, gc=False):
 class HotCache:
     """Records and registers by key, under one bound."""
 
-    __slots__ = ("_bytes_max", "_generations", "_lent", "_room", "hits", "misses")
+    __slots__ = ("_bytes_max", "_generations", "_lent", "_room", "_tight", "hits", "misses")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._room = bytes_max
         """The bound less the bytes of all generations, and less what is lent."""
+        self._tight = bytes_max // 8
+        """With less room the oldest generation is about to be dropped."""
         self._lent = 0
         self._generations = [Generation({}, {}, 0)]
         """The young one, and then the others from the newest on."""
@@ -56,8 +59,7 @@ class HotCache:
             held = generation.records.get(key)
             if held is not None and held is not GONE:
                 self.hits += 1
-                tight = self._room < self._bytes_max >> 3
-                if tight and generation is self._generations[-1]:
+                if self._room < self._tight and generation is self._generations[-1]:
                     self.take(key)
                     self.put(key, held)
                 return held
@@ -66,9 +68,30 @@ class HotCache:
 
     def put(self, key: bytes, held: Held) -> None:
         """Keep a record that is not here yet."""
-        self.take(key)  # a flushed memtable may have it as dropped
+        for generation in self._generations:
+            if key in generation.records:  # a flushed memtable may have it as dropped
+                self.take(key)
         self._generations[0].records[key] = held
         self._grow(entry_bytes(key, held))
+
+    def missing(self, keys: list[bytes]) -> list[bytes]:
+        """Those of these keys that have no entry for a record, not even as dropped."""
+        for generation in self._generations:
+            if records := generation.records:
+                keys = list(filterfalse(records.__contains__, keys))
+        self.misses += len(keys)
+        return keys
+
+    def put_all(self, records: dict[bytes, Held]) -> None:
+        """Keep records whose keys are `missing`."""
+        size = sum(map(len, records)) + sum([len(held.blob) for held in records.values()])
+        size += len(records) * config.ENTRY_OVERHEAD_BYTES
+        if size <= self._bytes_max // 2:
+            self._generations[0].records |= records
+            self._grow(size)
+            return
+        for key, held in records.items():
+            self.put(key, held)
 
     def take(self, key: bytes) -> Held | None:
         """Remove the record of a key that is being written, and return it."""

@@ -19,6 +19,7 @@ from kvnode.core.values.hashtree import SLOT_LEAVES, EntryChange
 
 BITS = 26
 MASK = (1 << BITS) - 1
+_BOUNDS = [(place << BITS, place + 1 << BITS) for place in range(SLOT_LEAVES)]
 
 
 class Fingerprints:
@@ -37,8 +38,9 @@ class Fingerprints:
         kept = self._slots.get(leaf // SLOT_LEAVES)
         if kept is None:
             return False
-        place = leaf % SLOT_LEAVES << BITS
-        rows = kept[bisect_left(kept, place) : bisect_left(kept, place + MASK + 1)]
+        place, end = _BOUNDS[leaf % SLOT_LEAVES]
+        start = bisect_left(kept, place)
+        rows = kept[start : bisect_left(kept, end, start)]
         return place | entry & MASK in rows and not reduce(xor, rows, leaf_hash) & MASK
 
     def remember(self, leaf: int, entries: list[int]) -> None:
@@ -61,7 +63,7 @@ class Fingerprints:
             kept = self._slots.get(leaf // SLOT_LEAVES)
             if kept is None or not old:
                 continue
-            place = leaf % SLOT_LEAVES << BITS
+            place = _BOUNDS[leaf % SLOT_LEAVES][0]
             row = place | old & MASK
             at = bisect_left(kept, row)
             if at == len(kept) or kept[at] != row:

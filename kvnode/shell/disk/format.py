@@ -54,6 +54,8 @@ PLAIN, ZLIB = 0, 1
 _HEAD = Struct(">BQQ")
 _HINT_HEAD = Struct(">Bq")
 _CRC = Struct(">I")
+_sealed_head = Struct(_HEAD.format + "I").unpack_from
+_BEFORE_CRC, _AFTER_CRC = slice(_HEAD.size), slice(_HEAD.size + _CRC.size, None)
 _REGISTER_CRC = zlib.crc32(b"register\0")
 _encoder = msgspec.msgpack.Encoder()
 _batch = msgspec.msgpack.Decoder(list[bytes])
@@ -82,8 +84,13 @@ def encode_row(key: bytes, held: Held, boot: int, compress_min: int) -> bytes:
 
 def decode_row(key: bytes, row: bytes, boot: int) -> Held:
     """The record in a table row. Raises `Damaged`."""
-    head, payload = _opened(key, row, _HEAD.size)
-    flags, actor, its_boot = _HEAD.unpack(head)
+    try:  # as `_opened`, without the calls: each read of the table comes here
+        flags, actor, its_boot, crc = _sealed_head(row)
+    except (struct.error, TypeError) as error:
+        raise Damaged("the row is cut short") from error
+    payload = row[_AFTER_CRC]
+    if zlib.crc32(payload, zlib.crc32(key + row[_BEFORE_CRC])) != crc:
+        raise Damaged("the row fails its checksum")
     return _record(flags, payload, actor if its_boot == boot else NO_ACTOR)
 
 

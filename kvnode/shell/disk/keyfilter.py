@@ -10,11 +10,11 @@ blocked Bloom filter. Of new keys 9 % pass it at a million rows of a kind, and h
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations
 from zlib import crc32
 
-from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES
+from kvnode.core.values.hashtree import LEAVES, SLOT_LEAVES, leaves_of
 
 RECORDS, REGISTERS = 0, LEAVES
 """Where the bytes of each kind of row begin."""
@@ -47,7 +47,16 @@ class KeyFilter:
     def may_have(self, kind: int, key: bytes, leaf: int) -> bool:
         """False only if this key has no row of this kind."""
         bits = self.bits[kind + leaf]
-        return bits != 0 and not mask_of(key) & ~bits
+        return bits != 0 and bits | mask_of(key) == bits
+
+    def passing(self, kind: int, keys: Sequence[bytes]) -> dict[bytes, int]:
+        """Those of these keys that `may_have` a row of this kind, each with its leaf."""
+        bits = self.bits
+        return {
+            key: leaf
+            for key, leaf in zip(keys, leaves_of(keys), strict=True)
+            if (used := bits[kind + leaf]) and used | mask_of(key) == used
+        }
 
     def is_alone(self, key: bytes, leaf: int) -> bool:
         """Whether this key is very likely the only one in its leaf."""

@@ -60,6 +60,7 @@ from kvnode.core.values.hashtree import (
     EntryChange,
     HashTree,
     Span,
+    Words,
     contribution,
     leaf_hash,
     leaf_of,
@@ -72,8 +73,8 @@ from kvnode.core.values.marks import (
     counted,
     counted_in,
     terms_of,
+    terms_of_one,
     unknown_mark,
-    weigh,
 )
 from kvnode.core.values.order import KeySpan
 from kvnode.core.values.rowpages import RowPage, overlaid, record_page, register_page
@@ -164,7 +165,8 @@ class Layers:
 
     def read_ahead(self, keys: Iterable[bytes]) -> dict[bytes, Held | None]:
         """Read the records that a replay replaces by one statement, and return them."""
-        found = self._flushed_records([key for key in keys if key not in self.frozen.records])
+        flushed = [key for key in keys if key not in self.frozen.records]
+        found = self.table.records(list(self.key_filter.passing(RECORDS, flushed)))
         for key, held in found.items():
             if held is None:
                 self._absent.add(key)
@@ -183,13 +185,6 @@ class Layers:
             self.cache.put_register(key, register)
         return found
 
-    def _flushed_records(self, keys: list[bytes]) -> dict[bytes, Held | None]:
-        """What the table has for those of these keys that may have a record."""
-        may_have = self.key_filter.may_have
-        return self.table.records(
-            [k for k, leaf in zip(keys, leaves_of(keys), strict=True) if may_have(RECORDS, k, leaf)]
-        )
-
     # ---- reading ---------------------------------------------------------------------------
 
     def get(self, key: bytes) -> Held | None:
@@ -205,7 +200,7 @@ class Layers:
         if key in self._absent or not self.key_filter.may_have(RECORDS, key, leaf := leaf_of(key)):
             return None
         held = self.table.get(key)
-        self._verify(key, leaf, (held or GONE).digest, found=held is not None)
+        self._verify(key, leaf, self.tree.remember_entry(key, held.digest) if held else None)
         if held is not None:
             self.cache.put(key, held)
         else:
@@ -220,39 +215,48 @@ class Layers:
             return
         newest, frozen, absent, cache = self._held, self.frozen.records, self._absent, self.cache
         unknown = [k for k in keys if k not in newest and k not in frozen and k not in absent]
-        if not (unknown := [key for key in unknown if cache.get(key) is None]):
+        if not (unknown := cache.missing(unknown)):
             return
-        found = self._flushed_records(unknown)
+        leaves = self.key_filter.passing(RECORDS, unknown)
+        found = self.table.records(list(leaves))
         if len(absent) + len(found) > config.ABSENT_REMEMBERED:
             absent.clear()
-        for leaf, (key, held) in zip(leaves_of(list(found)), found.items(), strict=True):
+        verified = {}
+        entry_of = self.tree.remember_entry
+        for key, held in found.items():
             try:
-                self._verify(key, leaf, (held or GONE).digest, found=held is not None)
+                if held is None:
+                    self._verify(key, leaves[key], None)
+                    absent.add(key)
+                else:
+                    self._verify(key, leaves[key], entry_of(key, held.digest))
+                    verified[key] = held
             except Unreadable:
                 continue
-            if held is not None:
-                cache.put(key, held)
-            else:
-                absent.add(key)
+        cache.put_all(verified)
 
     def is_lost(self, leaf: int) -> bool:
         """Whether a leaf may lack rows that nobody can name."""
         return has_leaf(self._lost, leaf)
 
-    def _verify(self, key: bytes, leaf: int, digest: bytes, *, found: bool) -> None:
+    def _verify(self, key: bytes, leaf: int, entry: Words | None) -> None:
         """Compare what the table has for a key with the hash tree, because an old version passes its
         checksum. Raises `Unreadable`. docs/internals/damage.md "Verifying a read" has the cases.
+
+        entry: what the row adds to its leaf; None if there is no row.
         """
         if self._lost and self.is_lost(leaf):
             raise Unreadable(key)
         if self.table.checks_pages:
             return
-        entry, expected = contribution(key, digest), self.tree.words(leaf)
+        expected = self.tree.words(leaf)
+        found = entry is not None
+        entry = entry or (0, 0)
         if entry == expected:
             return
         if not found and not self.key_filter.is_alone(key, leaf):
             return  # the table has asked its index
-        if digest and self._fingerprints.prove(leaf, entry[0], expected[0]):
+        if entry[0] and self._fingerprints.prove(leaf, entry[0], expected[0]):
             return
         try:
             keys = self.keys_unless_crowded(leaf)
@@ -260,7 +264,7 @@ class Layers:
                 named = self.table.is_indexed(key, leaf)
             else:
                 named = key in keys
-                if not self.adds_up(leaf, keys - {key}, (key, digest)):
+                if not self.adds_up(leaf, keys - {key}, entry):
                     self.rows_in(leaf)  # raises, unless a second or a damaged row explains it
         except Unreadable as error:
             raise Unreadable(key) from error
@@ -279,10 +283,12 @@ class Layers:
             self._crowded.add(leaf)
         return None
 
-    def adds_up(self, leaf: int, keys: Iterable[bytes], *known: tuple[bytes, bytes]) -> bool:
-        """Whether a leaf consists of the rows of these keys, and of the `known` keys and digests."""
+    def adds_up(self, leaf: int, keys: Iterable[bytes], *known: Words) -> bool:
+        """Whether a leaf consists of the rows of these keys, and of the `known` entries."""
         rows = self._read_rows(leaf, keys)
-        entries = [contribution(*entry) for entry in (*rows.entries(), *known)]
+        entries = [contribution(key, held.digest) for key, held in rows.records if held]
+        entries += [terms_of_one(key, row)[:2] for key, row in rows.registers if row]
+        entries += known
         first, second = self.tree.words(leaf)
         for entry in entries:
             first ^= entry[0]
@@ -416,10 +422,14 @@ class Layers:
             return b""
         (found,) = self.cache.registers((key,))
         if found is None:
-            found = self.table.register(key)
-            self._verify(key, leaf_of(key), weigh(found).mark, found=bool(found))
-            self.cache.put_register(key, found)
+            found = self._admit_register(key, leaf_of(key), self.table.register(key))
         return found
+
+    def _admit_register(self, key: bytes, leaf: int, register: bytes) -> bytes:
+        """Verify what the table has for a key, cache it and return it. Raises `Unreadable`."""
+        self._verify(key, leaf, terms_of_one(key, register)[:2] if register else None)
+        self.cache.put_register(key, register)
+        return register
 
     def registers_of(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """The register of each key; None for a damaged one."""
@@ -427,17 +437,31 @@ class Layers:
         if all(found):
             return found
         places, absent = [place for place, kept in enumerate(found) if kept is None], {}
-        for at, leaf in enumerate(leaves_of([keys[place] for place in places])) if places else ():
+        if not places:
+            return found
+        stored = {}
+        for at, leaf in enumerate(leaves_of([keys[place] for place in places])):
             key = keys[place := places[at]]
             if self.key_filter.may_have(REGISTERS, key, leaf):
-                try:
-                    found[place] = self.register(key)
-                except Unreadable:
-                    continue
+                stored[key] = leaf
             else:
                 found[place] = absent[key] = b""
         self.cache.put_absent(absent)  # a write looks several times
+        if stored:
+            return list(map(self._load_registers(stored).get, keys, found))
         return found
+
+    def _load_registers(self, leaves: dict[bytes, int]) -> dict[bytes, bytes]:
+        """Bring the registers of these keys from the table to the cache. Damaged ones are left out."""
+        rows = self.table.registers(list(leaves)) if len(leaves) > 2 else {}
+        loaded = {}
+        for key, leaf in leaves.items():
+            try:
+                row = rows[key] if key in rows else self.table.register(key)
+                loaded[key] = self._admit_register(key, leaf, row)
+            except Unreadable:
+                continue
+        return loaded
 
     def scan_registers(
         self, after: bytes, prefix: bytes, limit: int

@@ -276,6 +276,9 @@ class TableReader(Table):
     def __init__(self, path: Path, boot: int, health: TableHealth, cache_bytes: int = 0) -> None:
         super().__init__(boot, health)
         self._connection = open_to_read(path)
+        self._lookup = self._connection.cursor().execute
+        """For statements whose rows are all fetched at once. Keys are bound as `bytearray`, because
+        for `bytes` the sqlite3 module first searches for an adapter."""
         self._whole = partial(whole_row, self._connection)
         self._key_filter: KeyFilter | None = None
         self._connection.execute("PRAGMA wal_autocheckpoint=0")
@@ -308,7 +311,7 @@ class TableReader(Table):
     def _select(self, sql: str, args: Sequence[object], *key: bytes) -> list[Any]:
         """All rows of a query. Raises `Unreadable`, with the key if one is given."""
         try:
-            return self._connection.execute(sql, args).fetchall()
+            return self._lookup(sql, args).fetchall()
         except READ_ERRORS as error:
             raise self.broken(error, *key) from error
 
@@ -318,14 +321,15 @@ class TableReader(Table):
 
     def get(self, key: bytes) -> Held | None:
         try:
-            row = self._connection.execute("SELECT value FROM kv WHERE key=?", (key,)).fetchone()
+            rows = self._lookup("SELECT value FROM kv WHERE key=?", (bytearray(key),)).fetchall()
         except READ_ERRORS as error:
             raise self.broken(error, key) from error
-        if row is None:
+        if not rows:
             self._confirm_absent(key)
-        if row is None or key in self.hidden:
+        if not rows or key in self.hidden:
             return None
-        return self.decode(key, row[0] if type(row[0]) is bytes else self._whole(row[0]))
+        row = rows[0][0]
+        return self.decode(key, row if type(row) is bytes else self._whole(row))
 
     def _stored_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
         self._refuse_ranges()
@@ -441,12 +445,13 @@ class TableReader(Table):
         return [row for row in page if tuple(map(type, row)) == (int, bytes) and row > after]
 
     def register(self, key: bytes) -> bytes:
-        rows = self._select("SELECT value FROM registers WHERE key=?", (key,), key)
+        rows = self._select("SELECT value FROM registers WHERE key=?", (bytearray(key),), key)
         if not rows:
             self._confirm_absent(key)
         if not rows or key in self.hidden:
             return b""
-        register = self.decode_register(key, self._whole(rows[0][0]))
+        row = rows[0][0]
+        register = self.decode_register(key, row if type(row) is bytes else self._whole(row))
         if register is None:
             raise Unreadable(key)
         return register
@@ -463,13 +468,16 @@ class TableReader(Table):
     def keys_in(self, leaf: int, limit: int | None = None) -> list[bytes]:
         rows = self._select("SELECT key FROM places WHERE leaf=? LIMIT ?", (leaf, limit or -1))
         keys = [key for (key,) in rows]
-        if any(type(key) is not bytes or leaf_of(key) != leaf for key in keys):
+        if set(map(type, keys)) - {bytes} or set(leaves_of(keys)) - {leaf}:
             raise self.broken(Damaged("the index has a key under the wrong leaf"))
         return keys
 
     def records(self, keys: Sequence[bytes]) -> dict[bytes, Held | None]:
         found: dict[bytes, Held | None] = {}
-        for key, row in self._rows_of("kv", keys):
+        rows, boot = self._rows_of("kv", keys), self._boot
+        with contextlib.suppress(Damaged):
+            return {key: None if row is None else decode_row(key, row, boot) for key, row in rows}
+        for key, row in rows:
             try:
                 found[key] = None if row is None else self.decode(key, row)
             except Unreadable:
@@ -484,19 +492,23 @@ class TableReader(Table):
                 found[key] = register
         return found
 
-    def _rows_of(self, table: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
+    def _rows_of(self, table: str, keys: Sequence[bytes]) -> Iterable[tuple[bytes, bytes | None]]:
         """Each key with its row, or None. Keys that are read together with damage are left out."""
+        found: dict[bytes, bytes | None] = {}
         for some in in_chunks(keys):
-            sql = f"SELECT key, value FROM {table} WHERE key IN ({','.join('?' * len(some))})"  # noqa: S608 -- only marks
+            wanted = ",".join(["(?)"] * len(some))  # `IN` would first build an index of them
+            sql = f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {table} ON key=column1"  # noqa: S608 -- only marks
             with contextlib.suppress(Unreadable):
-                rows = dict(self._select(sql, some))
+                rows = dict(self._select(sql, list(map(bytearray, some))))
+                complete = rows.keys() == set(some) and set(map(type, rows.values())) == {bytes}
+                if complete and not self.hidden:
+                    found |= rows
+                    continue
                 self._confirm_all_absent([key for key in some if key not in rows])
                 for key in some:
-                    if key not in rows or key in self.hidden:
-                        yield key, None
-                    else:
-                        row = rows[key]
-                        yield key, row if type(row) is bytes else self._whole(row)
+                    visible = key in rows and key not in self.hidden
+                    found[key] = self._whole(rows[key]) if visible else None
+        return found.items()
 
     def _confirm_all_absent(self, keys: list[bytes]) -> None:
         if keys:
