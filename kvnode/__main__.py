@@ -204,7 +204,7 @@ def same_cluster(store: Engine, cluster: str) -> None:
         raise CannotServe(
             f"this data directory is of cluster {held.cluster!r}, not {cluster!r}: nodes do not "
             f"change clusters. "
-            "Start with an empty directory"
+            "Correct --cluster, or give --data another directory"
         )
 
 

@@ -43,6 +43,15 @@ groups:
           summary: "A node of {{ $labels.job }} sees no quorum for {{ $value }} partitions"
           runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodequorumlost"
 
+      - alert: KvnodeCopiesMissing
+        expr: max by (job) (kvnode_partitions_under_replicated) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} lack copies after a forced removal"
+          runbook: "{{ $externalURL }}/user/docs/monitoring.html#kvnodecopiesmissing"
+
       - alert: KvnodeRackAtRisk
         expr: max by (job) (kvnode_partitions_in_one_rack) > 0
         for: 1h

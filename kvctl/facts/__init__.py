@@ -13,6 +13,9 @@ racks.py         what the loss of each rack would cost
 guards.py        what must hold before the shape is changed
 stopping.py      whether nodes can be stopped now
 autoscale.py     when to grow and when to shrink
+replacement.py   when to replace a dead member
+replicacount.py  the number of replicas that a launcher is given
+annotations.py   what operators and autoscalers have noted in the cluster
 happenings.py    what the events of all nodes come to, one line for each fact
 news.py          how one of those facts spread from node to node
 schemes.py       the same keys placed by modulo, by points on a ring, and by partitions

@@ -19,11 +19,14 @@ from enum import StrEnum
 from msgspec import Struct
 
 from kvctl.client.space import disk_room
+from kvctl.facts.annotations import annotations_of, under_maintenance
 from kvctl.facts.health import UP, reports_of, size, states
 from kvctl.facts.racks import busiest
+from kvctl.facts.replicacount import positions
 from kvctl.facts.shape import leave_space_problems, progress
 from kvctl.facts.tombstones import tombstone_bytes
 from kvnode.protocol.requests import Change, ClusterReport
+from kvnode.protocol.ring import Ring
 from kvnode.protocol.shares import racks_suffice
 from kvnode.protocol.types import NodeId
 
@@ -31,6 +34,15 @@ HEADROOMS = 2
 """A member is short of disk space with less than so many times its headroom free."""
 MEASURING = "measuring"
 """The cause of a wait for the request rate, which takes two looks at every member."""
+DISK, BYTES, OPS = "disk", "bytes", "ops"
+NO_HELP = {
+    DISK: "the fullest disk has no more space. See what else fills it",
+    BYTES: "the fullest member kept its share. Look for a large hash tag",
+    OPS: "the busiest member kept its share. Look for a hot key, or clients that use one node",
+}
+"""Each load that makes a cluster grow, and what to say if a new node did not lower it."""
+FULL = 1 << 60
+"""The highest pressure. Pressures are integers, because annotations keep them."""
 
 
 class Do(StrEnum):
@@ -38,6 +50,9 @@ class Do(StrEnum):
 
     GROW = "grow"
     SHRINK = "shrink"
+    REPLACE = "replace"
+    CANCEL = "cancel"
+    """A change waits for a dead member, and keeps it from being replaced."""
     WAIT = "wait"
     """Something stands in the way, or some time has to pass."""
     REST = "rest"
@@ -54,9 +69,14 @@ class Limits(Struct, frozen=True, kw_only=True):
     high_ops: float | None = None
     low_ops: float | None = None
     cooldown_s: float = 60.0
+    replace_after_s: float | None = None
+    resizes: bool = True
+    """False if dead members are replaced, and nothing else."""
 
     def problem(self) -> str:
         """What is wrong with the limits, as a sentence. Empty if nothing is."""
+        if self.replace_after_s is not None and self.replace_after_s < 1:
+            return "--replace-after must be at least 1s"
         if not 1 <= self.least <= self.most:
             return f"--min {self.least} --max {self.most}: it must be 1 <= min <= max"
         if not 0 <= self.low_bytes < self.high_bytes:
@@ -72,7 +92,7 @@ class Observation(Struct, frozen=True, kw_only=True):
     now_s: float
     n: int
     members: tuple[NodeId, ...]
-    """The members, in the order in which they joined."""
+    """The members by their numbers, or else as they joined. The last one leaves first."""
     odd: tuple[str, ...] = ()
     """Members that are not up, or did not answer, each with its state: `n3 suspect`."""
     agreed: bool = True
@@ -91,11 +111,20 @@ class Observation(Struct, frozen=True, kw_only=True):
     rack: str = ""
     """The rack in which a new node is of most use; empty without racks."""
     last_is_needed: bool = False
-    """Whether without the member that joined last the racks would be too few."""
+    """Whether without the last member the racks would be too few."""
     short_of_space: tuple[NodeId, ...] = ()
     """The members whose disks are nearly full, whatever fills them."""
     leave_problems: tuple[str, ...] = ()
-    """Who would be short of disk space without the member that joined last, as sentences."""
+    """Who would be short of disk space without the last member, as sentences."""
+    maintenance: tuple[NodeId, ...] = ()
+    pressures: dict[str, int] = {}
+    """Load -> how hard it presses on the member that has the most of it."""
+    goals: dict[str, int] = {}
+    """Load -> the pressure below which the node that was added for it has helped."""
+
+    def helped(self, load: str) -> bool:
+        """Whether the last growth for this load, if there was one, has reached its goal."""
+        return load not in self.goals or self.pressures.get(load, FULL) < self.goals[load]
 
 
 class Decision(Struct, frozen=True):
@@ -108,6 +137,8 @@ class Decision(Struct, frozen=True):
     """The reason in a sentence."""
     node: NodeId | None = None
     """The member that is to leave, if one is."""
+    loads: tuple[str, ...] = ()
+    """The loads for which a node is added."""
 
 
 def decide(seen: Observation, limits: Limits, changed_s: float) -> Decision:
@@ -140,6 +171,8 @@ def _obstacle(seen: Observation, limits: Limits, changed_s: float) -> Decision |
 
 def _by_load(seen: Observation, limits: Limits) -> Decision:
     count = len(seen.members)
+    if not limits.resizes:
+        return Decision(Do.REST, "all-up", "every member is up")
     if count < limits.least:
         return Decision(
             Do.GROW, "below-min", f"{count} members, at least {limits.least} are wanted"
@@ -150,7 +183,7 @@ def _by_load(seen: Observation, limits: Limits) -> Decision:
     if above and count == limits.most:
         return Decision(Do.REST, "at-max", f"{above}, but {count} members are the most allowed")
     if above:
-        return Decision(Do.GROW, "high", above + f"; rack {seen.rack} needs it" * bool(seen.rack))
+        return _grow(seen, _high_loads(seen, limits, count))
     if seen.ops_per_s is None and (limits.high_ops, limits.low_ops) != (None, None):
         return Decision(Do.WAIT, MEASURING, "the request rate is not known yet")
     if not _below(seen, limits, count):
@@ -169,12 +202,23 @@ def _by_load(seen: Observation, limits: Limits) -> Decision:
     return _shrink(seen, "low", f"{_load(seen, count)}: below the low watermark")
 
 
+def _grow(seen: Observation, high: dict[str, str]) -> Decision:
+    loads = tuple(load for load in high if seen.helped(load))
+    if not loads:
+        load, reason = next(iter(high.items()))
+        text = f"{reason}, but the last new node did not help: {NO_HELP[load]}"
+        return Decision(Do.REST, "no-help", text)
+    rack = f"; rack {seen.rack} needs it" if seen.rack else ""
+    return Decision(Do.GROW, "high", high[loads[0]] + rack, loads=loads)
+
+
 def _shrink(seen: Observation, cause: str, reason: str) -> Decision:
-    """The member that joined last leaves first, which is also the order of a Kubernetes
-    StatefulSet.
-    """
+    """The last member leaves, because a StatefulSet can only stop its highest pod."""
     if len(seen.members) <= seen.n:
         return Decision(Do.REST, "at-n", f"{reason}, but each key has {seen.n} copies")
+    if seen.members[-1] in seen.maintenance:
+        text = f"{reason}, but {seen.members[-1]} is under maintenance"
+        return Decision(Do.WAIT, "maintenance", text)
     if seen.last_is_needed:
         text = f"{reason}, but without {seen.members[-1]} a rack could not be lost"
         return Decision(Do.REST, "at-racks", text)
@@ -186,20 +230,25 @@ def _shrink(seen: Observation, cause: str, reason: str) -> Decision:
 
 def _above(seen: Observation, limits: Limits, members: int) -> str:
     """Which high watermark so many members would exceed, as a sentence. Empty if none."""
+    return next(iter(_high_loads(seen, limits, members).values()), "")
+
+
+def _high_loads(seen: Observation, limits: Limits, members: int) -> dict[str, str]:
+    high = {}
     if seen.short_of_space:
-        return f"disk space is short on {', '.join(seen.short_of_space)}"
+        high[DISK] = f"disk space is short on {', '.join(seen.short_of_space)}"
     count = seen.sharing.get(members, members)
     if seen.bytes > limits.high_bytes * count:
-        return (
+        high[BYTES] = (
             f"{size(round(seen.bytes / count))} a member, the high watermark is "
             f"{size(limits.high_bytes)}"
         )
     if limits.high_ops is not None and (seen.ops_per_s or 0) > limits.high_ops * count:
-        return (
+        high[OPS] = (
             f"{(seen.ops_per_s or 0) / count:.0f} requests/s a member, the high watermark is "
             f"{limits.high_ops:.0f}"
         )
-    return ""
+    return high
 
 
 def _below(seen: Observation, limits: Limits, count: int) -> bool:
@@ -235,11 +284,8 @@ class LoadMeter:
         counts = {(r.id, r.boot): r.counters.get("requests", 0) for r in reports_of(cluster)}
         known = self._before.keys() & counts.keys()
         since_s = now_s - self._at_s
-        ops = (
-            sum(counts[key] - self._before[key] for key in known) / since_s
-            if known and known == counts.keys() and since_s > 0
-            else None
-        )
+        requests = [counts[key] - self._before[key] for key in known]
+        ops = sum(requests) / since_s if known and known == counts.keys() and since_s > 0 else None
         self._before, self._at_s = counts, now_s
         odd = tuple(
             f"{member.id} {state if state != UP else 'does not answer'}"
@@ -248,25 +294,61 @@ class LoadMeter:
             )
             if state != UP or report is None
         )
-        members, copies = ring.members, min(ring.n, len(ring.members))
+        numbered, noted = positions(cluster), annotations_of(cluster)
+        members = sorted(ring.members, key=lambda member: numbered.get(member.id, 0))
+        copies = min(ring.n, len(members))
+        goals = {load: noted.get(goal_name(load, len(members)), 0) for load in NO_HELP}
         racked = racks_suffice(members, copies)
         sizes = [some for some in (members, members[:-1]) if racked and some]
         return Observation(
             now_s=now_s,
             n=ring.n,
-            members=tuple(m.id for m in ring.members),
+            members=tuple(m.id for m in members),
             odd=odd,
             agreed=len({r.epoch for r in reports_of(cluster)}) <= 1,
             moving=_moving(cluster),
             staged=len(staged),
             bytes=sum(r.value_bytes + tombstone_bytes(r) for r in reports_of(cluster)),
             ops_per_s=ops,
+            maintenance=under_maintenance(cluster),
+            pressures=_pressures(cluster, [] if ops is None else requests),
+            goals={load: goal for load, goal in goals.items() if goal},
             sharing={len(some): busiest(some, ring.n)[1] for some in sizes},
             rack=busiest(members, ring.n)[0] if racked else "",
             last_is_needed=racked and not racks_suffice(members[:-1], copies),
             short_of_space=tuple(r.id for r in reports_of(cluster) if disk_room(r, HEADROOMS) == 0),
             leave_problems=tuple(leave_space_problems(cluster, members[-1].id, HEADROOMS)),
         )
+
+
+def _pressures(cluster: ClusterReport, requests: list[int]) -> dict[str, int]:
+    """Bytes and requests are judged by the largest share, which does not change with the demand."""
+    reports = reports_of(cluster)
+    pressures = {DISK: FULL - min((r.disk_free_bytes for r in reports), default=0)}
+    for load, amounts in (BYTES, [r.value_bytes for r in reports]), (OPS, requests):
+        if any(amounts):
+            pressures[load] = FULL * max(amounts) // sum(amounts)
+    return pressures
+
+
+def goal_name(load: str, members: int) -> str:
+    """The annotation with the goal of the growth to so many members."""
+    return f"autoscale:goal:{load}:{members}"
+
+
+def growth_goals(seen: Observation, loads: Sequence[str], grown: Ring) -> dict[str, int]:
+    """The annotations by which a join is judged later: it must bring half of the planned relief.
+
+    Where no relief is planned, as for the first of one new node in each rack, there is no goal.
+    """
+    old = [member for member in grown.members if member.id in seen.members]
+    ratio = busiest(old, grown.n)[1] / busiest(grown.members, grown.n)[1]
+    goals = dict.fromkeys(NO_HELP, 0)
+    if ratio < 0.999 and len(old) >= grown.n:
+        for load in seen.pressures.keys() & loads:
+            pressure = seen.pressures[load]
+            goals[load] = pressure if load == DISK else int(pressure * (1 + ratio) / 2)
+    return {goal_name(load, len(grown.members)): goal for load, goal in goals.items()}
 
 
 def _moving(cluster: ClusterReport) -> str:

@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.facts.advice import elsewhere
+from kvctl.facts.annotations import entries_of, under_maintenance
 from kvctl.facts.conditions import ring_ready
 from kvctl.facts.damage import WAY_OUT, damage_text, needs_operator
 from kvctl.facts.differences import known
@@ -54,6 +55,7 @@ from kvctl.facts.thresholds import (
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import show, suggest, tally
 from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
+from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
 
@@ -142,6 +144,7 @@ def findings(
         _damage,
     )
     found = [*(rule(cluster) for rule in rules), *_racks(cluster)]
+    found += [*_copies(cluster), *_maintenance(cluster)]
     advised = []
     for finding in found:
         advice = "" if finding.state == OK else finding.next or HELP[finding.rule]
@@ -243,6 +246,28 @@ def _coverage(cluster: ClusterReport) -> Finding:
     return Finding(
         "coverage", FAIL if nobody else WARN, text, suggest("kvctl node start {}", away[0])
     )
+
+
+def _copies(cluster: ClusterReport) -> list[Finding]:
+    """Copies that a forced removal has taken away. Nothing where all are there."""
+    ring = cluster.ring
+    short = under_replicated(ring, ())
+    if not short:
+        return []
+    fewest = min(map(len, ring.owners))
+    text = f"after a forced removal, {short} of {ring.q} partitions have as few as {fewest} of {ring.n} copies"
+    if not under_replicated(ring, entries_of(cluster)):
+        return [Finding("copies", OK, f"{text}; an operator has accepted that")]
+    if len(ring.members) >= ring.n:
+        return [Finding("copies", WARN, text, "kvctl cluster plan")]
+    return [Finding("copies", WARN, text, "add nodes, or run: kvctl cluster accept-copies")]
+
+
+def _maintenance(cluster: ClusterReport) -> list[Finding]:
+    """A reminder, because the mark does not expire."""
+    if nodes := under_maintenance(cluster):
+        return [Finding("maintenance", OK, f"the autoscaler does not replace {', '.join(nodes)}")]
+    return []
 
 
 def _quorum(cluster: ClusterReport) -> Finding:

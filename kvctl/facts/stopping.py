@@ -38,6 +38,13 @@ def stop_problem(cluster: ClusterReport, nodes: Sequence[str]) -> str:
     )
 
 
+def without_majority(ring: Ring, reports: Sequence[NodeReport]) -> int:
+    """How many partitions lack a majority of reliable owners among the members with these reports."""
+    reliable = {report.id for report in reports if not _not_counted(report, reports)}
+    owner_sets = (set(ring.owner_ids(p)) for p in range(ring.q))
+    return sum(len(owners & reliable) < majority(len(owners)) for owners in owner_sets)
+
+
 def _owner_sets(ring: Ring) -> list[tuple[int, set[str]]]:
     """Each set of owners in which a partition needs a majority, now or after a step of its move."""
     found = [(p, set(map(str, ring.owner_ids(p)))) for p in range(ring.q)]

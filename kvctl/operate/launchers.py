@@ -3,6 +3,7 @@
 Promises: a node is stopped only when it is no member any more. Never: runs a shell. A command is a
 list of words.
 
+    none             starts nothing
     local            starts and stops kvnode processes of a cluster of `kvctl up`
     command='...'    a command of the user, e.g. command='kubectl scale statefulset kv --replicas={replicas}':
                      {replicas}, {node} and {action} (grow, shrink) are filled in, and are also in its
@@ -18,7 +19,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from kvctl.client.errors import Invalid, LaunchFailed
-from kvctl.facts.racks import busiest
+from kvctl.facts.replicacount import positions, replicas_in_use
 from kvctl.local import addnode
 from kvctl.local.cluster import Cluster
 from kvnode.protocol.requests import ClusterReport
@@ -30,13 +31,36 @@ COMMAND_S = 300.0
 class Launcher(Protocol):
     """Starts new nodes, and ends those that have left."""
 
-    def grow(self, cluster: ClusterReport) -> None:
+    def grow(self, cluster: ClusterReport, rack: str) -> None:
         """Start one more node. It shows up outside the cluster. Raises `KvError`."""
         ...
 
-    def retire(self, cluster: ClusterReport) -> Sequence[str]:
-        """End the nodes that have left the cluster, and return their names. Raises `KvError`."""
+    def grow_again(self, cluster: ClusterReport, rack: str) -> bool:
+        """No node has shown up: try another one. False if there is no other. Raises `KvError`."""
         ...
+
+    def retire(self, cluster: ClusterReport, left: Sequence[str]) -> Sequence[str]:
+        """End nodes that are no members any more, and return their names. Raises `KvError`.
+
+        Those in `left` have handed over their data. The disks of all others must stay.
+        """
+        ...
+
+
+class NoLauncher:
+    """For a cluster whose spare nodes run already, and wait outside."""
+
+    def grow(self, cluster: ClusterReport, rack: str) -> None:
+        """There is no spare node left."""
+        raise LaunchFailed("no empty node waits to join: start one with kvnode run --join")
+
+    def grow_again(self, cluster: ClusterReport, rack: str) -> bool:
+        """Nothing can be started."""
+        return False
+
+    def retire(self, cluster: ClusterReport, left: Sequence[str]) -> Sequence[str]:
+        """A node that has left ends by itself."""
+        return ()
 
 
 class LocalLauncher:
@@ -45,11 +69,15 @@ class LocalLauncher:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def grow(self, cluster: ClusterReport) -> None:
-        """Start the next nK, in the rack that needs it most."""
-        addnode.add_next(self._cluster, cluster.ring, labels=addnode.Labels(rack=_rack(cluster)))
+    def grow(self, cluster: ClusterReport, rack: str) -> None:
+        """Start the next nK."""
+        addnode.add_next(self._cluster, cluster.ring, labels=addnode.Labels(rack=rack))
 
-    def retire(self, cluster: ClusterReport) -> Sequence[str]:
+    def grow_again(self, cluster: ClusterReport, rack: str) -> bool:
+        """`grow` has taken an unused name already."""
+        return False
+
+    def retire(self, cluster: ClusterReport, left: Sequence[str]) -> Sequence[str]:
         """Stop the processes of former members."""
         former = cluster.ring.former
         gone = [node.name for node in self._cluster.spec.nodes if node.name in former]
@@ -62,23 +90,32 @@ class LocalLauncher:
 class CommandLauncher:
     """Runs a command of the user, which is told how many nodes there should be."""
 
-    def __init__(self, words: Sequence[str], members: int) -> None:
+    def __init__(self, words: Sequence[str]) -> None:
         self._words = words
-        self._wanted = members
-        """The number that the command was given last. At first it is the number of members."""
 
-    def grow(self, cluster: ClusterReport) -> None:
-        """Ask for one node more than there are members."""
-        self._run("grow", len(cluster.ring.members) + 1, "", _rack(cluster))
+    def grow(self, cluster: ClusterReport, rack: str) -> None:
+        """Ask for one node more than are in use."""
+        self._run("grow", replicas_in_use(cluster) + 1, "", rack)
 
-    def retire(self, cluster: ClusterReport) -> Sequence[str]:
-        """When members have left, ask for as many nodes as there are members."""
-        members = len(cluster.ring.members)
-        if cluster.ring.moves or cluster.ring.leaving or members >= self._wanted:
-            return ()
-        last = cluster.ring.removed[-1].id if cluster.ring.removed else ""
-        self._run("shrink", members, last)
-        return (last,)
+    def grow_again(self, cluster: ClusterReport, rack: str) -> bool:
+        """Go past the numbers of former members, which cannot start while they have their old disks."""
+        highest = max(positions(cluster).values(), default=0)
+        if highest <= replicas_in_use(cluster):
+            return False
+        self._run("grow", highest + 1, "", rack)
+        return True
+
+    def retire(self, cluster: ClusterReport, left: Sequence[str]) -> Sequence[str]:
+        """Name each node that has left, with a number of replicas that keeps all others."""
+        line = " ".join(self._words)
+        if left and "{replicas}" in line and "{node}" not in line and not positions(cluster):
+            raise Invalid(
+                f"stop {', '.join(left)} yourself, or use {{node}} in the launcher: the members "
+                "are not numbered, so a lower {replicas} could stop any of them"
+            )
+        for node in left:
+            self._run("shrink", replicas_in_use(cluster), node)
+        return tuple(left)
 
     def _run(self, action: str, replicas: int, node: str, rack: str = "") -> None:
         filled = {"{replicas}": str(replicas), "{node}": node, "{action}": action, "{rack}": rack}
@@ -102,12 +139,6 @@ class CommandLauncher:
         if done.returncode:
             words_of = (done.stderr or done.stdout).strip()[-400:]
             raise LaunchFailed(f"{line} ended with {done.returncode}: {words_of}")
-        self._wanted = replicas
-
-
-def _rack(cluster: ClusterReport) -> str:
-    """The rack in which a new node is of most use; empty without racks."""
-    return busiest(cluster.ring.members, cluster.ring.n)[0]
 
 
 def command_words(text: str) -> list[str]:
@@ -118,5 +149,5 @@ def command_words(text: str) -> list[str]:
     except ValueError as error:
         raise Invalid(f"--launcher {text!r}: {error}") from error
     if kind != "command" or not equals or not words:
-        raise Invalid(f"--launcher is local or command='...', not {text!r}")
+        raise Invalid(f"--launcher is local, none or command='...', not {text!r}")
     return words

@@ -660,6 +660,7 @@ class Node:
             member=routes.ring.membership(self._local.me),
             moves=self.shaping.view(),
             branch=routes.ring.branch,
+            annotations=self.shaping.annotations.entries,
             faults=self.fault_desk.faults,
             writable=report.writable and not standing.restoring,
             problem=standing.refusal or report.problem,

@@ -23,6 +23,7 @@ from kvnode.core.state.dispatch import Handled, from_client, from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.core.topology.addresses import Addresses
+from kvnode.core.topology.annotations import AnnotationStore
 from kvnode.core.topology.decree import Decree
 from kvnode.core.topology.gate import Gate
 from kvnode.core.topology.heldring import HeldRing
@@ -35,6 +36,7 @@ from kvnode.core.topology.taker import Taker
 from kvnode.core.topology.voter import Voter
 from kvnode.core.transfer.wiring import Transfers
 from kvnode.protocol import messages as m
+from kvnode.protocol.annotations import Annotate, GossipAnnotations, LockScaling
 from kvnode.protocol.ring import Member, Partition, Ring
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -73,6 +75,7 @@ class Shaping:
         self._rerouted = rerouted
         self._replay = replay
         self.staging = Staging(local, ballots)
+        self.annotations = AnnotationStore(local)
         self.outsiders = Outsiders(local, as_member)
         self.topology = HeldRing(
             local, staged=self.staging.hash, on_ring=self._on_ring, on_doubt=on_doubt
@@ -172,6 +175,8 @@ class Shaping:
             from_client(m.CancelMoves, self.steward.on_cancel),
             from_client(m.ThrottleMoves, self._on_throttle),
             from_client(m.SetBudget, self._on_set_budget),
+            from_client(Annotate, self.annotations.on_annotate),
+            from_client(LockScaling, self.annotations.on_lock),
         )
 
     def rows_for_nodes(self) -> tuple[Handled, ...]:
@@ -180,6 +185,7 @@ class Shaping:
             from_node(m.AskRing, self._on_ask_ring),
             from_node(m.RingTold, self.topology.on_ring_told),
             from_node(m.StagedTold, self.staging.on_staged_told),
+            from_node(GossipAnnotations, self.annotations.on_gossip),
             from_node(m.Knock, self.outsiders.on_knock),
             from_node(m.ClaimAddress, self.addresses.on_claim),
             from_node(m.ClaimRefused, self.addresses.on_refused),
@@ -315,3 +321,4 @@ class Shaping:
         self.leftovers.on_tick(now)
         self.steward.on_tick(now)
         self.addresses.on_tick(now)
+        self.annotations.on_tick(now)

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import TypeAlias, get_args
 
+from kvnode.protocol.annotations import GossipAnnotations
 from kvnode.protocol.consensus import (
     AcceptRegisters,
     PrepareRegisters,
@@ -197,6 +198,7 @@ Message: TypeAlias = (
     | AskRing
     | RingTold
     | StagedTold
+    | GossipAnnotations
     | Knock
     | ClaimAddress
     | ClaimRefused

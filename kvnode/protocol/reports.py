@@ -11,6 +11,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from kvnode import config
+from kvnode.protocol.annotations import Annotations
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Digest, Text
@@ -331,3 +332,5 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     oversized: tuple[OversizedView, ...] = ()
     """The writes that its front doors have lately refused for their size."""
     damage: DamageView = DamageView()
+    annotations: Annotations | None = None
+    """Null if this node, or the one that passed the report on, is older than 0.5.0."""

@@ -14,6 +14,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
+from kvnode.protocol.annotations import Annotate, LockScaling
 from kvnode.protocol.backup.restores import RestoreRequest, RestoreState
 from kvnode.protocol.backup.snapshots import SnapshotReply, SnapshotRequest
 from kvnode.protocol.faults import FaultList, HealFault, ListFaults, SetFault
@@ -661,6 +662,8 @@ ClientRequest: TypeAlias = (
     | CancelMoves
     | ThrottleMoves
     | SetBudget
+    | Annotate
+    | LockScaling
     | SnapshotRequest
     | RestoreRequest
     | WatchKeys

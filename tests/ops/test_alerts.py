@@ -24,6 +24,7 @@ HEALTHY = {
     'kvnode_info{version="1"}': "1+0",
     'kvnode_members{state="down"}': "0+0",
     "kvnode_partitions_without_quorum": "0+0",
+    "kvnode_partitions_under_replicated": "0+0",
     "kvnode_partitions_in_one_rack": "0+0",
     'kvnode_requests_total{outcome="ok"}': "0+1000",
     'kvnode_requests_total{outcome="conflict"}': "0+1000",
@@ -54,6 +55,7 @@ HEALTHY = {
 ILL = [
     ("KvnodeDown", "up", "0+0"),
     ("KvnodeQuorumLost", "kvnode_partitions_without_quorum", "3+0"),
+    ("KvnodeCopiesMissing", "kvnode_partitions_under_replicated", "16+0"),
     ("KvnodeRackAtRisk", "kvnode_partitions_in_one_rack", "128+0"),
     ("KvnodeMemberDown", 'kvnode_members{state="down"}', "1+0"),
     ("KvnodeNotReady", "kvnode_ready", "0+0"),

@@ -132,6 +132,10 @@ EXAMPLES = {
         kvctl node stats n1
         kvctl node stats n1 -o json
     """,
+    "node maintenance": """
+        kvctl node maintenance n2
+        kvctl node maintenance n2 --end
+    """,
     "node can-stop": """
         kvctl node can-stop n2
         kvctl node can-stop n2 n5 -o json
@@ -183,6 +187,10 @@ EXAMPLES = {
     "cluster cancel": """
         kvctl cluster cancel
         kvctl cluster cancel -o json
+    """,
+    "cluster accept-copies": """
+        kvctl cluster accept-copies
+        kvctl cluster accept-copies --undo
     """,
     "cluster budget": """
         kvctl cluster budget 100
@@ -336,6 +344,7 @@ EXAMPLES = {
     "autoscale": """
         kvctl autoscale --min 3 --max 9 --high-bytes 1GB
         kvctl autoscale --min 3 --max 9 --high-bytes 1GB --apply
+        kvctl autoscale --replace-after 30m --apply
     """,
     "events": """
         kvctl events --since 5m

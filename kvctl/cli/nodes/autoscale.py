@@ -1,7 +1,7 @@
 """`kvctl autoscale`: watches the bytes and the load of the nodes, and grows or shrinks the cluster.
 
 Promises: each decision is printed once, with its reason. Without `--apply` nothing is changed.
-Never: begins a change while a member is not well or another change is under way; see
+Never: grows or shrinks while a member is not well or another change is under way; see
 `facts/autoscale.py`.
 """
 
@@ -19,7 +19,6 @@ from kvctl.effects import Changes
 from kvctl.output import suggest
 
 if TYPE_CHECKING:
-    from kvctl.client.blocking import Client
     from kvctl.facts.autoscale import Decision
     from kvctl.operate.launchers import Launcher
     from kvctl.operate.scaler import Turn
@@ -39,11 +38,15 @@ def register(app: typer.Typer) -> None:
 
 def autoscale(
     ctl: Ctl,
-    least: Annotated[int, typer.Option("--min", metavar="N", help="Minimum number of members.")],
-    most: Annotated[int, typer.Option("--max", metavar="N", help="Maximum number of members.")],
+    least: Annotated[
+        int | None, typer.Option("--min", metavar="N", help="Minimum number of members.")
+    ] = None,
+    most: Annotated[
+        int | None, typer.Option("--max", metavar="N", help="Maximum number of members.")
+    ] = None,
     high_bytes: Annotated[
-        str, typer.Option(metavar="SIZE", help="Grow if members have more bytes than this.")
-    ],
+        str | None, typer.Option(metavar="SIZE", help="Grow if members have more bytes than this.")
+    ] = None,
     low_bytes: Annotated[
         str | None,
         typer.Option(
@@ -58,6 +61,13 @@ def autoscale(
         float | None,
         typer.Option(metavar="N", min=0, help="Shrink only below this many requests/s per member."),
     ] = None,
+    replace_after: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            help="Replace a member that is down this long. A write that only it had is lost.",
+        ),
+    ] = None,
     cooldown: Annotated[
         str, typer.Option(metavar="TIME", help="Time to wait after a change.")
     ] = "60s",
@@ -69,7 +79,8 @@ def autoscale(
     launcher: Annotated[
         str,
         typer.Option(
-            metavar="local|command='...'", help="How to start and stop nodes: local, or a command."
+            metavar="local|command='...'",
+            help="How to start and stop nodes. With none, only waiting nodes are used.",
         ),
     ] = "local",
     watch: Annotated[
@@ -80,23 +91,31 @@ def autoscale(
         typer.Option("--once", help="Decide once and exit, even with --apply.", show_default=False),
     ] = False,
 ) -> None:
-    """Add and remove nodes as the load changes.
+    """Add and remove nodes as the load changes, and replace dead ones.
 
     Without --apply, this prints what it would do and exits. It makes one change at a time.
+    Scaling needs --min, --max and --high-bytes. --replace-after also works without them.
     """
     from kvctl.facts.autoscale import MEASURING, Limits
     from kvctl.operate.scaler import Scaler
 
-    high = byte_count(high_bytes)
+    needed = {"--min": least, "--max": most, "--high-bytes": high_bytes}
+    resizes = any(flag is not None for flag in (*needed.values(), low_bytes, high_ops, low_ops))
+    missing = [name for name, value in needed.items() if value is None]
+    if missing and (resizes or replace_after is None):
+        raise Usage(f"scaling needs {', '.join(missing)}", "kvctl autoscale --help")
+    high = 1 if high_bytes is None else byte_count(high_bytes)
     low = high // 4 if low_bytes is None else byte_count(low_bytes)
     limits = Limits(
-        least=least,
-        most=most,
+        least=1 if least is None else least,
+        most=1 if most is None else most,
         high_bytes=high,
         low_bytes=low,
         high_ops=high_ops,
         low_ops=low_ops,
         cooldown_s=seconds(cooldown),
+        replace_after_s=None if replace_after is None else seconds(replace_after),
+        resizes=resizes,
     )
     problem = limits.problem()
     if problem:
@@ -129,13 +148,15 @@ def autoscale(
 
 def _launcher(ctl: Ctl, text: str) -> Launcher:
     from kvctl.cli.nodes.localcluster import own_cluster
-    from kvctl.operate.launchers import CommandLauncher, LocalLauncher, command_words
+    from kvctl.operate.launchers import CommandLauncher, LocalLauncher, NoLauncher, command_words
 
+    if text == "none":
+        return NoLauncher()
     if text == "local":
         return LocalLauncher(own_cluster(ctl, None))
     words = command_words(text)
-    client: Client = ctl.client()
-    return CommandLauncher(words, len(client.admin.ring().members))
+    ctl.client().admin.ring()  # a wrong address or key ends the command at once
+    return CommandLauncher(words)
 
 
 def _tell(ctl: Ctl, turn: Turn, *, applied: bool) -> None:
@@ -196,6 +217,8 @@ def _more(turn: Turn, *, applied: bool) -> list[str]:
                 turn.decision.node,
             )
         )
+    elif turn.decision.do == Do.REPLACE and not applied:
+        found.append(suggest("by hand: kvctl cluster replace {} NEW", turn.decision.node))
     if turn.retired:
         found.append(f"{', '.join(turn.retired)} had left, and was ended")
     if turn.problem:

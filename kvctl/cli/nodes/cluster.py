@@ -7,7 +7,9 @@ with exit 7 if the ring has changed since. Never: deletes a copy without a yes.
 
 from __future__ import annotations
 
+import sys
 import time
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -17,7 +19,7 @@ from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import byte_rate
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.effects import Changes, Destroys, Reads
-from kvctl.output import suggest
+from kvctl.output import show, suggest
 
 if TYPE_CHECKING:
     from kvctl.output import Object
@@ -143,6 +145,11 @@ def _stage(
         ctl.note("next: kvctl cluster plan")
 
 
+def _warn(ctl: Ctl, warnings: Iterable[str]) -> None:
+    for warning in warnings:
+        ctl.note(f"[WARN] {show(warning)}")
+
+
 def _raise(problem: KvError | None) -> None:
     if problem is not None:
         raise problem
@@ -177,7 +184,10 @@ def plan(
     told = ctl.look()
     racks = changed_racks(told) if update_racks else ()
     found = ctl.client().admin.plan(racks)
-    ctl.show(plan_view(found, cost(found, told), progress(told)))
+    costs = cost(found, told)
+    ctl.show(plan_view(found, costs, progress(told)))
+    if not (sys.stdout.isatty() and ctl.form in ("table", "wide")):
+        _warn(ctl, costs.warnings)
     if not found.problem:
         printedplan.remember(
             found.ring.cluster_id, printedplan.Printed(found.id, found.epoch, racks)
@@ -229,6 +239,7 @@ def commit(
     what = f"commit plan {found.id} ({changes}): {moved} replicas move"
     told = ctl.look()
     risks = _losses(told, found)
+    _warn(ctl, found.warnings)
     if must_fit(found) and not ignore_space:  # Here, so that a dry run is refused too.
         require_space(found, told, "--ignore-space")
     if not agreed(ctl, "cluster.commit", what, risks, yes=yes, dry_run=dry_run):
@@ -290,7 +301,7 @@ def cancel(ctl: Ctl) -> None:
 
 
 def _decided(ctl: Ctl, schema: str, epoch: int, begun: float, **more: str | int) -> None:
-    from kvctl.output import Table, View, show
+    from kvctl.output import Table, View
 
     took_ms = round((time.monotonic() - begun) * 1000)
     data: Object = {"epoch": epoch, "took_ms": took_ms, **more}
@@ -356,3 +367,24 @@ def budget(
     )
     ctl.show(obeyed_view("cluster.budget", result, "percent", percent=percent))
     _raise(result.problem("the change", "kvctl status; a budget needs version 0.4.0 on the node"))
+
+
+@command(app, Changes())
+def accept_copies(
+    ctl: Ctl,
+    undo: Annotated[bool, typer.Option("--undo", help="Warn about missing copies again.")] = False,
+) -> None:
+    """Accept that a forced removal has left fewer than n copies.
+
+    This ends the warning of kvctl check and the alert, until another copy is lost.
+    """
+    from kvctl.operate.annotations import annotate
+    from kvctl.output import Table, View
+    from kvnode.protocol.annotations import accepted_copies_name
+
+    cluster = ctl.look()
+    ring = cluster.ring
+    copies = ring.n if undo else min(ring.n, len(ring.members))
+    annotate(ctl.client(), cluster, {accepted_copies_name(ring): copies})
+    table = Table(("ACCEPTED", "N"), ((str(copies), str(ring.n)),))
+    ctl.show(View("cluster.accept-copies", {"accepted": copies, "n": ring.n}, table))

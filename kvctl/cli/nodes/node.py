@@ -296,3 +296,23 @@ def _show_lines(ctl: Ctl, lines: list[str]) -> None:
         data: Object = {"lines": objects, "count": len(objects)}
         ctl.show(View("node.logs", data, table, objects), continued=True)
     sys.stdout.flush()
+
+
+@command(app, Changes())
+def maintenance(
+    ctl: Ctl,
+    node: NodeArg,
+    end: Annotated[bool, typer.Option("--end", help="End the maintenance.")] = False,
+) -> None:
+    """Keep the autoscaler from replacing or removing a member."""
+    from kvctl.facts.annotations import maintenance_name
+    from kvctl.facts.guards import member_problem
+    from kvctl.operate.annotations import annotate
+    from kvctl.output import Table, View, show
+
+    cluster = ctl.look()
+    if problem := member_problem(cluster, node):
+        raise problem
+    annotate(ctl.client(), cluster, {maintenance_name(cluster.ring, node): int(not end)})
+    table = Table(("NODE", "MAINTENANCE"), ((show(node), "no" if end else "yes"),))
+    ctl.show(View("node.maintenance", {"node": node, "maintenance": not end}, table))

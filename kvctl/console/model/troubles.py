@@ -35,6 +35,7 @@ WORDING = {
     "ring agreed": ("the ring is changing", "when all nodes agree on it"),
     "members": ("members are unreachable", "when they answer"),
     "coverage": ("fewer replicas", "when nodes are back"),
+    "copies": ("copies are missing", "when you add nodes"),
     "r and w available": ("partitions have no quorum", "when enough owners are back"),
     "writable": ("nodes accept no writes", "when the cause is gone"),
     "clock skew": ("the clocks differ", "when you set the clocks"),

@@ -289,9 +289,8 @@ class Tenures:
             why = (
                 f"{sender} remembers {local.me} for {missed // 1000} s longer than this disk does: "
                 f"it is a copy "
-                "from the past, too old to be brought up to date. Move the data directory away and "
-                "start with an "
-                "empty one: its peers hold the data"
+                "from the past, too old to be brought up to date. Move the data directory away, keep it, "
+                "and start with an empty one. Keys that have no other copy must come from a backup"
             )
             self._accuse(sender, why)
             if (

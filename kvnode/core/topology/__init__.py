@@ -18,6 +18,7 @@ gate.py        keeps messages of one epoch from acting in another, if their part
 leftovers.py   hands over and drops copies of partitions that this node does not own any more
 lostring.py    keeps a new disk from going by owners that have missed a flip
 outsiders.py   nodes that stand outside and may join
+annotations.py what operators and autoscalers note, and the autoscalers' lock
 addresses.py   a member that comes back under a new address, and a clone that may not
 speakers.py    whom a frame is from, and whether it is meant for this node
 negotiation.py which protocol members of different releases speak

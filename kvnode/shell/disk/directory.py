@@ -237,7 +237,7 @@ class Directory:
             raise StoreFailed(
                 f"{file} has format {found}, this kvnode reads format {FORMAT}: use a newer one. "
                 "Nothing was changed. To go back to this version, start it on an empty directory, "
-                "one node at a time"
+                "one node at a time, if its peers hold the data. Otherwise restore a backup"
             )
         if found < FORMAT and file.name == LOG:
             self._need_room_to_migrate(found)

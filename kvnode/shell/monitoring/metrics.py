@@ -16,6 +16,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from kvnode.config import keystate
+from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.counts import COUNTER_PREFIX
 from kvnode.protocol.dynamodb.errors import COUNTED, INTERNAL, THROTTLED, UNAVAILABLE
 from kvnode.protocol.histogram import Histogram
@@ -135,6 +136,8 @@ METRICS = (
     Declared("members", "Members by their state, as this node sees them.", _members, ("state",)),
     Declared("partitions_without_quorum", "Partitions most of whose owners are down for this node.",
              _without_quorum),
+    Declared("partitions_under_replicated", "Partitions that lack copies after a forced removal.",
+             lambda s: under_replicated(s.ring, s.report.annotations or ())),
     Declared("partitions_in_one_rack", "Partitions that the loss of one rack would cost their quorum.",
              _in_one_rack),
     Declared("partitions_recovering", "Partitions in which this node counts for no quorum yet.",

@@ -67,6 +67,8 @@ RUNS = {
     "cluster plan": "",
     "cluster throttle": "none",
     "cluster budget": "20",
+    "cluster accept-copies": "",
+    "node maintenance": "n1 --end",
     "ring show": "",
     "ring owners": "",
     "hints ls": "",

@@ -16,6 +16,7 @@ import pytest
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Invalid, KvError, LaunchFailed, Unavailable
 from kvctl.facts.autoscale import Do, Limits
+from kvctl.facts.replicacount import replicas_in_use
 from kvctl.operate.launchers import CommandLauncher, command_words
 from kvctl.operate.scaler import Scaler, Turn, candidate
 from kvnode.core.placement.plan import plan_of, without
@@ -59,7 +60,7 @@ class Small:
     def admin(self) -> Self:
         return self
 
-    def status(self) -> ClusterReport:
+    def status(self, timeout: float = 1, *, roots: bool = False) -> ClusterReport:
         each = self.bytes // len(self.ring.members)
         told = tuple(
             report(m.id, value_bytes=each, peers=(), moves=moves()) for m in self.ring.members
@@ -86,12 +87,15 @@ class Small:
 
     # ---- a launcher ------------------------------------------------------------------------
 
-    def grow(self, told: ClusterReport) -> None:
+    def grow(self, told: ClusterReport, rack: str = "") -> None:
         name = f"n{len(told.ring.members) + len(told.ring.removed) + 1}"
         self.log.append(f"start {name}")
         self.outside.append(Member(NodeId(name), f"127.0.0.1:{7000 + int(name[1:])}", name))
 
-    def retire(self, told: ClusterReport) -> tuple[str, ...]:
+    def grow_again(self, told: ClusterReport, rack: str) -> bool:
+        return False
+
+    def retire(self, told: ClusterReport, left: object) -> tuple[str, ...]:
         gone = tuple(f"stop {m.id}" for m in told.ring.removed if f"stop {m.id}" not in self.log)
         self.log += gone
         return gone
@@ -217,31 +221,33 @@ def test_a_command_is_told_how_many_nodes_there_should_be(tmp_path: Path) -> Non
     told = "' '.join(sys.argv[1:]) + os.environ['KVCTL_REPLICAS'] + ';'"
     code = f"import os, sys; open({str(out)!r}, 'a').write({told})"
     small = Small()
-    launcher = CommandLauncher(script(tmp_path / "scale.py", code), 3)
+    launcher = CommandLauncher(script(tmp_path / "scale.py", code))
 
-    launcher.grow(small.status())
+    scaling = Scaler(lambda: cast("Client", small), LIMITS, launcher, lambda: small.now_s)
+    small.bytes = 40 * MB
+    launcher.grow(small.status(), "")
     small.grow(small.status())
     small.stage(ChangeKind.JOIN, "n4")
     small.commit(small.plan(), 1.0)
-    assert not launcher.retire(small.status())
+    assert not scaling.turn().retired
     small.settle()
-    assert not launcher.retire(small.status()), "four are wanted and four are there"
+    assert not scaling.turn().retired, "four are wanted and four are there"
     small.stage(ChangeKind.LEAVE, "n4")
     small.commit(small.plan(), 1.0)
-    assert not launcher.retire(small.status()), "it has not left yet"
+    assert not scaling.turn().retired, "it has not left yet"
     small.settle()
-    assert launcher.retire(small.status()) == ("n4",)
-    assert not launcher.retire(small.status())
+    assert scaling.turn().retired == ("n4",)
+    assert not scaling.turn().retired
     assert out.read_text() == "grow 4 4;shrink 3 n43;"
 
 
 def test_a_command_that_fails_is_told_with_what_it_said(tmp_path: Path) -> None:
     """Its exit code and its last words."""
-    launcher = CommandLauncher(script(tmp_path / "no.py", "import sys; sys.exit('no quota')"), 3)
+    launcher = CommandLauncher(script(tmp_path / "no.py", "import sys; sys.exit('no quota')"))
     with pytest.raises(LaunchFailed, match=r"ended with 1: no quota"):
-        launcher.grow(Small().status())
+        launcher.grow(Small().status(), "")
     with pytest.raises(LaunchFailed):
-        CommandLauncher([os.devnull], 3).grow(Small().status())
+        CommandLauncher([os.devnull]).grow(Small().status(), "")
 
 
 @pytest.mark.parametrize("text", ["remote", "command", "command=", "command='", "other=x"])
@@ -251,3 +257,24 @@ def test_a_launcher_that_is_none_is_refused(text: str) -> None:
         command_words(text)
     assert issubclass(Invalid, KvError)
     assert command_words("command='a b' {replicas}") == ["a b", "{replicas}"]
+
+
+def named(names: str) -> ClusterReport:
+    cluster = Small().status()
+    members = tuple(Member(NodeId(name), f"{name}:1", name) for name in names.split())
+    return msgspec.structs.replace(
+        cluster, ring=msgspec.structs.replace(cluster.ring, members=members)
+    )
+
+
+@pytest.mark.parametrize(
+    ("names", "replicas"),
+    [("kv-0 kv-3 kv-1", 4), ("kv-1 kv-2 kv-10", 11), ("n1 n2 n5", 5), ("ip-7 ip-90 ip-213", 3)],
+)
+def test_the_number_of_replicas_covers_every_member(names: str, replicas: int) -> None:
+    assert replicas_in_use(named(names)) == replicas
+
+
+def test_a_bare_number_is_not_lowered_where_it_could_stop_any_member() -> None:
+    with pytest.raises(Invalid, match="stop elm yourself"):
+        CommandLauncher([os.devnull, "{replicas}"]).retire(named("oak ash fir"), ["elm"])

@@ -1,0 +1,68 @@
+"""Sets annotations, and takes the autoscalers' lock. Both need a majority of the members."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Conflict, Refused, Unavailable
+from kvctl.facts.annotations import entries_of, supports_annotations
+from kvctl.facts.health import reports_of
+from kvctl.operate.orders import Obeyed, obeyed
+from kvnode import config
+from kvnode.protocol.annotations import Annotate, Annotation, LockScaling
+from kvnode.protocol.requests import ClusterReport
+from kvnode.protocol.ring import majority
+
+REPLY_S = 5.0
+
+
+def annotate(client: Client, cluster: ClusterReport, values: Mapping[str, int]) -> None:
+    """Set annotations, or remove them with the value 0. Raises `KvError`."""
+    if not supports_annotations(cluster):
+        raise Refused("this needs version 0.5.0 on every member", "finish the upgrade")
+    reports = reports_of(cluster)
+    _require_majority(cluster, Obeyed({report.id: 1 for report in reports}, {}))
+    version = 1 + max((entry.version for entry in entries_of(cluster)), default=0)
+    version = max(version, *(report.wall_ms for report in reports))
+    entries = tuple(Annotation(version, name, value) for name, value in values.items())
+    members = [report.id for report in reports]
+    replies = client.admin.ask_each(lambda rid, _: Annotate(rid, entries), members, REPLY_S)
+    _require_majority(cluster, obeyed(replies))
+
+
+def _require_majority(cluster: ClusterReport, result: Obeyed) -> None:
+    members = len(cluster.ring.members)
+    if len(result.done) < majority(members):
+        text = f"{len(result.done)} of {members} members answer, and this needs a majority"
+        raise result.problem("the change", "kvctl status") or Unavailable(text, "kvctl status")
+
+
+class ScalingLock:
+    """Lets one autoscaler act at a time. It expires if its holder crashes. Nodes before 0.5.0 have none."""
+
+    def __init__(self) -> None:
+        self._holder = secrets.randbits(62)
+
+    def acquire(self, client: Client, cluster: ClusterReport) -> None:
+        """Take or renew the lock. Raises `Conflict` if another autoscaler has it. Release it in any case."""
+        if not supports_annotations(cluster):
+            return
+        result = self._request(client, cluster, config.SCALING_LOCK_MS)
+        _require_majority(cluster, result)
+        if result.total < majority(len(cluster.ring.members)):
+            raise Conflict("another autoscaler is making a change")
+
+    def release(self, client: Client, cluster: ClusterReport) -> None:
+        """Give back whatever was granted."""
+        if supports_annotations(cluster):
+            self._request(client, cluster, 0)
+
+    def _request(self, client: Client, cluster: ClusterReport, for_ms: int) -> Obeyed:
+        members = [report.id for report in reports_of(cluster)]
+        return obeyed(
+            client.admin.ask_each(
+                lambda rid, _: LockScaling(rid, self._holder, for_ms), members, REPLY_S
+            )
+        )
