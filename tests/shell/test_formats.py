@@ -10,9 +10,12 @@ from contextlib import closing
 from pathlib import Path
 from random import Random
 
+import msgspec
 import pytest
 
 from kvnode import config
+from kvnode.core.topology.annotations import FACT
+from kvnode.protocol.annotations import Annotation, Annotations
 from kvnode.shell.disk.format import encode_meta
 from kvnode.shell.disk.space import DiskSpace
 from kvnode.shell.engines import open_engine
@@ -62,6 +65,16 @@ def test_a_rebuild_takes_an_interrupted_flush_for_no_damage(number, tmp_path):
         assert_whole(engine)
 
 
+@pytest.mark.parametrize("name", ["sqlite", pytest.param("rocksdb", marks=needs_rocksdict)])
+def test_format_6_opens_with_its_annotations(name, tmp_path):
+    """This is the directory of format 5 after its migration, one annotation and a clean stop."""
+    unpack(name, 6, tmp_path)
+    with closing(open_engine(name, tmp_path, "n1", "fsync", NO_FLUSH)) as engine:
+        assert_whole(engine)
+        stored = msgspec.msgpack.decode(engine.fact(FACT), type=Annotations)
+    assert stored == (Annotation(version=7, name="maintenance:n2:0", value=1),)
+
+
 def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
     model, rng = rot.filled(tmp_path), Random(1)
     as_older_format(tmp_path, 4)
@@ -86,7 +99,7 @@ def test_a_wrong_key_count_corrects_itself_beside_writes(tmp_path, monkeypatch):
     ("owner", "name", "value", "message"),
     [
         (sqlite3, "sqlite_version_info", (3, 22, 0), "needs 3.24.0 or newer"),
-        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to go from format 4 to 5"),
+        (DiskSpace, "free_bytes", lambda _: 1_000, "free bytes to go from format 4 to 6"),
     ],
 )
 def test_an_old_library_or_a_full_disk_leaves_the_format_as_it_is(

@@ -111,8 +111,7 @@ class Local:
         self.generation = generation
         """How many members had this name before this disk, by its first ring."""
         self.store = store
-        """For the tree, hints and facts. Records are read through the outbox, which also knows
-        those that are not durable yet."""
+        """For the tree, hints and facts. Read records through the outbox, which has the newest."""
         self.now: Millis = 0.0
         self.started: Millis = 0.0
         self.clock = HybridClock()
