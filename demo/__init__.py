@@ -23,6 +23,7 @@ from . import (
     replace,
     scale,
     transfer,
+    unattended,
 )
 from .stage import Stage
 
@@ -43,13 +44,15 @@ STORIES: dict[str, ModuleType] = {
     "scale": scale,
     "replace": replace,
     "backup": backup,
+    "unattended": unattended,
 }
 
 
 TOUR = [
     name
     for name in STORIES
-    if name not in ("lock", "dynamodb", "bitrot", "grow", "scale", "replace", "backup")
+    if name
+    not in ("lock", "dynamodb", "bitrot", "grow", "scale", "replace", "backup", "unattended")
 ]
 """Those of failure, told together on five nodes. The others need redis-py or boto3, or change which nodes
 there are, or take their time."""
@@ -91,7 +94,9 @@ def run(names: list[str], *, step: bool = False) -> int:
     """Tell these stories on one cluster. `step` waits for enter before each command. The exit code: 0
     only if every claim held.
     """
-    with Stage(disk_lost=not {"merkle", "replace"}.isdisjoint(names), step=step) as stage:
+    with Stage(
+        disk_lost=not {"merkle", "replace", "unattended"}.isdisjoint(names), step=step
+    ) as stage:
         for name in names:
             STORIES[name].tell(stage)
         verdict(stage)

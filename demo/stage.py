@@ -65,7 +65,9 @@ class Stage:
     def __enter__(self) -> Self:
         self._exit.enter_context(self._sandbox.guarded())
         port = self._exit.enter_context(own_ports(self._nodes))
-        ran = self.kvctl("up", "--nodes", str(self._nodes), "--base-port", str(port), show=False)
+        ran = self.kvctl(
+            "up", "--nodes", str(self._nodes), "--base-port", str(port), "--allow-flush", show=False
+        )
         if ran.exit:
             self._exit.close()
             raise SystemExit(f"the demo's cluster did not start: {ran.err or ran.out}")

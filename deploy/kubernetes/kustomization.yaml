@@ -8,6 +8,8 @@ resources:
   - disruption.yaml
   # Label the pods of Python clients kvnode-client=true before you enable this.
   # - networkpolicy.yaml
+  # Regular backups. Enable their Secret below, too.
+  # - backup.yaml
 
 images:
   - name: kvctl
@@ -21,3 +23,5 @@ secretGenerator:
       - keys/identities
       - keys/doors.crt
       - keys/doors.pem
+  # - name: kvctl-backup
+  #   files: [keys/backup.key]

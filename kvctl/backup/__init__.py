@@ -1,4 +1,4 @@
-"""Backups: a file with the keys of a cluster at one moment, and the way back into an empty cluster.
+"""Backups: a file with the keys of a cluster at one moment, and the way back.
 
 create.py    takes a snapshot of every node at one moment, and reads them in key order. Read this first
 leaves.py    which leaves of the hash tree are read, and from which node
@@ -6,6 +6,8 @@ entries.py   what the copies of a key come to, and what becomes of transactions 
 file.py      the file: blocks, manifest and checksums
 chain.py     a whole backup and its incremental ones, read as one
 restore.py   loads a file into all owners, and goes on after an interruption
+merge.py     writes absent keys into a running cluster; `mergetable.py` a table; `checkpoint.py` resumes both
+folder.py    a directory of backups: the one of a given time, and the chains of a schedule
 members.py   how the two ask the members, and keep to a rate
 salvage.py   the keys in what is left of one damaged node
 """

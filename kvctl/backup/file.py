@@ -224,14 +224,19 @@ def new_backup(path: Path, number: int = FORMAT) -> Iterator[BackupWriter]:
             draft.replace(target)
         finally:
             draft.unlink(missing_ok=True)
-        folder = os.open(target.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        sync_directory(target.parent)
     except OSError as error:
         text = f"no backup was taken: {show(str(path))} cannot be written: {error.strerror}"
         raise KvError(text) from error
+
+
+def sync_directory(path: Path) -> None:
+    """Make the names in a directory durable."""
+    folder = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
 
 
 class BackupReader:

@@ -134,7 +134,8 @@ def _details(order: Message) -> str:
     shown = {
         name: repr(value) if isinstance(value, msgspec.Struct) else getattr(value, "name", value)
         for name, value in fields.items()
-        if name not in ("rid", "timeout_ms", "deadline", "snapshot", "stamp")
+        if name
+        not in ("rid", "timeout_ms", "deadline", "snapshot", "stamp", "definition", "holder")
     }
     return msgspec.json.encode(shown).decode() if shown else ""
 

@@ -28,13 +28,14 @@ UNLOGGED = (
         snapshots.ReleaseSnapshot,
         restores.RestoreBlock,
         restores.RestoreRows,
+        restores.RestoreTable,
     ),
     *(snapshots.ReadLeaves, snapshots.SelectLeaves, snapshots.NoteBackup),
     AskActivity,
 )
 """The further steps of a backup or a restore. Only its beginning is logged. They also need the random
 number with which it was begun, which no event shows: they belong to whoever began it. `AskActivity`
-changes nothing, and a console sends it every second."""
+changes nothing, and a console sends it every second. The restore of a table is logged at its end."""
 
 NEEDS: dict[Action, Role] = {
     kind: kind.rules.role for kind in m.MESSAGE_TYPES if kind.rules.role < Role.NODE

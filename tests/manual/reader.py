@@ -58,6 +58,7 @@ ON_A_TERMINAL = {
     r"kvctl learn \S+( --plain)?$": (r"[a-z]\?", CTRL_C),
     r"kvctl status --watch": (r"nodes up", CTRL_C),
     r"kvnode run": (r"serving|serves|listen", CTRL_C),
+    r"kvctl backup create .* --every": (r"-full-", CTRL_C),
 }
 """Commands that go on until somebody ends them: what each shows, and the key that ends it."""
 TYPED = {"kvctl shell": b"get cart:1\n"}

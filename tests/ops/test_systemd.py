@@ -21,21 +21,23 @@ from tests.harness.source import ROOT
 from tools.live.procs import START_S
 
 UNIT = (ROOT / "deploy/systemd/kvnode.service").read_text()
+BACKUP_UNIT = (ROOT / "deploy/systemd/kvctl-backup.service").read_text()
 EXPOSURE_MAX = 20
 """On systemd's scale, where a service without a sandbox has 96."""
 
 
-def installed(home: Path) -> str:
+def installed(home: Path, unit: str = UNIT) -> str:
     """The unit, with this test's directories."""
-    text = UNIT.replace("/opt/kvctl/bin", str(Path(sys.executable).parent))
+    text = unit.replace("/opt/kvctl/bin", str(Path(sys.executable).parent))
     return text.replace("/etc/kvnode", str(home)).replace("/var/lib/kvnode", str(home / "data"))
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-def test_systemd_finds_no_fault_and_calls_the_unit_hardened(tmp_path: Path) -> None:
+@pytest.mark.parametrize("text", [UNIT, BACKUP_UNIT], ids=["node", "backup"])
+def test_systemd_finds_no_fault_and_calls_the_unit_hardened(text: str, tmp_path: Path) -> None:
     """It only warns of a line that it does not know, so nothing may be said of this unit."""
     unit = tmp_path / "kvnode.service"
-    unit.write_text(installed(tmp_path))
+    unit.write_text(installed(tmp_path, text))
     ran = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
     assert ran.returncode == 0 and "kvnode" not in ran.stdout + ran.stderr, ran.stderr
     rating = ["systemd-analyze", "security", "--offline=true", f"--threshold={EXPOSURE_MAX}", unit]
@@ -85,3 +87,18 @@ def test_a_wrong_setting_is_not_tried_again_and_again(tmp_path: Path) -> None:
     (final,) = re.findall(r"(?m)^RestartPreventExitStatus=(.*)", UNIT)
     with service(tmp_path, "lisen = 1") as (node, _):
         assert str(node.wait(START_S)) in final.split()
+
+
+def test_the_command_of_the_backup_unit_and_pod_takes_a_backup(kvctl, tmp_path: Path) -> None:
+    (line,) = re.findall(r"(?m)^ExecStart=\S+ (.*)", BACKUP_UNIT)
+    in_pod = ", ".join(line.replace("/var/lib/kvctl-backup", "/backups").split())
+    assert f"command: [kvctl, {in_pod}]" in (ROOT / "deploy/kubernetes/backup.yaml").read_text()
+    kvctl.up(1, "-q", "16", "--secure")
+    command = [sys.executable, "-m", "kvctl", *line.replace("/var/lib", str(tmp_path)).split()]
+    with subprocess.Popen(command, env=kvctl.env, stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout and b"-full-" in process.stdout.readline()
+        finally:
+            process.terminate()
+    assert f"SuccessExitStatus={process.returncode}" in BACKUP_UNIT
+    assert kvctl("backup", "verify", str(tmp_path / "kvctl-backup")).code == 0

@@ -11,6 +11,8 @@ said on stderr, with the key.
     why.py           why
     tables.py        tables, and the option --table
     backup.py        backup create, verify and restore
+    backupcreate.py  the work of create, also with --every; `backupmerge.py` that of restore --merge
+    progressbar.py   their progress bar
     transfer.py      export and import
     exportfile.py    what an export holds, and its file with header and trailer
     exportline.py    the fields of one key in an export, or in any file that is imported

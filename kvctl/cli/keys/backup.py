@@ -7,35 +7,36 @@ without a yes.
 from __future__ import annotations
 
 import os
-import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
+from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from kvctl.cli.keys.progressbar import progress_bar
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command, group
 from kvctl.cli.line.consent import agreed
-from kvctl.cli.line.words import Usage, byte_rate
+from kvctl.cli.line.words import Usage, byte_rate, moment_ms, seconds, some_seconds
 from kvctl.effects import Destroys, Reads
 from kvctl.output import Json, Object, Table, View, show, suggest, tally, utc
-from kvnode import __version__
 
 if TYPE_CHECKING:
     from kvctl.backup.chain import BackupChain
-    from kvctl.backup.create import ClusterSnapshot
-    from kvctl.backup.file import BackupBase, Manifest
-    from kvctl.client.blocking import Client
+    from kvctl.backup.file import Manifest
 
 app = group("Create, verify and restore backups.")
 
 REFUSES = "the cluster refuses clients until that is done"
 
 BackupPath = Annotated[
-    str, typer.Argument(metavar="PATH", show_default=False, help="The backup file.")
+    str,
+    typer.Argument(
+        metavar="PATH", show_default=False, help="The backup file, or a directory of backups."
+    ),
 ]
 Rate = Annotated[
     str,
@@ -52,6 +53,14 @@ AllowIncomplete = Annotated[
         help="If keys are lost or have no quorum, save what is left and mark it as incomplete.",
     ),
 ]
+At = Annotated[
+    str | None,
+    typer.Option(
+        "--at",
+        metavar="TIME",
+        help="In a directory, the last backup up to this time: 2030-01-31T14:05Z, or 10m for ten minutes ago.",
+    ),
+]
 
 
 def register(parent: typer.Typer) -> None:
@@ -59,7 +68,14 @@ def register(parent: typer.Typer) -> None:
     parent.add_typer(app, name="backup")
 
 
-@command(app, Destroys(question="Write a backup to {0}, replacing a file of that name.", host=True))
+@command(
+    app,
+    Destroys(
+        question="Write a backup to {0}, replacing a file of that name.",
+        host=True,
+        terminal=itemgetter("every"),
+    ),
+)
 def create(
     ctl: Ctl,
     path: BackupPath,
@@ -68,6 +84,18 @@ def create(
     yes: Yes = False,
     dry_run: DryRun = False,
     allow_incomplete: AllowIncomplete = False,
+    every: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME", help="Keep running, and add a backup to the directory PATH this often."
+        ),
+    ] = None,
+    keep: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME", help="With --every, remove backups older than this (default: none)."
+        ),
+    ] = None,
 ) -> None:
     """Write a consistent snapshot of all data to a file, without downtime.
 
@@ -77,7 +105,15 @@ def create(
     from kvctl.backup.chain import dependents, open_chain
     from kvctl.backup.create import HiddenDamage
     from kvctl.backup.members import reasons
+    from kvctl.cli.keys.backupcreate import base_of, take_backup
 
+    if every is not None:
+        if since is not None or allow_incomplete:
+            raise Usage("--every cannot go with --since or --allow-incomplete")
+        _create_regularly(ctl, path, byte_rate(rate), every, keep, dry_run=dry_run)
+        return
+    if keep is not None:
+        raise Usage("--keep needs --every")
     bytes_per_s, target, started = byte_rate(rate), Path(path), time.monotonic()
     if path in ("", "-") or path.endswith("/") or (target.exists() and not target.is_file()):
         raise Usage(f"a backup needs the name of a file, not '{show(path)}'")
@@ -90,10 +126,12 @@ def create(
         risks.append(f"{orphans} cannot be restored without the replaced file")
     with ExitStack() as stack:
         chain = None if since is None else stack.enter_context(open_chain(since))
-        base, hashes = (_base_of(chain, target), chain.hashes()) if chain else (None, None)
+        base, hashes = (base_of(chain, target), chain.hashes()) if chain else (None, None)
         if not agreed(ctl, "backup.create", what, risks, yes=yes, dry_run=dry_run):
             return
-        take = partial(_take, client, target, bytes_per_s, chain, base, hashes, allow_incomplete)
+        take = partial(
+            take_backup, client, target, bytes_per_s, chain, base, hashes, allow_incomplete
+        )
         try:
             snapshot, manifest = take()
         except HiddenDamage:
@@ -109,43 +147,31 @@ def create(
     ctl.show(backup_view("backup.create", path, manifest, brief, took_ms=_since(started)))
 
 
-def _take(
-    client: Client,
-    target: Path,
-    bytes_per_s: int,
-    chain: BackupChain | None,
-    base: BackupBase | None,
-    hashes: dict[int, bytes] | None,
-    allow_incomplete: bool,
-) -> tuple[ClusterSnapshot, Manifest]:
-    """One attempt at a backup. `chain`, `base` and `hashes` describe the backup that it follows."""
-    from kvctl.backup.create import ClusterSnapshot
-    from kvctl.backup.file import FORMAT, INCOMPLETE_FORMAT, BackupSource, new_backup
-    from kvctl.backup.members import LiveMembers
+def _create_regularly(
+    ctl: Ctl, path: str, bytes_per_s: int, every: str, keep: str | None, *, dry_run: bool
+) -> None:
+    from kvctl.cli.keys.backupcreate import run_schedule
 
-    with ExitStack() as stack:
-        with new_backup(target, INCOMPLETE_FORMAT if allow_incomplete else FORMAT) as writer:
-            snapshot = ClusterSnapshot(LiveMembers(client), allow_incomplete=allow_incomplete)
-            stack.enter_context(snapshot)
-            if chain:
-                chain.check_successor(snapshot.ring.cluster, snapshot.wall_ms)
-            with progress_bar("backing up", snapshot.keys) as advance:
-                for entries in snapshot.entries(bytes_per_s, hashes):
-                    writer.add(entries)
-                    advance(len(entries))
-            source = BackupSource(
-                cluster=snapshot.ring.cluster,
-                taken_ms=snapshot.wall_ms,
-                version=__version__,
-                max_pair_bytes=client.admin.welcome().max_pair_bytes,
-                nodes=tuple(member.id for member in snapshot.ring.members),
-                absent=tuple(sorted(snapshot.absent)),
-                incomplete=snapshot.incomplete,
-            )
-            manifest = writer.finish(source, snapshot.leaves, base)
-        if not source.incomplete:
-            snapshot.note_finished()
-    return snapshot, manifest
+    folder, every_s, keep_s = Path(path), seconds(every), some_seconds(keep)
+    if path in ("", "-") or (folder.exists() and not folder.is_dir()):
+        raise Usage(f"--every needs the name of a directory, not '{show(path)}'")
+    if every_s <= 0 or (keep_s is not None and keep_s < every_s):
+        raise Usage("--every must be above 0, and --keep at least as long")
+    what = f"add a backup to {show(path)} every {every}"
+    risks = [f"its backups are removed after {keep}"] if keep else []
+    if agreed(ctl, "backup.create", what, risks, yes=True, dry_run=dry_run):
+        run_schedule(ctl, folder, bytes_per_s, every_s, keep_s)
+
+
+def _chosen_file(ctl: Ctl, path: str, at: str | None) -> str:
+    """The path itself, or the right backup in a directory."""
+    from kvctl.backup.folder import backup_at
+
+    if os.path.isdir(path):
+        return str(backup_at(Path(path), None if at is None else moment_ms(at), ctl.note))
+    if at is not None:
+        raise Usage(f"--at needs a directory of backups, and '{show(path)}' is none")
+    return path
 
 
 def _warn_if_incomplete(ctl: Ctl, manifest: Manifest) -> None:
@@ -153,20 +179,8 @@ def _warn_if_incomplete(ctl: Ctl, manifest: Manifest) -> None:
         ctl.note(f"the backup is incomplete: {show(manifest.source.incomplete)}")
 
 
-def _base_of(chain: BackupChain, target: Path) -> BackupBase:
-    """How a new file names the chain that it follows. Raises `Usage` if it would replace a part of it."""
-    from kvctl.backup.file import BackupBase
-
-    if target.exists() and any(target.samefile(file.path) for file in chain.files):
-        raise Usage(
-            f"the new backup needs {show(str(target))}, and cannot replace it: choose another name"
-        )
-    relative = os.path.relpath(Path(chain.last.path).resolve(), target.resolve().parent)
-    return BackupBase(relative.encode(errors="replace").decode(), chain.last.identity)
-
-
 @command(app, Reads(host=True))
-def verify(ctl: Ctl, path: BackupPath) -> None:
+def verify(ctl: Ctl, path: BackupPath, at: At = None) -> None:
     """Verify a backup and the earlier backups that it depends on.
 
     This needs no cluster. Exits with 9 if a file is missing, truncated, corrupt, in a newer format,
@@ -174,6 +188,7 @@ def verify(ctl: Ctl, path: BackupPath) -> None:
     """
     from kvctl.backup.chain import open_chain
 
+    path = _chosen_file(ctl, path, at)
     with open_chain(path) as chain:
         _check(chain)
     manifest = chain.manifest
@@ -190,13 +205,66 @@ def verify(ctl: Ctl, path: BackupPath) -> None:
 
 @command(app, Destroys(question="Restore the backup {0} into this cluster.", host=True))
 def restore(
-    ctl: Ctl, path: BackupPath, rate: Rate = "none", yes: Yes = False, dry_run: DryRun = False
+    ctl: Ctl,
+    path: BackupPath,
+    rate: Rate = "none",
+    yes: Yes = False,
+    dry_run: DryRun = False,
+    at: At = None,
+    merge: Annotated[
+        bool, typer.Option("--merge", help="Write the absent keys into a running cluster.")
+    ] = False,
+    prefix: Annotated[
+        str | None,
+        typer.Option("--prefix", metavar="PREFIX", help="Merge only keys that begin with this."),
+    ] = None,
+    table: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Merge this DynamoDB table, as a new table.")
+    ] = None,
+    new_name: Annotated[
+        str | None,
+        typer.Option("--as", metavar="NAME", help="Its new name (default: NAME-restored)."),
+    ] = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="Let a merge replace keys that exist.")
+    ] = False,
 ) -> None:
-    """Restore a backup into an empty cluster of any size.
+    """Restore a backup into an empty cluster, or merge it into a running one.
 
-    Every node must be up, and the cluster refuses clients until the restore is complete. Run the
-    same command again to resume it. Exits with 8 if the cluster is not empty.
+    Without --merge, every node must be up, and the cluster refuses clients until the restore is
+    complete. Exits with 8 if the cluster is not empty.
+
+    --merge writes the keys that are absent, also those that were deleted on purpose, in all
+    databases or that of --db. Run the same command again to resume either kind.
     """
+    from kvctl.backup.chain import open_chain
+    from kvctl.cli.keys.backupmerge import MergeCommand, MergeOptions
+
+    if not merge and (overwrite or prefix is not None or table is not None):
+        raise Usage("--prefix, --table and --overwrite need --merge")
+    if table is None and new_name is not None:
+        raise Usage("--as needs --table")
+    if table is not None and (overwrite or prefix is not None or ctl.shared.db):
+        raise Usage("--table cannot go with --db, --prefix or --overwrite")
+    path = _chosen_file(ctl, path, at)
+    if not merge:
+        _restore_all(ctl, path, rate, yes=yes, dry_run=dry_run)
+        return
+    options = MergeOptions(
+        db=ctl.shared.db,
+        prefix=ctl.prefix(prefix or ""),
+        table=table,
+        new_name=f"{table}-restored" if new_name is None else new_name,
+        overwrite=overwrite,
+        bytes_per_s=byte_rate(rate),
+        dry_run=dry_run,
+    )
+    with open_chain(path) as chain:
+        _warn_if_incomplete(ctl, chain.last.manifest)
+        MergeCommand(ctl, chain, options).run(yes=yes)
+
+
+def _restore_all(ctl: Ctl, path: str, rate: str, *, yes: bool, dry_run: bool) -> None:
     from kvctl.backup import restore as restoring
     from kvctl.backup.chain import open_chain
     from kvctl.backup.entries import has_expired
@@ -278,24 +346,3 @@ def _cell(value: Json) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return show(",".join(map(str, value)) if isinstance(value, list) else str(value)) or "-"
-
-
-@contextmanager
-def progress_bar(what: str, keys: int) -> Iterator[Callable[[int], None]]:
-    """A bar on stderr, on a terminal only. Yields the function that advances it."""
-    if not sys.stderr.isatty():
-        yield lambda _: None
-        return
-    from rich import progress
-    from rich.console import Console
-
-    columns = (
-        progress.TextColumn(what),
-        progress.BarColumn(),
-        progress.TextColumn("{task.completed:,.0f} of {task.total:,.0f} keys"),
-        progress.TimeRemainingColumn(),
-    )
-    console = Console(stderr=True)
-    with progress.Progress(*columns, console=console, transient=True, redirect_stdout=False) as bar:
-        task = bar.add_task(what, total=keys)
-        yield lambda count: bar.advance(task, count)

@@ -209,6 +209,7 @@ EXAMPLES = {
         kvctl ring owners -o json
     """,
     "backup create": """
+        kvctl backup create backups --every 1m --keep 1d
         kvctl backup create shop.kvbackup
         kvctl backup create shop.kvbackup --rate 2MB/s --yes
     """,
@@ -217,6 +218,7 @@ EXAMPLES = {
         kvctl backup verify shop.kvbackup -o json
     """,
     "backup restore": """
+        kvctl backup restore backups --at 10m --merge --db 1
         kvctl backup restore shop.kvbackup --dry-run
         kvctl backup restore shop.kvbackup --yes
     """,

@@ -68,6 +68,20 @@ def seconds(text: str) -> float:
     return found
 
 
+def moment_ms(text: str) -> int:
+    """Read an ISO 8601 time, which is local without a zone, or `10m` for so long ago. Raises `Usage`."""
+    from datetime import UTC, datetime
+
+    if _TIME.fullmatch(text) and not text[-1].isdigit():
+        return round((datetime.now(UTC).timestamp() - seconds(text)) * 1000)
+    try:
+        return round(datetime.fromisoformat(text).timestamp() * 1000)
+    except (ValueError, OverflowError):
+        raise Usage(
+            f"{text!r} is not a time: write 2030-01-31T14:05Z, or 10m for ten minutes ago"
+        ) from None
+
+
 def some_seconds(text: str | None) -> float | None:
     """Read a time that may be left out. Raises `Usage`."""
     return None if text is None else seconds(text)

@@ -17,5 +17,6 @@ queries.py      Query and Scan
 items/          expressions, and what a write makes of an item
 capacity.py     consumed capacity, and `fault throttle`
 jobs.py         backfill, deletion of dropped keys, time to live
+restore.py      a table that comes back from a backup
 sizes.py        estimates of item counts and sizes
 """

@@ -29,8 +29,10 @@ from kvnode.fronts.dynamodb.jobs import TableJobs
 from kvnode.fronts.dynamodb.operations import OPERATIONS, WRITE, Handlers
 from kvnode.fronts.dynamodb.queries import Queries
 from kvnode.fronts.dynamodb.reads import ItemReader
+from kvnode.fronts.dynamodb.restore import TableRestore
 from kvnode.fronts.dynamodb.sizes import TableSizes
 from kvnode.fronts.dynamodb.writes import ONGOING, ItemWriter
+from kvnode.protocol.backup.restores import PublishTable, RestoreTable
 from kvnode.protocol.dynamodb import errors
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.dynamodb.keys import ENTRIES, ITEMS
@@ -66,6 +68,7 @@ class TableService:
         catalog, sizes = Catalog(core), TableSizes(core, ranges)
         writer = ItemWriter(core, catalog, copies, throttle, sizes)
         self._jobs = TableJobs(core, catalog, ranges, writer, lambda: bool(self._writing))
+        self._restore = TableRestore(core, catalog)
         self._handlers = Handlers(
             Definitions(core, catalog, ranges, sizes, self._jobs),
             writer,
@@ -82,8 +85,12 @@ class TableService:
         """Whether anything about tables has come since the last tick."""
 
     def rows_for_clients(self) -> list[Handled]:
-        """What the door says."""
-        return [from_client(TableRequest, self.on_request)]
+        """What the door and operators say."""
+        return [
+            from_client(TableRequest, self.on_request),
+            from_client(RestoreTable, self._restore.on_rows),
+            from_client(PublishTable, self._restore.on_publish),
+        ]
 
     def rows_for_nodes(self) -> list[Handled]:
         """What members may say about tables."""

@@ -127,4 +127,31 @@ class EndRestore(Wire, frozen=True, tag=119):
     stamp: Count
 
 
-RestoreRequest: TypeAlias = AskRestore | BeginRestore | RestoreBlock | RestoreRows | EndRestore
+class RestoreTable(Wire, frozen=True, tag=243):
+    """Adds items and index entries to a running cluster, where they are absent. Answered with `Done`."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
+    rid: Rid
+    rows: Annotated[dict[WireKey, Value], Meta(max_length=config.BACKUP_BLOCK_KEYS_MAX)]
+
+
+class PublishTable(Wire, frozen=True, tag=244):
+    """Registers the table whose rows were restored, if its name is free. Answered with `Done`."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
+    rid: Rid
+    name: Text
+    definition: Value
+
+
+RestoreRequest: TypeAlias = (
+    RestoreTable
+    | PublishTable
+    | AskRestore
+    | BeginRestore
+    | RestoreBlock
+    | RestoreRows
+    | EndRestore
+)

@@ -1,0 +1,191 @@
+"""Merging a backup into a running cluster, batch by batch.
+
+Promises: a key that has a value keeps it, unless the user asked to overwrite. Each batch may be repeated.
+Never: holds more than one batch of keys.
+
+A strong key is written on condition that it is absent. Any other is read from a majority first, and its write
+replaces only the tombstones that were read. So a write that comes between them stays as a sibling.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum, auto
+from functools import partial
+from itertools import groupby
+from typing import Protocol, TypeAlias
+
+from kvctl.backup.entries import entry_bytes
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.items import Item, Sibling, Written
+from kvctl.client.operations import PASSING
+from kvctl.client.requests import Key
+from kvnode.protocol.backup.restores import BackupEntry
+from kvnode.protocol.redis.databases import TABLES_HEADER, client_key, split_key
+
+BATCH_KEYS, BATCH_BYTES = 512, 1024 * 1024
+RETRY_PAUSES_S = (0.1, 0.5, 1, 2, 4)
+
+
+class Merged(Enum):
+    """What became of a key."""
+
+    RESTORED = auto()
+    SKIPPED = auto()
+    EXPIRED = auto()
+
+
+Results: TypeAlias = dict[bytes, Merged | KvError]
+Values: TypeAlias = dict[bytes, list[Sibling]]
+
+
+class MergeTarget(Protocol):
+    """The part of a backup that is restored, and where it goes."""
+
+    def selects(self, entry: BackupEntry) -> bool:
+        """Whether an entry belongs to that part."""
+
+    def preview(self, batch: list[BackupEntry]) -> Results:
+        """What `write` would do."""
+
+    def write(self, batch: list[BackupEntry], *, repeated: bool) -> Results:
+        """Write entries of one database. `repeated`: an earlier attempt may have written some."""
+
+
+def batches(entries: Iterable[BackupEntry]) -> Iterator[list[BackupEntry]]:
+    """Cut entries into batches of one database each."""
+    for _, of_database in groupby(entries, lambda entry: split_key(entry.key)[0]):
+        batch: list[BackupEntry] = []
+        size = 0
+        for entry in of_database:
+            batch.append(entry)
+            size += entry_bytes(entry)
+            if len(batch) >= BATCH_KEYS or size >= BATCH_BYTES:
+                yield batch
+                batch = []
+                size = 0
+        if batch:
+            yield batch
+
+
+def write_batch(target: MergeTarget, batch: list[BackupEntry], *, repeated: bool) -> Results:
+    """Write a batch, with retries. Raises any error that is not the fault of a single key."""
+    results = target.write(batch, repeated=repeated)
+    for pause in RETRY_PAUSES_S:
+        batch = [entry for entry in batch if isinstance(results.get(entry.key), PASSING)]
+        if not batch:
+            break
+        time.sleep(pause)
+        for entry in batch:
+            del results[entry.key]
+        results |= target.write(batch, repeated=True)
+    for result in results.values():
+        if isinstance(result, KvError) and not isinstance(result, Invalid | Conflict):
+            raise result
+    return results
+
+
+class KeyMerge:
+    """The keys of one database, or of all, that begin with a prefix."""
+
+    def __init__(self, client: Client, db: int | None, prefix: bytes, *, overwrite: bool) -> None:
+        self._client = client
+        self._db = db
+        self._prefix = prefix
+        self._overwrite = overwrite
+
+    def selects(self, entry: BackupEntry) -> bool:
+        if entry.key >= TABLES_HEADER or (entry.register and entry.register.value is None):
+            return False
+        db, key = split_key(entry.key)
+        return self._db in (None, db) and key.startswith(self._prefix)
+
+    def preview(self, batch: list[BackupEntry]) -> Results:
+        return self._by_mode(batch, self._read)
+
+    def write(self, batch: list[BackupEntry], *, repeated: bool) -> Results:
+        return self._by_mode(batch, partial(self._write, repeated=repeated))
+
+    def _by_mode(
+        self, batch: list[BackupEntry], act: Callable[[Client, Values, str], Results]
+    ) -> Results:
+        client = self._client.database(split_key(batch[0].key)[0])
+        wall_ms = client.admin.pump().session.wall_ms()
+        modes: dict[str, Values] = {"strong": {}, "quorum": {}}
+        for entry in batch:
+            if values := _live_values(entry, wall_ms):
+                modes["strong" if entry.register else "quorum"][client_key(entry.key)] = values
+        results: Results = {}
+        for mode, keys in modes.items():
+            results |= act(client, keys, mode)
+        return {entry.key: results.get(client_key(entry.key), Merged.EXPIRED) for entry in batch}
+
+    def _read(self, client: Client, keys: Values, mode: str) -> Results:
+        results: Results = {}
+        for item in client.get_many(keys).values():
+            if isinstance(item, KvError):
+                raise item
+            stays = item.found and not self._overwrite
+            results[item.key] = Merged.SKIPPED if stays else Merged.RESTORED
+        return results
+
+    def _write(self, client: Client, keys: Values, mode: str, *, repeated: bool) -> Results:
+        first = {key: values[0] for key, values in keys.items()}
+        replies = client.put_many(first, mode=mode, if_absent=not self._overwrite)
+        conflicts = [key for key in keys if isinstance(replies[key], Conflict)]
+        results: Results = {}
+        missing: Values = {}
+        again: dict[bytes, Sibling] = {}
+        items = client.get_many(conflicts)
+        for key in conflicts:
+            item = items[key]
+            if isinstance(item, KvError) and not isinstance(item, Invalid):
+                results[key] = item
+            elif self._overwrite or (isinstance(item, Item) and not item.found):
+                again[key] = first[key]
+            elif repeated and isinstance(item, Item) and _has(item, first[key]):
+                missing[key] = [value for value in keys[key] if not _has(item, value)]
+            else:
+                results[key] = Merged.SKIPPED
+        replies |= self._write_over_other_mode(client, again, mode)
+        for key in keys.keys() - results.keys() - missing.keys():
+            if isinstance(reply := replies[key], KvError):
+                results[key] = reply
+            else:
+                missing[key] = keys[key][1:]
+        return results | _add_siblings(client, missing)
+
+    def _write_over_other_mode(
+        self, client: Client, pairs: dict[bytes, Sibling], mode: str
+    ) -> dict[Key, Written | KvError]:
+        """A key that has become strong stays so, also as a tombstone. An eventual one can be deleted."""
+        if mode != "strong":
+            return client.put_many(pairs, if_absent=not self._overwrite)
+        if self._overwrite:
+            client.delete_many(pairs)
+        return client.put_many(pairs, mode=mode, if_absent=not self._overwrite)
+
+
+def _live_values(entry: BackupEntry, wall_ms: int) -> list[Sibling]:
+    return [
+        Sibling(value.value, 0, 0, value.expires_at, value.meta)
+        for value in ((entry.register,) if entry.register else entry.siblings)
+        if value.value is not None and not 0 < value.expires_at <= wall_ms
+    ]
+
+
+def _has(item: Item, value: Sibling) -> bool:
+    return any((stored.value, stored.meta) == (value.value, value.meta) for stored in item.siblings)
+
+
+def _add_siblings(client: Client, keys: Values) -> Results:
+    results: Results = dict.fromkeys(keys, Merged.RESTORED)
+    for place in range(max(map(len, keys.values()), default=0)):
+        pairs = {key: values[place] for key, values in keys.items() if place < len(values)}
+        replies = client.put_many(pairs, mode="quorum", siblings=True)
+        for key in pairs:
+            if isinstance(reply := replies[key], KvError):
+                results[key] = reply
+    return results
