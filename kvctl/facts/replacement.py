@@ -31,9 +31,11 @@ def down_for_ms(cluster: ClusterReport, node: NodeId) -> int:
 
 
 def decide_replacement(cluster: ClusterReport, after_s: float, staged: int) -> Decision | None:
-    """What to do about members that do not answer. None if all answer or are being replaced."""
+    """What to do about members that do not answer. None if there are none."""
     ring = cluster.ring
     absent = [node for node in silent(cluster) if node not in ring.lost]
+    if ring.lost and not absent:
+        return Decision(Do.WAIT, "moving", f"{', '.join(ring.lost)} is being replaced")
     if not absent:
         return None
     answering, members = len(reports_of(cluster)), len(ring.members)

@@ -75,6 +75,10 @@ class LiveClients:
         self.waiting += 1
         session = self._pump.session
         deadline = session.now + ask.timeout_ms / 1000
+        if node and node not in self._addresses:  # it has joined meanwhile
+            self._addresses.update(
+                {member.id: member.address for member in self._pump.ring.members}
+            )
         pinned = node and self._addresses[node]
         said = replace(ask, rid=session.next_rid())
         own, session.author = session.author, self._author(client.decode())
