@@ -25,7 +25,12 @@ from tests.harness.source import (
     within,
 )
 
-PURE_AUTH = ("kvnode.auth.roles", "kvnode.auth.identities", "kvnode.auth.guard")
+PURE_AUTH = (
+    "kvnode.auth.scopes",
+    "kvnode.auth.roles",
+    "kvnode.auth.identities",
+    "kvnode.auth.guard",
+)
 FOR_PROTOCOLS = tuple(
     f"kvnode.core.{name}"
     for name in [

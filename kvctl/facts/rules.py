@@ -54,7 +54,7 @@ from kvctl.facts.thresholds import (
 )
 from kvctl.facts.tombstones import has_many_tombstones, tombstones_text
 from kvctl.output import show, suggest, tally
-from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings
+from kvnode.config import CLOCK_AHEAD_MAX_MS, Settings, keystate
 from kvnode.protocol.annotations import under_replicated
 from kvnode.protocol.requests import ClusterReport
 from kvnode.protocol.ring import majority
@@ -83,6 +83,8 @@ HELP = {
     "damage": "kvctl repair scrub",
 }
 """What to do next where a rule does not hold, unless the rule itself names something better."""
+UNKNOWN_FIELD = "expected key=, password=, old_password= or cert="
+"""What a node of 0.4.0 says of a line with a scope."""
 STRAYS_NAMED = 10
 OFF_SHARE = 1.001
 """How far the partitions of a member may be from its share, because partitions cannot be cut."""
@@ -528,6 +530,9 @@ def _settings(cluster: ClusterReport) -> Finding:
 
 def _keys(cluster: ClusterReport) -> Finding:
     """Certificates that end, reloads that failed, and a change of the cluster's key."""
+    if older := _without_scopes(cluster):
+        text = f"the list of identities has scopes, which are not in force on {' '.join(older)}"
+        return Finding("keys", FAIL, text, "upgrade these nodes to 0.5.0, or remove the scopes")
     nodes: dict[tuple[bool, str], list[str]] = {}
     for report in reports_of(cluster):
         for problem in key_problems(report):
@@ -536,6 +541,18 @@ def _keys(cluster: ClusterReport) -> Finding:
         return Finding("keys", OK, "no certificate ends soon, and no reload has failed")
     text = "; ".join(f"{' '.join(ids)}: {what}" for (_, what), ids in nodes.items())
     return Finding("keys", FAIL if any(locks_out for locks_out, _ in nodes) else WARN, text)
+
+
+def _without_scopes(cluster: ClusterReport) -> list[str]:
+    """The nodes that are too old for scopes, if another has some, or if they have rejected such a list."""
+    states = {r.id: {s.name: s.value for s in r.settings} for r in reports_of(cluster)}
+    in_use = any(state.get(keystate.SCOPED) for state in states.values())
+    return [
+        node
+        for node, state in states.items()
+        if keystate.SCOPED not in state
+        if in_use or UNKNOWN_FIELD in str(state.get(keystate.RELOAD_PROBLEM))
+    ]
 
 
 def _sizes(cluster: ClusterReport) -> Finding:

@@ -39,6 +39,7 @@ from kvnode.auth.identities import (
 )
 from kvnode.auth.keyfile import CurveKey, new_secret, public_of, read_identities, read_key
 from kvnode.auth.roles import Role
+from kvnode.auth.scopes import Scope
 
 HEADER = b"# NAME ROLE CREDENTIALS. A node reads this file at its start, and at SIGHUP.\n"
 NEXT_SECRET = "cluster.next"  # noqa: S105 -- the name of a file
@@ -77,7 +78,13 @@ class KeyDirectory:
         return identity
 
     def add(
-        self, name: str, role: Role, *, password: bool = False, cert: Path | None = None
+        self,
+        name: str,
+        role: Role,
+        *,
+        password: bool = False,
+        cert: Path | None = None,
+        scope: Scope | None = None,
     ) -> Principal:
         """Make the key of a new identity, and list it. The first one makes the directory and the
         cluster's key. Raises `Conflict` or `Invalid`.
@@ -98,7 +105,9 @@ class KeyDirectory:
                 other_cluster=cluster.other_cluster,
             )
             word = _new_password() if password else b""
-            identity = Principal(name, role, key.public, word and password_hash(word), der)
+            identity = Principal(
+                name, role, key.public, word and password_hash(word), der, scope=scope
+            )
             text += f"{identity.line}\n".encode()
             parse_identities(text)
             try:
@@ -145,6 +154,15 @@ class KeyDirectory:
         self.named(name)
         with self._locked():
             identity = replace(self.named(name), old_password=b"")
+            self._replace_line(identity)
+        return identity
+
+    def set_scope(self, name: str, scope: Scope | None) -> Principal:
+        """Replace the scope of an identity. Raises `NoSuchObject` or `Invalid`."""
+        if self.named(name).role == Role.NODE:
+            raise Invalid(f"{name} has the role node, which has no scope")
+        with self._locked():
+            identity = replace(self.named(name), scope=scope)
             self._replace_line(identity)
         return identity
 

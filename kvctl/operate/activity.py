@@ -60,6 +60,9 @@ class ActivityReader:
         reports = {str(n): each for n, each in answers.items() if isinstance(each, ActivityReport)}
         missing |= {node: "did not answer" for node in answers if node not in reports}
         if not reports:
+            for answer in answers.values():
+                if isinstance(answer, Refused):
+                    raise answer
             raise KvError("; ".join(f"{node} {why}" for node, why in missing.items()))
         keys = [rate.key for report in reports.values() for rate in report.keys]
         keys += [request.key for report in reports.values() for request in report.slow]

@@ -5,7 +5,7 @@ many refusals there are, they make few lines of the log. Never: logs a value or 
 socket or a clock.
 
     a frame       ─► `screen` ─┐
-                               ├─► `permits` ─► `roles.py`
+                               ├─► `permits` ─► `roles.py`, `scopes.py`
     a door's command ─► `Login` ┘
 """
 
@@ -13,12 +13,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import msgspec
 
 from kvnode import config
 from kvnode.auth.identities import Identities, Principal, fingerprint, password_hash
 from kvnode.auth.roles import NEEDS, UNLOGGED, Action, Role, action_name
+from kvnode.auth.scopes import Scope, in_no_scope, message_in_scope
 from kvnode.protocol.backup.restores import BeginRestore
 from kvnode.protocol.messages import ClientRequest, Error, Failed, Message
 from kvnode.protocol.types import Millis
@@ -33,7 +35,9 @@ ROUTINE = {
 }
 """Role -> the messages that it may send and that are not logged: those of nearly every request."""
 REVOKED = "this key is not in the node's list of identities"
-ASK_OPERATOR = "kvctl auth ls, on the machine that has the credentials directory, shows the roles"
+ASK_OPERATOR = (
+    "kvctl auth ls, on the machine that has the credentials directory, shows the roles and scopes"
+)
 OTHERS = "others, which are not told one by one"
 
 
@@ -60,13 +64,27 @@ class Guard:
 
     def denial(self, who: Principal, action: Action) -> str:
         """Why this identity may not do this."""
+        if who.scope is not None and who.role >= self.needed(action):
+            return f"{who.name} is limited to {who.scope}, and this {action_name(action)} is outside that scope"
         return f"{who.name} has the role {who.role}, and {action_name(action)} needs {self.needed(action)}"
 
-    def permits(self, who: Principal, action: Action, details: str = "") -> bool:
-        """Whether this identity may do this. `details` go into the log of operators' actions."""
+    def permits(
+        self,
+        who: Principal,
+        action: Action,
+        details: str = "",
+        within: Callable[[Scope], bool] = in_no_scope,
+    ) -> bool:
+        """Whether this identity may do this. `details` go into the log of operators' actions.
+
+        `within` tells whether the request stays within a scope.
+        """
         least = self.needed(action)
         if who.role < least:
             self.refuse("role", self.denial(who, action))
+            return False
+        if who.scope is not None and not within(who.scope):
+            self.refuse("scope", self.denial(who, action))
             return False
         if least == Role.ADMIN and action not in UNLOGGED:
             self._actions.append(f"{who.name} ordered {action_name(action)} {details}".rstrip())
@@ -86,16 +104,21 @@ class Guard:
         public key of the connection on which they came.
         """
         who = self.identities.by_key.get(user)
-        if who is not None and ROUTINE[who.role].issuperset(map(type, messages)):
+        if (
+            who is not None
+            and who.scope is None
+            and ROUTINE[who.role].issuperset(map(type, messages))
+        ):
             return messages, []
         passed: list[Message] = []
         replies: list[Message] = []
         for message in messages:
             kind = type(message)
+            logged = who is not None and who.scope is None and self.needed(kind) == Role.ADMIN
             if who is None:
                 self.refuse("key", f"the key {user} is revoked")
             elif self.permits(
-                who, kind, _details(message) if self.needed(kind) == Role.ADMIN else ""
+                who, kind, _details(message) if logged else "", partial(message_in_scope, message)
             ):
                 passed.append(message)
                 continue
@@ -154,6 +177,11 @@ class Login:
         """The hash of the password, or the certificate, that proved the identity."""
         self._guard, self._door, self._host = guard, door, host
 
+    @property
+    def scope(self) -> Scope | None:
+        """The scope of its identity, if that has one."""
+        return None if self.identity is None else self.identity.scope
+
     def by_password(self, name: bytes, password: bytes) -> bool:
         """Take the identity with this name and password. False if there is none."""
         identities = self._guard.identities
@@ -193,12 +221,14 @@ class Login:
         self.ever, self._credential = True, cert
         return True
 
-    def permits(self, command: str) -> bool:
+    def permits(self, command: str, within: Callable[[Scope], bool] = in_no_scope) -> bool:
         """Whether this connection may send this command of its door."""
         if self.identity is None:
             self.refuse("anonymous", "sent a command without an identity")
             return False
-        return self._guard.permits(self.identity, (self._door, command), f"from {self._host}")
+        return self._guard.permits(
+            self.identity, (self._door, command), f"from {self._host}", within
+        )
 
     def denial(self, command: str) -> str:
         """Why this connection may not send a command."""
@@ -211,7 +241,7 @@ class Login:
         self._guard.refuse(cause, f"the {self._door} client at {self._host} {what}")
 
     def review(self) -> bool:
-        """Drop the identity if the list in force has changed its role, or lacks the credential that
+        """Drop the identity if the list in force has changed its role or scope, or lacks the credential that
         proved it. True if so.
         """
         who = self.identity
@@ -220,5 +250,7 @@ class Login:
         listed = self._guard.identities.by_name.get(who.name)
         proofs = (listed.password, listed.old_password, listed.cert) if listed else ()
         holds = listed is not None and listed.role == who.role and self._credential in proofs
+        if listed is not None and listed.scope != who.scope:
+            holds = False
         self.identity = listed if holds else None
         return not holds

@@ -10,7 +10,7 @@ one identity. Never: holds a secret, or repeats the text of a wrong line, where 
 `key` is a public CURVE key. `password` is the SHA-256 of a password for the Redis door; `kvctl auth
 new` draws passwords of 256 bits, so a slow hash would add nothing. `old_password` is a second one,
 which counts while clients change to the first. `cert` is a client certificate for the memcached
-door, in DER.
+door, in DER. `db=`, `tables=` and `channels=` give it a scope (`scopes.py`).
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from msgspec import Struct
 
 from kvnode import config
 from kvnode.auth.roles import ROLES, Role
+from kvnode.auth.scopes import SCOPE_FIELDS, Scope, parse_scope
 from kvnode.protocol.names import valid_name
 
 KEY_BYTES = 32
@@ -46,6 +47,7 @@ class Principal(Struct, frozen=True):
     """The SHA-256 of the password."""
     cert: bytes = b""
     old_password: bytes = b""
+    scope: Scope | None = None
 
     @property
     def line(self) -> str:
@@ -57,6 +59,8 @@ class Principal(Struct, frozen=True):
             key_text(self.cert),
         )
         given = [f"{kind}={text}" for kind, text in zip(CREDENTIALS, texts, strict=True) if text]
+        if self.scope is not None:
+            given.append(str(self.scope))
         return " ".join([self.name, str(self.role), *given])
 
 
@@ -88,6 +92,7 @@ class Identities:
     def __init__(self, identities: Iterable[Principal]) -> None:
         self.by_name = {identity.name: identity for identity in identities}
         self.by_key = {key_text(each.key): each for each in self.by_name.values() if each.key}
+        self.scoped = sum(each.scope is not None for each in self.by_name.values())
         self.by_fingerprint = {
             fingerprint(each.cert): each for each in self.by_name.values() if each.cert
         }
@@ -144,15 +149,23 @@ def _identity(words: list[str]) -> Principal:
         raise AuthProblem("a name has at most 64 letters, digits and . _ -")
     if role not in ROLES:
         raise AuthProblem(f"the role must be one of {', '.join(ROLES)}")
-    found: dict[str, bytes] = {}
+    fields: dict[str, str] = {}
     for word in rest:
         kind, _, text = word.partition("=")
-        if kind not in CREDENTIALS or kind in found:
-            raise AuthProblem("expected key=, password=, old_password= or cert=, each at most once")
-        found[kind] = _credential(kind, text)
-    if ROLES[role] == Role.NODE and found.keys() != {"key"}:
+        if kind not in CREDENTIALS + SCOPE_FIELDS or kind in fields:
+            expected = "=, ".join(CREDENTIALS + SCOPE_FIELDS)
+            raise AuthProblem(f"expected {expected}=, each at most once")
+        fields[kind] = text
+    found = {kind: _credential(kind, text) for kind, text in fields.items() if kind in CREDENTIALS}
+    if not found:
+        raise AuthProblem("expected at least one of key=, password=, cert=")
+    if ROLES[role] == Role.NODE and fields.keys() != {"key"}:
         raise AuthProblem("an identity of role node has a key and nothing else")
-    return Principal(name, ROLES[role], **found)
+    try:
+        scope = parse_scope({kind: fields[kind] for kind in SCOPE_FIELDS if kind in fields})
+    except ValueError as error:
+        raise AuthProblem(str(error)) from None
+    return Principal(name, ROLES[role], scope=scope, **found)
 
 
 def _credential(kind: str, text: str) -> bytes:

@@ -8,6 +8,8 @@ from __future__ import annotations
 from kvnode.config.auth import CERTIFICATE_WARN_DAYS, CERTIFICATE_WARN_SHARE
 
 IDENTITIES = "identities_digest"
+SCOPED = "scoped_identities"
+"""How many identities have a scope. Absent on nodes before 0.5.0."""
 NODE_KEY = "node_key"
 """The public key with which the node dials."""
 CLUSTER_KEY = "cluster_key"

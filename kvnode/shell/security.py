@@ -165,6 +165,7 @@ class Security:
         """The state of the keys, for the node's report."""
         values: dict[str, int | str] = {
             keystate.IDENTITIES: self.guard.identities.digest,
+            keystate.SCOPED: self.guard.identities.scoped,
             keystate.NODE_KEY: key_text(self.key.public),
             keystate.CLUSTER_KEY: key_text(self.key.cluster),
         }

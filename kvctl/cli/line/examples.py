@@ -357,6 +357,10 @@ EXAMPLES = {
         kvctl auth new shop --role write --password --dir keys
         kvctl auth new n1 --role node --dir keys
     """,
+    "auth scope": """
+        kvctl auth scope shop --databases 1,2 --tables shop- --channels shop:
+        kvctl auth scope shop --clear
+    """,
     "auth ls": """
         kvctl auth ls
         kvctl auth ls --dir keys -o json

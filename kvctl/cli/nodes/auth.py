@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kvctl.local.keydir import KeyDirectory
     from kvctl.output import Object
     from kvnode.auth.identities import Principal
+    from kvnode.auth.scopes import Scope
 
 app = group("Manage authentication: identities, credentials and roles.")
 
@@ -35,6 +36,25 @@ Directory = Annotated[
         help="The credentials directory (default: that of `kvctl up --secure`).",
     ),
 ]
+Databases = Annotated[
+    str | None, typer.Option("--databases", metavar="N,...", help="Its scope has these databases.")
+]
+Tables = Annotated[
+    str | None,
+    typer.Option(
+        "--tables", metavar="PREFIX", help="Its scope has the DynamoDB tables with this prefix."
+    ),
+]
+Channels = Annotated[
+    str | None,
+    typer.Option(
+        "--channels", metavar="PREFIX", help="Its scope has the channels with this prefix."
+    ),
+]
+SCOPES_NEED_UPGRADE = (
+    "[WARN] this list has scopes. A node before 0.5.0 rejects all of it: it keeps its old list, "
+    "and cannot restart. Upgrade every node first, and run kvctl check afterwards"
+)
 
 
 def register(parent: typer.Typer) -> None:
@@ -62,8 +82,14 @@ def new(
         ),
     ] = None,
     directory: Directory = None,
+    databases: Databases = None,
+    tables: Tables = None,
+    channels: Channels = None,
 ) -> None:
-    """Create an identity and its key file."""
+    """Create an identity and its key file.
+
+    With --databases, --tables or --channels it may use only what they name.
+    """
     from kvctl.output import Table, View, show
     from kvnode.auth.roles import ROLES
     from kvnode.protocol.names import name_problem
@@ -74,14 +100,54 @@ def new(
         raise Usage(f"--role must be one of {', '.join(ROLES)}, not {role!r}")
     if role == "node" and (password or cert):
         raise Usage("an identity of role node has a key only: no --password, no --cert")
+    limits = _scope_of(databases, tables, channels)
+    if role == "node" and limits is not None:
+        raise Usage("an identity of role node has no scope")
+    if limits is None and ctl.shared.db is not None:
+        ctl.note("[WARN] --db does not limit an identity: kvctl auth scope NAME --databases N does")
     keys, cluster = keys_of(ctl, directory)
-    identity = keys.add(name, ROLES[role], password=password, cert=Path(cert) if cert else None)
+    identity = keys.add(
+        name, ROLES[role], password=password, cert=Path(cert) if cert else None, scope=limits
+    )
     key_file = str(keys.key_file(name))
     password_file = str(keys.password_file(name)) if password else None
     data = described(identity) | {"key_file": key_file, "password_file": password_file}
     row = (show(name), role, show(key_file), show(password_file or "-"))
     ctl.show(View("auth.new", data, Table(("NAME", "ROLE", "KEY_FILE", "PASSWORD_FILE"), (row,))))
     put_in_force(ctl, keys, cluster)
+
+
+@command(app, Changes(host=True))
+def scope(
+    ctl: Ctl,
+    name: IdentityName,
+    databases: Databases = None,
+    tables: Tables = None,
+    channels: Channels = None,
+    clear: Annotated[bool, typer.Option("--clear", help="Remove its scope.")] = False,
+    directory: Directory = None,
+) -> None:
+    """Limit an identity to databases, tables and channels. This replaces its whole scope."""
+    from kvctl.output import Table, View, show
+
+    limits = _scope_of(databases, tables, channels)
+    if clear == (limits is not None):
+        raise Usage("give either --clear, or some of --databases, --tables and --channels")
+    keys, cluster = keys_of(ctl, directory)
+    identity = keys.set_scope(name, limits)
+    table = Table(("NAME", "SCOPE"), ((show(name), str(limits or "-")),))
+    ctl.show(View("auth.scope", described(identity), table))
+    put_in_force(ctl, keys, cluster)
+
+
+def _scope_of(databases: str | None, tables: str | None, channels: str | None) -> Scope | None:
+    from kvnode.auth.scopes import parse_scope
+
+    given = {"db": databases, "tables": tables, "channels": channels}
+    try:
+        return parse_scope({field: text for field, text in given.items() if text is not None})
+    except ValueError as error:
+        raise Usage(str(error)) from None
 
 
 @command(app, Reads(host=True))
@@ -99,11 +165,12 @@ def ls(ctl: Ctl, directory: Directory = None) -> None:
             show(entry["key"] or "-"),
             "old and new" if entry["old_password"] else "yes" if entry["password"] else "-",
             show(entry["fingerprint"] or "-"),
+            show(entry["scope"] or "-"),
         )
         for entry in entries
     )
     table = Table(
-        ("NAME", "ROLE", "KEY", "PASSWORD", "CERTIFICATE"),
+        ("NAME", "ROLE", "KEY", "PASSWORD", "CERTIFICATE", "SCOPE"),
         rows,
         below=(f"List {listed.digest} in {show(str(keys.list_file))}",),
     )
@@ -261,11 +328,14 @@ def described(identity: Principal) -> Object:
         "password": bool(identity.password),
         "fingerprint": fingerprint(identity.cert) if identity.cert else None,
         "old_password": bool(identity.old_password),
+        "scope": str(identity.scope) if identity.scope else None,
     }
 
 
 def put_in_force(ctl: Ctl, keys: KeyDirectory, cluster: Cluster | None) -> None:
     """Have the nodes of a local cluster read the list, or say that others must."""
+    if keys.identities().scoped:
+        ctl.note(SCOPES_NEED_UPGRADE)
     if cluster is None:
         ctl.note(f"next: copy {keys.list_file} to each node, and send SIGHUP to the running ones")
     elif late := cluster.reload_keys():

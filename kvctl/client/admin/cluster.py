@@ -165,10 +165,13 @@ class Admin:
     def events(self, after: Mapping[str, int] | None = None) -> list[m.Event]:
         """The events of every node that answers, oldest first.
 
-        Only events with a higher number than `after[node]` are returned.
+        Only events with a higher number than `after[node]` are returned. Raises `Refused` if all nodes refuse.
         """
         seen = after or {}
         told = self.ask_each(lambda rid, node: m.Events(rid, seen.get(node, 0)))
+        refusals = [outcome for outcome in told.values() if isinstance(outcome, Refused)]
+        if refusals and len(refusals) == len(told):
+            raise refusals[0]
         events = [
             e
             for outcome in told.values()

@@ -18,5 +18,6 @@ items/          expressions, and what a write makes of an item
 capacity.py     consumed capacity, and `fault throttle`
 jobs.py         backfill, deletion of dropped keys, time to live
 restore.py      a table that comes back from a backup
+scopes.py       which calls a scoped identity may make
 sizes.py        estimates of item counts and sizes
 """

@@ -272,8 +272,11 @@ class HttpConnection(Guarded):
         operation = TARGETS.get(headers[b"x-amz-target"])
         if operation is None:
             raise _unknown(headers[b"x-amz-target"])
+        table_prefix = ""
         if self._door.secret:
             authorize(request, operation, self.login, self._door.secret, wall)
+            if scope := self.login.scope:
+                table_prefix = scope.tables or ""
         invocation = headers.get(b"amz-sdk-invocation-id", b"")
         first = b"attempt=1;" in headers.get(b"amz-sdk-request", b"") + b";"
         signed_ms = max(0, signed_at(amz_date(headers))) if invocation else 0
@@ -285,6 +288,7 @@ class HttpConnection(Guarded):
             invocation=invocation,
             retry=bool(invocation) and not on_time,
             first=first,
+            table_prefix=table_prefix,
             host=headers.get(b"host", b""),
             secured=bool(self._door.secret),
             signed_s=signed_ms // 1_000,

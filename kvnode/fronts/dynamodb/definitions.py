@@ -130,7 +130,8 @@ class Definitions:
                 span, EVERY_PARTITION, config.SCAN_PAGE_MAX, call.deadline
             )
             tables = map(unpack_table, filter(None, page.values.values()))
-            names += [table.name for table in tables if not table.deleted]
+            existing = (table.name for table in tables if not table.deleted)
+            names += [name for name in existing if name.startswith(call.request.table_prefix)]
             if len(names) > limit:
                 return {"TableNames": names[:limit], "LastEvaluatedTableName": names[limit - 1]}
             if not page.end:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hmac
 import re
-from functools import lru_cache
+from functools import lru_cache, partial
 from hashlib import sha256
 from posixpath import normpath
 from urllib.parse import quote
@@ -19,6 +19,7 @@ from kvnode import config
 from kvnode.auth.guard import Login
 from kvnode.auth.identities import access_secret
 from kvnode.fronts.dynamodb.dates import amz_date, signed_at
+from kvnode.fronts.dynamodb.scopes import call_in_scope
 from kvnode.protocol.dynamodb.errors import ApiError
 from kvnode.protocol.types import WallMillis
 
@@ -99,7 +100,7 @@ def authorize(
             raise ApiError("UnrecognizedClientException", why)
         why = "The signature does not match: the secret of this access key is wrong"
         raise ApiError("InvalidSignatureException", why)
-    if not login.permits(operation):
+    if not login.permits(operation, partial(call_in_scope, operation, request.body)):
         raise ApiError("AccessDeniedException", login.denial(operation))
 
 

@@ -6,8 +6,10 @@ Promises: a command without a role is unknown. Never: decides itself (`kvnode/au
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from kvnode.auth.roles import Role, by_name
+from kvnode.auth.scopes import Scope
 from kvnode.core.functions import Problem
 from kvnode.fronts.common.connection import Guarded
 from kvnode.fronts.memcached.binary import Opcode
@@ -25,6 +27,33 @@ COMMAND_ROLES = by_name(
         Role.ADMIN: "flush_all stats|reset stats|detail slabs cache_memlimit",
     }
 )
+OF_CONNECTION = frozenset(("mn", "version", "verbosity", "quit"))
+IN_DATABASE_0 = frozenset(
+    [
+        "get",
+        "gets",
+        "me",
+        "set",
+        "add",
+        "replace",
+        "append",
+        "prepend",
+        "cas",
+        "delete",
+        "incr",
+        "decr",
+        "touch",
+        "gat",
+        "gats",
+        "mg",
+        "ms",
+        "md",
+        "ma",
+        "flush_all",
+        "stats",
+    ]
+)
+"""The commands of a scoped identity. `stats cachedump` lists keys."""
 
 
 class GuardedMemcached(MemcachedConnection, Guarded):
@@ -47,9 +76,13 @@ class GuardedMemcached(MemcachedConnection, Guarded):
 
     def _denial(self, name: str) -> str:
         """Why this connection may not send a command; empty if it may."""
-        if self.login.permits(name):
+        if self.login.permits(name, partial(_in_scope, name)):
             return ""
         return self.login.denial(name)
+
+
+def _in_scope(name: str, scope: Scope) -> bool:
+    return name in OF_CONNECTION or (name in IN_DATABASE_0 and 0 in scope.databases)
 
 
 def _action(words: Sequence[bytes]) -> str:

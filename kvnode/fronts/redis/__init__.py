@@ -5,6 +5,7 @@ functions/       what each command makes of the values of its keys
 resp.py          bytes to commands, replies to bytes
 connection.py    one connection, and the commands that change it
 guarded.py       roles, and connections of a node with keys
+scopes.py        which commands a scoped identity may send
 commands.py      finds the row of a command; COMMAND and HELP
 keyed.py         commands on keys, as requests to the node
 scans.py         commands about all keys: SCAN, KEYS, DBSIZE

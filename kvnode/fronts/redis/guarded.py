@@ -8,6 +8,7 @@ Never: decides itself (`kvnode/auth/guard.py` does).
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from kvnode import config
@@ -20,6 +21,8 @@ from kvnode.fronts.redis import answers
 from kvnode.fronts.redis.commands import PARENTS, Spec, look_up
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.resp import Command
+from kvnode.fronts.redis.scopes import command_in_scope, without_keyspace
+from kvnode.fronts.redis.scripts.requests import with_channels
 from kvnode.fronts.redis.table import SPECS
 
 _WITHOUT_KEYS = {
@@ -94,16 +97,23 @@ class GuardedRedis(RedisConnection, Guarded):
             self._closing = True
 
     def _is_known(self) -> bool:
-        return self.login.identity is not None
+        """Lists of GETs skip `_accept_all`, so they need the connection's database here."""
+        who = self.login.identity
+        return who is not None and (who.scope is None or self.db in who.scope.databases)
 
     def _accept_all(self, commands: list[Command]) -> None:
         who = self.login.identity
-        if who is not None and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands]):
+        if (
+            who is not None
+            and who.scope is None
+            and ROUTINE_WORDS[who.role].issuperset([c[0] for c in commands])
+        ):
             return super()._accept_all(commands)
         for command in commands:
             problem = self._refusal(command) if self._deferred is None else None
             if problem is None:
-                super()._accept_all([command])
+                limited = self.login.scope is not None and command[0].lower() == b"info"
+                super()._accept_all([without_keyspace(command) if limited else command])
             else:
                 self._spoilt = True
                 self._pipeline.add(Known(problem), self._packer())
@@ -116,15 +126,35 @@ class GuardedRedis(RedisConnection, Guarded):
         who, word = self.login.identity, command[0].lower()
         if word in answers.HTTP or (who is None and word in BEFORE_LOGIN):
             return None
-        spec = look_up(command)
-        if who is not None and not isinstance(spec, Spec):
-            return spec
-        name = spec.name if isinstance(spec, Spec) else ""
-        if self.login.permits(name):
-            return None
         if who is None:
+            self.login.permits("")  # counts the refusal
             return NO_AUTH
-        return Problem(f"NOPERM User {who.name} has no permissions to run the '{name}' command")
+        spec = look_up(command)
+        if not isinstance(spec, Spec):
+            return spec
+        if self.login.permits(
+            spec.name, partial(command_in_scope, spec, command, self.db, self._commands)
+        ):
+            return None
+        if who.scope is not None:
+            return Problem(
+                f"NOPERM {self.login.denial(spec.name)} (database {self.db} is selected)"
+            )
+        return Problem(
+            f"NOPERM User {who.name} has no permissions to run the '{spec.name}' command"
+        )
+
+    def _accept_script(self, command: Command) -> bool:
+        return self.login.scope is None and super()._accept_script(command)
+
+    def _request(self, spec: Spec, command: Command) -> Request:
+        request = super()._request(spec, command)
+        if spec.group != "scripting":
+            return request
+        who = self.login.identity
+        if who is not None and who.scope is None:
+            return request
+        return with_channels(request, who.scope.channels if who and who.scope else None)
 
     def _log_in(self, user: bytes | None, password: bytes) -> None:
         if not self.login.by_password(b"default" if user is None else user, password):

@@ -37,6 +37,8 @@ class TableRequest(Struct, frozen=True, gc=False):
     """The endpoint as its client names it."""
     secured: bool = False
     """Whether the cluster has keys."""
+    table_prefix: str = ""
+    """That of its identity's scope."""
 
 
 class TableReply(Struct, frozen=True, gc=False):

@@ -21,7 +21,14 @@ from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.scripts.calls import ScriptKeys
-from kvnode.fronts.redis.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, usable_keys
+from kvnode.fronts.redis.scripts.requests import (
+    COMPILES,
+    NOT_COMPILED,
+    WRITES,
+    sha_of,
+    split_mode,
+    usable_keys,
+)
 from kvnode.protocol.notifications import Publication
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.transactions import SCRIPT, KeyStep
@@ -206,6 +213,7 @@ class Interpreter:
         if len(args) < 3 or not (args[2].isdigit() and len(args[2]) < 10):
             return SYNTAX, {}
         source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
+        mode, channel_prefixes = split_mode(mode)
         stored, copies = {}, {}
         if names == keys:  # as in database 0
             for key in keys:
@@ -217,6 +225,7 @@ class Interpreter:
             return SYNTAX, {}
         self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
         own.micros = (job.micros or own.micros) + number
+        own.channel_prefixes = channel_prefixes
         if job.receivers:
             own.receivers = dict(job.receivers)
         self._version = 2

@@ -27,7 +27,7 @@ from kvnode.shell.monitoring.monitor import Figures
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 BOUNDS_US = (100, 250, 500, *(step * 10**e for e in (2, 3, 4, 5) for step in (10, 25, 50)), 10**7)
 """The upper ends of the buckets of each histogram: from 0.1 ms to 10 s."""
-LOGIN_CAUSES = ("key", "password", "certificate", "handshake", "anonymous", "role")
+LOGIN_CAUSES = ("key", "password", "certificate", "handshake", "anonymous", "role", "scope")
 DROP_REASONS = ("malformed", "foreign", "other_version", "unread")
 
 Value = float | Histogram | Mapping[tuple[str, ...], float] | None

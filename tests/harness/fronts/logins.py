@@ -65,6 +65,7 @@ def fuzz_identities(rng: Random, rounds: int) -> None:
     no key has gained a role. Raises `AssertionError`.
     """
     whole = "".join(f"{identity.line}\n" for identity in PEOPLE.values()).encode()
+    whole += b"app write cert=YXBw db=1,12 tables=* channels=shop:\n"
     for _ in range(rounds):
         text = bytearray(whole)
         for _ in range(rng.randint(1, 3)):

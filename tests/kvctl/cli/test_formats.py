@@ -97,6 +97,7 @@ RUNS = {
     },
     "auth new": "ann --dir {home}/keys",
     "auth ls": "--dir {home}/keys",
+    "auth scope": "dee --databases 1 --dir {home}/keys",
     "auth password": "bob --drop-old --dir {home}/keys",
     "auth aws": "cy --dir {home}/keys",
     "auth rekey": "finish --dir {home}/keys",
@@ -120,6 +121,7 @@ RUNS = {
 }
 """Command -> its arguments."""
 BEFORE = {
+    "auth scope": ("auth new dee --dir {home}/keys",),
     "auth aws": ("auth new cy --password --dir {home}/keys",),
     "auth password": ("auth new bob --password --dir {home}/keys",),
     "cluster commit": ("cluster clear", "cluster join n4", "cluster plan"),

@@ -51,6 +51,7 @@ class ScriptKeys:
         self.messages: list[Publication] = []
         """What it has published."""
         self._published_bytes = 0
+        self.channel_prefixes: tuple[bytes, ...] = (b"",)
         self.receivers: dict[Topic, int] = {}
         """What `PUBLISH` answers."""
 
@@ -116,6 +117,8 @@ class ScriptKeys:
                 return Known(NOT_ALLOWED)
 
     def _publish(self, message: Publication) -> Reply:
+        if not message.channel.startswith(self.channel_prefixes):
+            return Problem("NOPERM this channel is outside the scope of the script's user")
         if problem := total_size_problem(self._published_bytes + message.size):
             return Problem(f"ERR {problem}")
         self._published_bytes += message.size

@@ -13,6 +13,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from hashlib import sha1
 
+from msgspec.structs import replace
+
 from kvnode import config
 from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK, Refused
@@ -26,6 +28,8 @@ Args = Sequence[bytes]
 
 WRITES, READS_ONLY, COMPILES = b"rw", b"ro", b"load"
 """The modes of a script's run."""
+LIMITED = b"|"
+"""Follows the mode of a script whose channels are limited, and comes before their prefix."""
 EVALSHA = frozenset((b"evalsha", b"EVALSHA"))
 NOT_COMPILED = "ERR Error compiling script"
 
@@ -136,6 +140,23 @@ def usable_keys(names: Args) -> list[bytes]:
 def _script(source: bytes, mode: bytes, count: int, args: Args) -> Together:
     key, *more = usable_keys(args[2 : 2 + count]) or [b""]
     return Together((Run(key, SCRIPT, (source, mode, *args[1:]), more=tuple(more)),))
+
+
+def with_channels(request: Request, prefix: str | None) -> Request:
+    """The same script, which may publish only to channels with this prefix, or with None to none."""
+    match request:
+        case Then(Together((run,)), then):
+            source, mode, *rest = run.args
+            mode += LIMITED if prefix is None else LIMITED + LIMITED + prefix.encode()
+            return Then(Together((replace(run, args=(source, mode, *rest)),)), then)
+    assert isinstance(request, Known), "a script would run without its limit"
+    return request
+
+
+def split_mode(mode: bytes) -> tuple[bytes, tuple[bytes, ...]]:
+    """A mode without what `with_channels` has added, and the prefixes of the script's channels."""
+    mode, *limits = mode.split(LIMITED)
+    return mode, tuple(limits[1:]) if limits else (b"",)
 
 
 def as_script(command: Args) -> Request:
