@@ -77,6 +77,8 @@ def allowed_in(path: str) -> tuple[str, ...]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim", *scripts)
         case ["kvctl", "scenarios", *_] | ["kvctl", "cli", "programs", "simulate.py"]:
             return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.sim")
+        case ["kvctl", "backup", "collections.py"]:
+            return ("kvctl", "kvnode.config", "kvnode.protocol", "kvnode.core.functions")
         case ["kvctl", "backup", "salvage.py"]:
             files = ("kvnode.shell.disk", "kvnode.shell.rebuild.offline", "kvnode.shell.store")
             return ("kvctl", "kvnode.protocol", "kvnode.core.values", *files)

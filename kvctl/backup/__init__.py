@@ -9,5 +9,6 @@ restore.py   loads a file into all owners, and goes on after an interruption
 merge.py     writes absent keys into a running cluster; `mergetable.py` a table; `checkpoint.py` resumes both
 folder.py    a directory of backups: the one of a given time, and the chains of a schedule
 members.py   how the two ask the members, and keep to a rate
+collections.py  large collections, put together from the heads and pages among entries
 salvage.py   the keys in what is left of one damaged node
 """

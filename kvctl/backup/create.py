@@ -135,7 +135,9 @@ class ClusterSnapshot:
         self.absent = {m.id: "it does not answer" for m in ring.members if m.id not in up}
         even_lost = tuple(sorted(self._even_lost))
         outcomes = members.ask(
-            lambda rid, _: OpenSnapshot(rid, number, fence_ms, even_lost), up, fence_ms / 2000
+            lambda rid, _: OpenSnapshot(rid, number, fence_ms, even_lost, knows_pages=True),
+            up,
+            fence_ms / 2000,
         )
         opened = {n: reply for n, reply in outcomes.items() if isinstance(reply, SnapshotOpened)}
         lifted = members.ask(

@@ -34,12 +34,14 @@ from kvctl.output import show, suggest
 from kvnode import config
 from kvnode.protocol.backup.restores import BackupEntry
 from kvnode.protocol.backup.snapshots import Slot, SlotHashes
-from kvnode.protocol.redis.databases import TABLES_HEADER
+from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER
+from kvnode.protocol.redis.kinds import HEAD_KINDS
+from kvnode.protocol.redis.pages import kind_of
 from kvnode.protocol.wire import Count
 
 MAGIC, FORMAT = b"KVBACKUP", 3
 INCOMPLETE_FORMAT = 4
-"""That of a file whose source may be `incomplete`. No reader may overlook that."""
+"""That of a file whose source may be `incomplete`, or that has large collections. No reader may overlook that."""
 COMPRESSION, PROBES, PROBE_BYTES = 1, 8, 4096
 _HEADER, _BLOCK, _TRAILER = struct.Struct(">8sII"), struct.Struct(">II"), struct.Struct(">II8s")
 _entries = msgspec.msgpack.Decoder(
@@ -60,16 +62,31 @@ class BackupCounts(Struct, kw_only=True):
     value_bytes: Count = 0
     """Bytes of keys and values, not compressed."""
     largest_pair_bytes: Count = 0
+    large_collections: Count = 0
+    pages: Count = 0
+    """Those of large collections. They are no keys."""
+
+    @property
+    def needs_pages(self) -> bool:
+        """Whether only a release with large collections can restore it."""
+        return bool(self.large_collections or self.pages)
 
     def add(self, block: list[BackupEntry]) -> None:
         """Count one more block."""
         self.blocks += 1
-        self.keys += len(block)
         for entry in block:
             register, values = entry.register, entry.siblings
             size = pair = entry_bytes(entry)
+            self.value_bytes += size
+            if entry.key >= PAGES_HEADER:
+                self.pages += 1
+                continue
+            self.keys += 1
             if register is not None:
                 self.strong_keys += 1
+                if register.meta and kind_of(register.meta) in HEAD_KINDS:
+                    self.large_collections += 1
+                    pair = 0
                 values = (register, *values)
             if len(values) > 1:
                 self.keys_with_siblings += 1
@@ -77,7 +94,6 @@ class BackupCounts(Struct, kw_only=True):
                 pair = len(entry.key) + max(len(value.value or b"") for value in values)
             elif values and values[0].expires_at:
                 self.keys_with_expiry += 1
-            self.value_bytes += size
             if pair > self.largest_pair_bytes and not entry.key.startswith(TABLES_HEADER):
                 self.largest_pair_bytes = pair
 
@@ -203,6 +219,17 @@ class BackupWriter:
             packed = _compressed(msgspec.msgpack.encode(block))
             self._write(_BLOCK.pack(len(packed), zlib.crc32(packed)) + packed)
             self._counts.add(block)
+            if self._format < INCOMPLETE_FORMAT and self._counts.needs_pages:
+                self._raise_format()
+
+    def _raise_format(self) -> None:
+        """Rewrite the header, and compute the checksum anew."""
+        self._format = INCOMPLETE_FORMAT
+        self._digest = hashlib.sha256()
+        self._file.seek(0)
+        self._write(_header(self._format))
+        while data := self._file.read(config.BACKUP_BLOCK_BYTES):
+            self._digest.update(data)
 
     def _write(self, data: bytes) -> None:
         self._digest.update(data)
@@ -215,9 +242,9 @@ def new_backup(path: Path, number: int = FORMAT) -> Iterator[BackupWriter]:
     target = path.resolve()
     draft = target.with_name(f".{target.name[:40]}.{os.urandom(4).hex()}.part")
     try:
-        descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
         try:
-            with open(descriptor, "wb") as file:
+            with open(descriptor, "w+b") as file:
                 yield BackupWriter(file, number)
                 file.flush()
                 os.fsync(descriptor)

@@ -11,19 +11,24 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from enum import Enum, auto
 from functools import partial
 from itertools import groupby
 from typing import Protocol, TypeAlias
 
+from kvctl.backup.collections import LargeCollections
 from kvctl.backup.entries import entry_bytes
 from kvctl.client.blocking import Client
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
 from kvctl.client.operations import PASSING
 from kvctl.client.requests import Key
-from kvnode.protocol.backup.restores import BackupEntry
-from kvnode.protocol.redis.databases import TABLES_HEADER, client_key, split_key
+from kvctl.operate.parts import fetch_or_describe, is_no_single_value, write_parts
+from kvnode.protocol.backup.restores import BackupEntry, BackupValue
+from kvnode.protocol.redis.databases import PAGES_HEADER, TABLES_HEADER, client_key, split_key
+from kvnode.protocol.redis.kinds import HEAD_KINDS
+from kvnode.protocol.redis.pages import kind_of, split_page_key, unpack_head
 
 BATCH_KEYS, BATCH_BYTES = 512, 1024 * 1024
 RETRY_PAUSES_S = (0.1, 0.5, 1, 2, 4)
@@ -95,6 +100,25 @@ class KeyMerge:
         self._db = db
         self._prefix = prefix
         self._overwrite = overwrite
+        self._large = LargeCollections()
+        self._collections: set[bytes] = set()
+        """The ids of the selected large collections."""
+
+    def keep_pages(self, block: list[BackupEntry]) -> None:
+        """Keep the pages of the selected keys. It is given all blocks in their order, before any write."""
+        for entry in block:
+            value = entry.register
+            if entry.key.startswith(PAGES_HEADER):
+                if split_page_key(entry.key)[0] in self._collections:
+                    self._large.takes(entry)
+            elif value and value.meta and self.selects(entry):
+                head = unpack_head(kind_of(value.meta), value.value)
+                if head is not None:
+                    self._collections.add(head.id)
+
+    def close(self) -> None:
+        """Discard those pages."""
+        self._large.close()
 
     def selects(self, entry: BackupEntry) -> bool:
         if entry.key >= TABLES_HEADER or (entry.register and entry.register.value is None):
@@ -124,14 +148,43 @@ class KeyMerge:
 
     def _read(self, client: Client, keys: Values, mode: str) -> Results:
         results: Results = {}
-        for item in client.get_many(keys).values():
-            if isinstance(item, KvError):
+        items = client.get_many(keys)
+        for key in keys:
+            item = items[key]
+            if isinstance(item, KvError) and not is_no_single_value(item):
                 raise item
-            stays = item.found and not self._overwrite
-            results[item.key] = Merged.SKIPPED if stays else Merged.RESTORED
+            stays = (isinstance(item, KvError) or item.found) and not self._overwrite
+            results[key] = Merged.SKIPPED if stays else Merged.RESTORED
         return results
 
     def _write(self, client: Client, keys: Values, mode: str, *, repeated: bool) -> Results:
+        plain: Values = {}
+        results: Results = {}
+        for key, values in keys.items():
+            if kind_of(values[0].meta) not in HEAD_KINDS:
+                plain[key] = values
+                continue
+            try:
+                results[key] = self._write_large(client, key, values[0])
+            except KvError as error:
+                results[key] = error
+        return results | self._write_plain(client, plain, mode, repeated=repeated)
+
+    def _write_large(self, client: Client, key: bytes, head: Sibling) -> Merged:
+        """Build a collection anew: its old pages may still belong to another key."""
+        existing = fetch_or_describe(client, key)
+        if existing.found and not self._overwrite:
+            return Merged.SKIPPED
+        parts = self._large.parts(BackupValue(head.value, head.expires_at, head.meta))
+        if parts is None:
+            raise Invalid("the backup lacks a page of this collection")
+        with closing(parts):
+            if existing.found and not existing.register:
+                client.delete(key)
+            written = write_parts(client, key, parts, if_absent=not self._overwrite)
+        return Merged.RESTORED if written else Merged.SKIPPED
+
+    def _write_plain(self, client: Client, keys: Values, mode: str, *, repeated: bool) -> Results:
         first = {key: values[0] for key, values in keys.items()}
         replies = client.put_many(first, mode=mode, if_absent=not self._overwrite)
         conflicts = [key for key in keys if isinstance(replies[key], Conflict)]

@@ -35,6 +35,7 @@ from kvnode.protocol.backup.restores import (
     RestoreRows,
     RestoreState,
 )
+from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.requests import Done
 from kvnode.protocol.ring import Ring, hash_slots, shift_of
 from kvnode.protocol.types import NodeId, WallMillis, time_to_wall
@@ -82,6 +83,7 @@ def plan_restore(
             _abandon(members, states)
         progress = progress or _fresh(members, states, manifest, ring)
         _check_size(states, manifest)
+        _check_pages(states, manifest)
         waiting = {node: state.waiting for node, state in states.items() if state.waiting}
         waiting |= {n: "it is still storing blocks" for n, state in states.items() if state.queued}
         if not waiting:
@@ -147,6 +149,13 @@ def _check_size(states: dict[NodeId, RestoreState], manifest: Manifest) -> None:
         raise Invalid(f"{text} (max_pair_bytes)", f"start all nodes with max_pair_bytes = {needed}")
 
 
+def _check_pages(states: dict[NodeId, RestoreState], manifest: Manifest) -> None:
+    older = [node for node, state in states.items() if not state.knows_pages]
+    if older and manifest.counts.needs_pages:
+        text = f"the backup has large collections or streams, which {', '.join(older)} cannot read"
+        raise Invalid(text, "upgrade every member to 0.5.0 or later")
+
+
 def restore(
     members: MemberAccess,
     plan: RestorePlan,
@@ -171,7 +180,7 @@ def restore(
                 sent = number + 1
                 if bytes_per_s:
                     members.sleep(limit.pause(sum(map(entry_bytes, wanted))))
-            done(len(block))
+            done(sum(entry.key < PAGES_HEADER for entry in block))
         if sent:
             _confirm(members, plan, sent)
         _ask_all(members, ring, Done, lambda rid, _: EndRestore(rid, progress.stamp))

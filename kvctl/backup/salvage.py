@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from kvctl.backup.collections import LargeCollections
 from kvctl.backup.entries import EntryMerger
 from kvctl.client.errors import Invalid, KvError, Refused
 from kvctl.client.items import Item, Sibling
@@ -35,6 +36,8 @@ class SalvagedKeys:
         source.stat()
         self._source = source
         self._workspace = workspace
+        self.large = LargeCollections()
+        """The collections with pages, once all other keys have been read."""
         self.table_rows = 0
         """How many rows of DynamoDB tables were passed over."""
 
@@ -43,6 +46,8 @@ class SalvagedKeys:
         found = False
         for entry in self._entries():
             found = True
+            if self.large.takes(entry):
+                continue
             db, key = split_key(entry.key)
             if db == TABLES:
                 self.table_rows += 1

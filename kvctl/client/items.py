@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from kvctl.client.errors import Conflict, KvError
 from kvnode.protocol.redis.databases import stored_key
-from kvnode.protocol.redis.kinds import KIND_NAMES, unpack_collection
+from kvnode.protocol.redis.kinds import DESCRIBED, kind_name, unpack_collection
 from kvnode.protocol.requests import Story
 from kvnode.protocol.types import (
     HASH,
@@ -51,8 +51,13 @@ class Sibling(Struct, frozen=True):
 
     @property
     def kind(self) -> str:
-        """`string`, or what a Redis client has made: `hash`, `list`, `set` or `zset`."""
-        return KIND_NAMES.get(unpack_meta(self.meta)[0], "unknown")
+        """`string`, or what a Redis client has made: `hash`, `list`, `set`, `zset` or `stream`."""
+        return kind_name(unpack_meta(self.meta)[0])
+
+    @property
+    def is_description(self) -> bool:
+        """Whether `value` only describes a stream, or a collection of more than 1 MB. A scan shows those so."""
+        return bool(self.meta & DESCRIBED)
 
     @property
     def members(self) -> list[bytes] | dict[bytes, bytes] | dict[bytes, float] | None:

@@ -267,7 +267,7 @@ def put(
     raw = key_bytes(key)
     encoded = token.encode("utf-8", "surrogatepass") if token else b""
     count = DEFAULT if w is None else count_of(w, "w")
-    lasts_ms = 0 if ttl is None else _ttl_ms(ttl)
+    lasts_ms = 0 if ttl is None else ttl_ms_of(ttl)
     if expires_at and not lasts_ms:
         lasts_ms = min(max(1, expires_at - session.wall_ms()), config.TTL_MS_MAX)
     ask = m.Put(
@@ -315,7 +315,7 @@ def _condition(
     return (Condition.NONE if if_match is None else Condition.MATCH), token
 
 
-def _ttl_ms(ttl: float) -> int:
+def ttl_ms_of(ttl: float) -> int:
     """A time to live as the protocol has it. Raises `Invalid`."""
     if not 0.001 <= seconds_of(ttl, "ttl") <= TTL_S_MAX:
         raise Invalid(
@@ -402,7 +402,7 @@ class Transacting:
             raise Invalid("a key is named twice, as text and as bytes")
         if problem := transaction_problem(raw, 2 * len(raw)):
             raise Invalid(problem)
-        self._ttl_ms = 0 if ttl is None else _ttl_ms(ttl)
+        self._ttl_ms = 0 if ttl is None else ttl_ms_of(ttl)
         self._versions: dict[bytes, bytes] = {}
         self._kept: dict[Key, list[Any]] = {}
         """Key -> value, expiry, flags and kind."""
@@ -475,6 +475,7 @@ class Pages:
             timeout_ms=timeout_ms,
             db=session.db,
             live=not deleted,
+            describe=True,
         )
 
     def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:

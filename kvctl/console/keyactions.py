@@ -33,6 +33,7 @@ from kvctl.operate.editing import (
     without_escapes,
 )
 from kvctl.operate.fields import FieldDraft, FieldName
+from kvctl.operate.parts import is_described
 from kvctl.output import show
 
 KEY_ACTS = (
@@ -89,6 +90,8 @@ def _field_name(draft: FieldDraft) -> str:
 
 
 def _report(board: Board, text: str, change: KeyChange | None) -> None:
+    if change is not None and is_described(change.before):
+        change = None
     board.writes.last = None if change is None else Undoable(change, text)
     board.add_event(text)
     board.say(
@@ -265,6 +268,8 @@ async def delete_key(page: Page, item: Item) -> None:
     """Delete the value on the screen, unless the key was written since."""
     subject = _name(item.key)
     detail = f"The whole {type_of(item)[0]} goes: {contents_of(item)}."
+    if is_described(item):
+        detail += " This cannot be undone."
     if await _confirmed(page, item.db, f"Delete the key {subject}.", detail):
         delete = partial(replace_value, item=item, value=None)
         await _write(page.board, item.db, delete, "deleted", subject)

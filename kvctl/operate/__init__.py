@@ -11,6 +11,7 @@ annotations.py  sets annotations, and takes the autoscalers' lock
 load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page
 editing.py      a value on its way to an editor and back; `fields.py` for one field
+parts.py        streams and large collections, read and written in parts
 changes.py      replaces, deletes and renames a key, and undoes a change
 activity.py     asks for hot keys and slow requests; scans for large keys
 bench.py        the benchmark, `kvctl bench`

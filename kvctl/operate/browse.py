@@ -114,7 +114,9 @@ class KeySearch:
             db, start = TABLES, items_prefix(self._stored)
         reply = client.admin.ask(
             Scanned,
-            lambda rid, ms: Scan(rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db, live=True),
+            lambda rid, ms: Scan(
+                rid, after, start, config.SCAN_PAGE_MAX, r, ms, db=db, live=True, describe=True
+            ),
         )
         registers = set(reply.registers)
         items = (

@@ -13,6 +13,7 @@ import msgspec
 
 from kvctl.client.errors import Conflict, Invalid, KvError
 from kvctl.client.items import Item, Sibling, Written
+from kvctl.operate.parts import fetch_or_describe, is_described
 from kvctl.output import show
 from kvnode.protocol import requests
 from kvnode.protocol.transactions import KeyStep, Transact
@@ -35,6 +36,8 @@ class KeyChange(NamedTuple):
         if not self.before.found:
             client.delete(key, if_match=context, mode=mode)
             return
+        if is_described(self.before):
+            raise Invalid("a stream, or a collection of more than 1 MB, cannot be brought back")
         now_ms = time.time_ns() // 1_000_000
         values = [value for value in self.before.siblings if not 0 < value.expires_at <= now_ms]
         if not values:
@@ -59,12 +62,12 @@ def replace_value(
 
 def rename(client: Client, key: bytes, new_key: bytes) -> None:
     """Move a value to an unused name. In mode `strong` that is atomic. Raises `KvError`."""
-    item = client.fetch(key)
+    item = fetch_or_describe(client, key)
     if not item.found:
         raise Invalid("the key has no value any more")
     if len(item.siblings) > 1:
         raise Invalid("the key has siblings: merge them first")
-    target = client.fetch(new_key)
+    target = fetch_or_describe(client, new_key)
     if target.found:
         raise Invalid(f"{show(new_key)} exists already")
     if item.register:

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from kvctl.client.errors import Conflict, Invalid
 from kvctl.client.items import Item, Sibling
 from kvctl.operate.changes import KeyChange, replace_value
+from kvctl.operate.parts import is_described
 from kvnode.protocol.redis.kinds import KIND_NAMES, by_score, pack_collection
 from kvnode.protocol.types import pack_meta
 
@@ -53,6 +54,7 @@ class ValueDraft:
 
     def __init__(self, item: Item, mode: str | None = None, new_kind: str = "string") -> None:
         """`new_kind` is the type of the value if the key has none yet."""
+        assert not is_described(item), "a description would be saved as the value"
         self.item, self._mode = item, mode
         self.kind = "string"
         values = [sibling.value for sibling in item.siblings]

@@ -6,7 +6,7 @@ import math
 
 import msgspec
 
-from kvnode.protocol.redis.kinds import KIND_NAMES, unpack_collection
+from kvnode.protocol.redis.kinds import STREAM, kind_name, unpack_collection
 from kvnode.protocol.types import unpack_meta
 
 
@@ -18,11 +18,24 @@ def _plain(item: bytes | float, errors: str) -> str | float:
     return int(item) if item.is_integer() and abs(item) < 1e15 else item
 
 
+def stream_entries(part: bytes) -> dict[bytes, list[bytes]]:
+    """The entries in a part of a stream, by their ids as Redis prints them."""
+    _, entries = unpack_collection(STREAM, part)
+    return {
+        b"%d-%d" % divmod(int.from_bytes(at), 1 << 64): fields for at, fields in entries.items()
+    }
+
+
 def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
     """A collection as a JSON array or object; empty for a string. errors: as for `bytes.decode`."""
     items = unpack_collection(unpack_meta(meta)[0], value)
     if items is None:
         return b""
+    if isinstance(items, tuple):
+        entries = stream_entries(value).items()
+        return msgspec.json.encode(
+            {at.decode(): [_plain(f, errors) for f in fields] for at, fields in entries}
+        )
     if isinstance(items, list):
         return msgspec.json.encode([_plain(item, errors) for item in items])
     return msgspec.json.encode({_plain(k, errors): _plain(v, errors) for k, v in items.items()})
@@ -31,4 +44,4 @@ def as_json(value: bytes, meta: int, errors: str = "backslashreplace") -> bytes:
 def readable(value: bytes, meta: int) -> bytes:
     """A string as it is, and a collection as its kind and its JSON."""
     text = as_json(value, meta) if meta else b""
-    return b"%b %b" % (KIND_NAMES[unpack_meta(meta)[0]].encode(), text) if text else value
+    return b"%b %b" % (kind_name(unpack_meta(meta)[0]).encode(), text) if text else value

@@ -243,10 +243,13 @@ def change_view(kind: str, item: Item, wall_ms: int) -> View:
     )
 
 
-def export_line(item: Item, beside: Sequence[Sibling] = ()) -> Object:
+def export_line(
+    item: Item, beside: Sequence[Sibling] = (), part: int = 0, parts: int = 0
+) -> Object:
     """The line of NDJSON from which `import` can write this key again.
 
     beside: values that were written in another mode, if the key is a register.
+    part, parts: which of how many lines of a large collection this is.
     """
     key = key_fields(item.key)
     line: Object = {"key": key["key"]}
@@ -256,6 +259,8 @@ def export_line(item: Item, beside: Sequence[Sibling] = ()) -> Object:
         line["db"] = item.db
     if item.register:
         line["register"] = True
+    if parts:
+        line |= {"part": part, "parts": parts}
     values = [export_value(sibling) for sibling in item.siblings]
     if beside:
         line["beside"] = [export_value(sibling) for sibling in beside]

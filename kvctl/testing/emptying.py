@@ -34,7 +34,9 @@ def _exchange(address: str, request: bytes, success: bytes) -> None:
 def has_had_keys(client: Client) -> bool:
     """Whether any node has a key or a tombstone outside the tables."""
     owners = client.admin.ring().n
-    page = client.admin.ask(Scanned, lambda rid, ms: Scan(rid, b"", b"", 1, owners, ms, db=STORED))
+    page = client.admin.ask(
+        Scanned, lambda rid, ms: Scan(rid, b"", b"", 1, owners, ms, db=STORED, describe=True)
+    )
     return bool(page.rows or page.more)
 
 

@@ -21,6 +21,7 @@ socket.
     notifications.py  pub/sub, blocking pops and watches
     tables.py       the DynamoDB door
     scripts.py      Lua scripts; unions and random picks of collections
+    collections.py  large collections and streams: pages, and their collector
     auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
     keystate.py     the names under which a node reports its keys and certificates
     faults.py       faults that someone orders inside a node
@@ -36,6 +37,7 @@ from kvnode.config.activity import *
 from kvnode.config.auth import *
 from kvnode.config.backups import *
 from kvnode.config.budget import *
+from kvnode.config.collections import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *
 from kvnode.config.healing import *

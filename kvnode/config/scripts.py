@@ -49,3 +49,9 @@ PICKED_BYTES_MAX = 4 * 1024 * 1024
 SCRIPT_TIME_AHEAD_MS = 1_000
 """How far the time of a script may run ahead of the cluster's clock, to be later than its keys' versions.
 A version from a clock that is further ahead is ignored."""
+
+SCRIPT_RUNS_MAX = 256
+"""How often a batch is evaluated because it lacks undeclared keys or pages. Then it is refused."""
+
+SCRIPT_CALLS_AHEAD = 10_000
+"""Commands that a script may still call once it lacks a key or a page, to find what else it needs."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
+from kvnode.config.collections import PAGE_BYTES_MAX, PAGE_BYTES_MIN
 from kvnode.config.healing import HINTS_PER_S_CEILING
 from kvnode.config.requests import AVOID_MS, WRITE_DEADLINE_MAX_MS, WRITE_DEADLINE_MIN_MS
 from kvnode.config.versions import PAIR_BYTES_CEILING
@@ -93,6 +94,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     redis_mode: str = "strong"
     """The mode in which connections of Redis clients begin: strong, quorum or eventual."""
 
+    page_bytes: int = 8_000
+    """The size of the pages that this node writes of a large collection. A collection gets pages
+    once it is a quarter larger than one, or exceeds `max_pair_bytes`."""
+
     def lasts(self, asked_ms: int) -> int:
         """How long a request may live: as was asked, by default `deadline_ms`, never beyond the
         write deadline.
@@ -119,6 +124,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             )
         if not 1 <= self.hints_per_s <= HINTS_PER_S_CEILING:
             found.append(f"hints_per_s must be 1..{HINTS_PER_S_CEILING}, not {self.hints_per_s}")
+        if not PAGE_BYTES_MIN <= self.page_bytes <= PAGE_BYTES_MAX:
+            found.append(
+                f"page_bytes must be {PAGE_BYTES_MIN}..{PAGE_BYTES_MAX}, not {self.page_bytes}"
+            )
         if not 1 <= self.background_percent <= 100:
             found.append(f"background_percent must be 1..100, not {self.background_percent}")
         if self.redis_mode not in ("strong", "quorum", "eventual"):

@@ -204,6 +204,7 @@ class Node:
         )
         self._admission, self._glances = self._reception.admission, self._reception.glances
         self.scripts = self._reception.transactions.scripts
+        self._whole_values = self._reception.transactions.whole_values
 
     def _wire_healing(self) -> None:
         self._healing = healing = Healing(
@@ -495,7 +496,13 @@ class Node:
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)
+        if turn.sends:
+            self._whole_values.hold_back(turn.sends)
+        if turn.acks:
+            self._whole_values.hold_back(turn.acks)
         if turn.aside:
+            if not local.paged_keys.stored:
+                local.paged_keys.on_written(turn.aside.registers)
             for service in self.services:
                 service.on_turn(turn)
         self._stirred = bool(turn.sends or turn.acks)
@@ -517,6 +524,8 @@ class Node:
     def busy(self) -> bool:
         """Whether a client still waits for an answer of this node."""
         if self._tasks.transactions or self._notifications.publisher.queue:
+            return True
+        if self._whole_values.waiting:
             return True
         serving = any(service.busy for service in self.services)
         return serving or any(mechanism.busy for mechanism in self._ticking)

@@ -7,7 +7,7 @@ anything that the caller does not give it.
 from __future__ import annotations
 
 from kvnode.protocol.redis.databases import client_key
-from kvnode.protocol.redis.kinds import KIND_NAMES, kind_problem
+from kvnode.protocol.redis.kinds import COLLECTIONS, DESCRIBED, KIND_NAMES, kind_problem
 from kvnode.protocol.requests import Put
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
@@ -33,6 +33,8 @@ def meta_problem(value: bytes | None, meta: int) -> str:
     kind, _, lease = unpack_meta(meta)
     if value is None:
         return "a delete or a function has no kind and no flags"
+    if kind ^ DESCRIBED in COLLECTIONS:
+        return "this only describes a large collection: copy that with kvctl export and import"
     if kind not in KIND_NAMES or lease >> LEASE_BITS:
         return f"meta {meta} is not the kind and flags of any value"
     return "" if kind == STRING else kind_problem(kind, value)

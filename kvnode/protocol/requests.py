@@ -139,6 +139,8 @@ class Scan(Wire, frozen=True, tag=4):
     """In place of `after`: a cursor of Redis' SCAN. If it names no key, the scan begins anew."""
     live: bool = False
     """Whether deleted keys may be left out, so that they do not count toward `limit`."""
+    describe: bool = False
+    """Whether a collection that cannot be one value may come as a description. If not, the scan fails."""
 
 
 class Explain(Wire, frozen=True, tag=5):
@@ -395,6 +397,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """How many it has, with that of tables. A node that has one ignores `db` in a request."""
     watches: bool = False
     """Whether it knows `WatchKeys`. A node that does not would not answer one."""
+    has_pages: bool = False
+    """Whether it has ever stored a large collection or a stream."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -507,6 +511,8 @@ class Scanned(Wire, frozen=True, tag=24):
     that slipped in beside it."""
     strays: tuple[WireKey, ...] = ()
     """The answer to `Scan.strays`."""
+    describes: bool = False
+    """As `Scan.describe` has asked."""
 
 
 class RegisterState(Struct, frozen=True, array_like=True, gc=False):

@@ -17,7 +17,7 @@ from __future__ import annotations
 import errno
 import selectors
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from random import Random
 from typing import Any
@@ -97,6 +97,8 @@ class Doors:
         self.counts: dict[str, CommandCounts] = {}
         """Protocol -> the commands that its door has received."""
         self.oversized = Oversized()
+        self.paged_keys: Container[bytes] = ()
+        """Keys that the node expects to have large collections."""
         self.warnings: list[tuple[str, str]] = []
         """Kinds and texts of events. The loop takes them out, and logs them."""
         self._rng = rng
@@ -327,6 +329,7 @@ class Doors:
                 door.speaks(self._number), self._rng, self._tell, door.lookups, self.oversized
             )
             desk.connection.counts = door.counts
+            desk.paged_keys = self.paged_keys
             if self._admit is not None:
                 try:
                     connection = self._admit(door.protocol, connection, desk.connection)

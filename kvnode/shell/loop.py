@@ -25,6 +25,7 @@ from kvnode.core.node import Node
 from kvnode.core.state.outbox import Turn
 from kvnode.core.topology.negotiation import RANGES
 from kvnode.protocol.messages import Event, Message
+from kvnode.protocol.redis.pages import PAGED_PROTOCOL
 from kvnode.protocol.types import Address, Millis
 from kvnode.shell.clients import ConnectedClients
 from kvnode.shell.doors import MARK, Doors
@@ -70,6 +71,7 @@ class Loop:
         self._doors = doors
         if doors is not None:
             self._local.requests.doors = doors.counts
+            doors.paged_keys = self._local.paged_keys.hinted
         self._local.activity.directory = ConnectedClients(self._sockets, doors)
         self._monitor = monitor
         self._lua = LuaProcess()
@@ -190,6 +192,8 @@ class Loop:
         self._follow_ring()  # a ring that this turn began with decides who speaks as a member
         if self._sockets.negotiation.unsaved and not self._local.store.fullness:
             self._local.outbox.note(RANGES, self._sockets.negotiation.save())
+        if self._local.paged_keys.stored:
+            self._sockets.negotiation.floor = PAGED_PROTOCOL
         slow = transport.unread.slow
         for sender, messages in transport.receive():
             if slow and sender in slow:

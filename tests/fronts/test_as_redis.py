@@ -10,13 +10,14 @@ from msgspec.structs import astuple
 
 from kvnode.core.functions import GONE, Content, pack_step, unpacked
 from kvnode.core.functions.content import size_problem
+from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.registers.effect import effect_of
 from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.functions import collection
 from kvnode.fronts.redis.resp import Verbatim, pack
-from kvnode.fronts.redis.scripts.calls import ScriptKeys
+from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
 from kvnode.fronts.redis.scripts.requests import sha_of
 from kvnode.protocol.redis.kinds import HASH, LIST, SET, ZSET, pack_collection
 from kvnode.protocol.requests import Put
@@ -164,6 +165,12 @@ def runs_of_commands(draw):
     ]
 
 
+def script_on(content: Content, limit: int) -> ScriptKeys:
+    """A script on the key `k`, in a cluster that cannot have pages yet."""
+    job = ScriptJob(1, [], {b"k": content}, 5, limit)
+    return ScriptKeys(JobKeys(job, iter(range(99))), job.contents)
+
+
 def one_by_one(commands, limit):
     content, replies = GONE, []
     for name, *args in commands:
@@ -199,7 +206,7 @@ def test_commands_on_an_unpacked_collection_do_what_they_do_one_by_one(commands)
     assert (list(map(unpack_reply, packed)), version and version.value) == (replies, content.value)
 
     commands = [command for command in commands if command[0] != b"OBJECT"]
-    script = ScriptKeys({b"k": GONE}, 5, 300, iter(range(99)))
+    script = script_on(GONE, 300)
     told = [script.call([name, b"k", *args]) for name, *args in commands]
     assert (told, script.changes.get(b"k", GONE)) == one_by_one(commands, 300)
 
@@ -224,7 +231,7 @@ def test_a_thousand_commands_unpack_and_pack_a_collection_once(way, monkeypatch)
         )
         after = changes[b"k"]
     else:
-        script = ScriptKeys({b"k": board}, 5, 10**6, iter(()))
+        script = script_on(board, 10**6)
         replies = [script.call([b"zincrby", b"k", *args]) for args in arguments]
         after = script.changes[b"k"]
     assert calls == ["unpack_collection", "by_score", "pack_collection"]
@@ -233,6 +240,6 @@ def test_a_thousand_commands_unpack_and_pack_a_collection_once(way, monkeypatch)
 
 
 def test_a_command_that_is_too_large_leaves_an_unpacked_collection_as_it_was() -> None:
-    script = ScriptKeys({b"k": GONE}, 5, 200, iter(()))
+    script = script_on(GONE, 200)
     replies = [script.call([b"sadd", b"k", member]) for member in (b"a", b"b", bytes(200), b"c")]
     assert replies[2].text.startswith("ERR set exceeds") and script.call([b"scard", b"k"]) == 3

@@ -82,7 +82,7 @@ def test_a_wrong_command_is_refused_before_it_waits(lines, error):
 def test_a_reader_may_subscribe_but_neither_publish_nor_pop():
     pubsub = {name for name, spec in SPECS.items() if spec.group == "pubsub"}
     assert {name for name in pubsub if COMMAND_ROLES[name] != Role.READ} == {"publish", "spublish"}
-    assert {COMMAND_ROLES[spec.name] for spec in BLOCKING} == {Role.WRITE}
+    assert [spec.name for spec in BLOCKING if COMMAND_ROLES[spec.name] != Role.WRITE] == ["xread"]
 
 
 WORDS = st.sampled_from(b"0 1 2 -1 0.5 1e99 nan k left MIN count".split()) | st.binary(max_size=3)

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from kvnode import config
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.scripts.requests import ScriptCache, sha_of
+from kvnode.protocol.redis.databases import HEADERS
 from tests.harness.fronts.one_dict import OneDict
 from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
 from tests.harness.fronts.scriptfuzz import fuzz
@@ -102,14 +103,27 @@ def test_a_script_has_the_keys_of_its_database_under_their_own_names(ask) -> Non
     assert (ask("GET", "k"), ask("SELECT", 0), ask("GET", "k")) == (b"k", b"OK", None)
 
 
-@pytest.mark.parametrize(
-    "call",
-    ["'get', 'other'", "'mset', 'k', 1, 'other', 2", "'rename', 'k', 'other'", "'sunion', 'other'"],
-)
-def test_an_undeclared_key_is_refused(ask, call) -> None:
-    ask("SET", "k", "old")
-    assert "undeclared key 'other'" in ask("EVAL", f"return redis.call({call})", 1, "k")
-    assert ask("MGET", "k", "other") == [b"old", None]
+@pytest.mark.parametrize("declared", [(), ("k",)])
+@pytest.mark.parametrize("db", [0, 3])
+def test_a_script_may_use_undeclared_keys_of_its_database(ask, db, declared) -> None:
+    ask("SELECT", db)
+    ask("MSET", "k", "name", "name", "value")
+    script = "redis.call('rename', redis.call('get', 'k'), 'other') return redis.call('incr', 'n')"
+    assert ask("EVAL", script, len(declared), *declared) == 1
+    assert ask("MGET", "name", "other", "n") == [None, b"value", b"1"]
+    assert (ask("SELECT", 3 - db), ask("DBSIZE")) == (b"OK", 0)
+
+
+def test_no_name_lets_a_script_reach_another_database(ask) -> None:
+    for header in HEADERS[1:]:
+        ask("EVAL", "redis.call('set', ARGV[1], 1)", 0, header + b"k")
+    assert ask("DBSIZE") == len(HEADERS) - 1
+
+
+def test_a_loop_that_waits_for_an_undeclared_key_ends(ask) -> None:
+    """The first run takes the key for empty."""
+    ask("SET", "flag", "up")
+    assert ask("EVAL", "while not redis.call('get', 'flag') do end return 1", 0) == 1
 
 
 def test_a_write_over_the_limit_fails_where_it_is_called(ask) -> None:

@@ -59,13 +59,13 @@ def lowered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clients]:
 
 
 @pytest.mark.parametrize("kind", POPS)
-def test_a_queue_drains_and_does_not_grow(lowered: Clients, kind: str) -> None:
+def test_a_queue_drains_and_takes_no_large_element(lowered: Clients, kind: str) -> None:
     assert POPS[kind](lowered.server, kind) == JOB
     assert lowered.server.expire(kind, 1_000)
     with pytest.raises(redis.ResponseError, match="500 bytes"):
-        lowered.server.rpush(kind, "x")
+        lowered.server.rpush(kind, "x" * 501)
     with pytest.raises(redis.ResponseError, match="500 bytes"):
-        lowered.server.eval("return redis.call('RPUSH', KEYS[1], 'x')", 1, kind)
+        lowered.server.eval("return redis.call('RPUSH', KEYS[1], ('x'):rep(501))", 1, kind)
 
 
 @pytest.mark.parametrize("mode", MODES)

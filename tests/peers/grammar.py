@@ -47,6 +47,9 @@ POOLS = {
     "amount": _words("0 1 -1 7 200 -200 70000 4611686018427387904 x"),
     "over": _words("WRAP SAT sat FAIL FAIL x"),
     "wait": _words("0.002 0.002 2e-3 -1 x"),
+    "id": _words("0 0-1 1 1-1 2-0 3 5-2 7 9-9 x 1-x - 18446744073709551616"),
+    "newid": _words("1-* 2-* 3-* 5-* 5-* 7-* 9-* 9-* 0-* 0-0 3-1 8 x -* 9-18446744073709551615"),
+    "edge": _words("- - + + 0 1 (1 2-0 (2-0 5 (5-1 9 (0-0 (- x"),
     "end": _words("LEFT RIGHT left right up"),
 }
 GRAMMAR = """
@@ -99,6 +102,11 @@ ZUNIONSTORE k (1 k|2 k k|2 k k WEIGHTS score score); ZINTERSTORE k (1 k|2 k k) [
 
 ZADD level 0 m 0 m; ZLEXCOUNT level lex lex; ZRANGEBYLEX level lex lex [LIMIT n n]
 ZREVRANGEBYLEX level lex lex [LIMIT n n]; ZREMRANGEBYLEX level lex lex; ZRANGE level lex lex BYLEX [REV]
+
+XADD k newid f short [f short]; XADD k newid f short; XLEN k; XDEL k id [id]
+XADD k [NOMKSTREAM] [MAXLEN n|MINID id|MAXLEN = n LIMIT n|LIMIT 1] newid f short
+XTRIM k (MAXLEN n|MAXLEN = n|MINID id|LIMIT n) [LIMIT n|MINID id]; XRANGE k - +
+(XRANGE|XREVRANGE) k edge edge [COUNT n]; XREAD [COUNT n] [BLOCK 2|BLOCK -1] STREAMS (k id|k $|k k id id)
 """
 """A paragraph for each kind of value. Ranges of members mean something only where scores are equal."""
 GROUPS = [
@@ -129,7 +137,7 @@ SCRIPTS = (
 )
 
 
-def expand(draw: Random, line: str) -> Command:
+def expand(draw: Random, line: str, pools: dict[str, tuple[bytes, ...]] = POOLS) -> Command:
     """A command of this line."""
 
     def choose(found: re.Match[str]) -> str:
@@ -137,7 +145,7 @@ def expand(draw: Random, line: str) -> Command:
         return "" if left_out else draw.choice(found[0][1:-1].split("|"))
 
     words = re.sub(r"\[.*?\]|\(.*?\)", choose, line).split()
-    return tuple(draw.choice(POOLS[word]) if word in POOLS else word.encode() for word in words)
+    return tuple(draw.choice(pools[word]) if word in pools else word.encode() for word in words)
 
 
 def random_command(draw: Random, lines: list[str]) -> Command:
@@ -178,6 +186,7 @@ def random_commands(draw: Random, lines: list[str]) -> list[Command]:
             keys = spec.keys(command)
             if command[0] in (b"MOVE", b"COPY", b"OBJECT") or "blocking" in spec.flags:
                 return [command]
+            keys = keys[draw.randrange(2) :]  # a script need not declare them
             name = draw.choice((b"EVAL", b"EVAL", b"EVAL", b"EVAL_RO"))
             script = CALL % draw.choice((b"call", b"pcall", b"pcall"))
             return [(name, script, b"%d" % len(keys), *keys, *command)]

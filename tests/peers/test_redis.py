@@ -12,85 +12,17 @@ from typing import Any
 import pytest
 
 from kvnode.fronts.redis.commands import TOP
-from tests.conftest import eventually
-from tests.harness.fronts.redis_server import needs_redis, pack_command, redis_server
+from tests.harness.fronts.redis_server import needs_redis, redis_server
 from tests.peers.conftest import SEEDS
 from tests.peers.declared import STALLS_MAX, Difference, differences, is_declared, missed_deadline
-from tests.peers.grammar import GROUPS, TIMES, UNORDERED, Command, random_commands
+from tests.peers.grammar import GROUPS, random_commands
+from tests.peers.replies import Server, first_difference, shown
 from tests.suites.servers import HOST, Nodes
 
 pytestmark = needs_redis
 TABLE = differences("docs/redis.md")
 ROUNDS, BATCHES = 50, 5
 """Each round begins without keys, and has pipelines of up to 20 commands."""
-RESET = [(b"DISCARD",), (b"UNWATCH",), (b"SELECT", b"0"), (b"FLUSHALL",), (b"SCRIPT", b"FLUSH")]
-RESET += [(b"CLIENT", b"SETNAME", b"")]
-
-
-class Server:
-    """A connection whose replies keep their types: each is its first byte, and its text or its parts."""
-
-    def __init__(self, connection: socket.socket) -> None:
-        self._socket, self._file = connection, connection.makefile("rb")
-
-    def ask(self, commands: list[Command]) -> list[Any]:
-        """The replies to one pipeline."""
-        self._socket.sendall(b"".join(map(pack_command, commands)))
-        return [self._read() for _ in commands]
-
-    def reset(self) -> None:
-        """Delete all keys and scripts, and leave the connection as a new one."""
-        assert eventually(lambda: self.ask(RESET)[3] == ("+", "OK"), 60)
-
-    def _read(self) -> tuple[str, Any]:
-        line = self._file.readline().decode("latin-1")
-        assert line, "the server has hung up"
-        kind, text = line[0], line[1:-2]
-        if kind in "$=" and text != "-1":
-            return kind, repr(self._file.read(int(text) + 2)[:-2])[1:]
-        if kind in "*~%" and text != "-1":
-            return kind, [self._read() for _ in range(int(text) * (2 if kind == "%" else 1))]
-        return kind, text
-
-    def close(self) -> None:
-        self._file.close()
-        self._socket.close()
-
-
-def shown(reply: tuple[str, Any], *, ordered: bool = True) -> str:
-    """A reply as the table writes it."""
-    kind, content = reply
-    if isinstance(content, str):
-        return kind + content
-    parts = [shown(part, ordered=ordered) for part in content]
-    return f"{kind}[{' '.join(parts if ordered else sorted(parts))}]"
-
-
-def difference(command: Command, ours: Any, theirs: Any) -> tuple[str, str] | None:
-    """Both replies, if they differ."""
-    first, second = (shown(reply, ordered=command[0] not in UNORDERED) for reply in (ours, theirs))
-    if command[0] in TIMES and ours[0] == theirs[0] == ":":
-        a, b = int(ours[1]), int(theirs[1])
-        if min(a, b) > 0 and abs(a - b) <= TIMES[command[0]]:
-            return None
-    return None if first == second else (first, second)
-
-
-def first_difference(
-    commands: list[Command], ours: list, theirs: list
-) -> tuple[Command, str, str] | None:
-    """The first command whose replies differ, also inside a transaction, and those replies."""
-    queued: list[Command] = []
-    for command, own, other in zip(commands, ours, theirs, strict=True):
-        if command == (b"EXEC",) and type(own[1]) is type(other[1]) is list:
-            found = first_difference(queued, own[1], other[1])
-        else:
-            replies = difference(command, own, other)
-            found = replies and (command, *replies)
-        if found:
-            return found
-        queued = [*queued, command] if own == ("+", "QUEUED") else queued * (own[0] == "-")
-    return None
 
 
 @pytest.fixture(scope="module")
@@ -156,5 +88,5 @@ def test_every_command_on_keys_is_compared() -> None:
     draw = Random(1)
     lines = [line for group in GROUPS for line in group]
     sent = {c[0].decode().lower() for _ in range(5_000) for c in random_commands(draw, lines)}
-    keyed = {name for name, spec in TOP.items() if spec.keys([b"1"] * 9) and spec.group != "kv"}
+    keyed = {name for name, spec in TOP.items() if spec.has_keys and spec.group != "kv"}
     assert keyed - sent == {"ssubscribe", "sunsubscribe"}, "only these have several replies"

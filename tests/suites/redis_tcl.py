@@ -25,7 +25,7 @@ UNITS = (
     *("unit/type/zset", "unit/type/set", "unit/type/hash", "unit/type/list", "unit/scripting"),
     *("unit/multi", "unit/type/string", "unit/type/incr", "unit/keyspace", "unit/expire"),
     *("unit/scan", "unit/protocol", "unit/quit", "unit/info-command", "unit/other"),
-    *("unit/pubsub", "unit/pubsubshard"),
+    *("unit/pubsub", "unit/pubsubshard", "unit/type/stream"),
 )
 AT_ONCE, UNIT_S = 3, int(os.environ.get("UNIT_S", "1800"))
 FLAGS = ("--singledb", "--ignore-encoding", "--ignore-digest", "--durable")
@@ -49,7 +49,7 @@ DECLARED = {
     "a figure that INFO does not have": (
         r"rejected_calls|master_repl_offset|cached_scripts|errorr?stat|increase dirty"
     ),
-    "what a script cannot use": r"not allowed from script|undeclared key",
+    "what a script cannot use": r"not allowed from script",
     "the time of a script": r"cmsgpack pack/unpack smoke.*processor time",
     "a count before an unsubscription is confirmed": r"UNSUBSCRIBE without arguments.*equal to '1'",
     "a blocking pop that is not part of its push": "(PUSH resulting from|Linked LMOVEs|Circular).*Expected",
@@ -87,7 +87,7 @@ def run_unit(suite: Path, port: int, unit: str) -> dict[str, str]:
         shards = Path(folder) / "tests/unit/pubsubshard.tcl"
         # Its first part needs no replica, so an external server can take it.
         shards.write_bytes(shards.read_bytes().replace(b" external:skip", b"", 1))
-        if unit in ("unit/type/list", "unit/type/zset"):
+        if unit in ("unit/type/list", "unit/type/zset", "unit/type/stream"):
             source = Path(folder) / f"tests/{unit}.tcl"
             source.write_bytes(CLOSE_WAITERS + source.read_bytes())
         _, output = run(command, Path(folder), UNIT_S, TERM="dumb")

@@ -46,10 +46,13 @@ class Nodes(NamedTuple):
 
 
 @contextmanager
-def three_nodes(*flags: str) -> Iterator[Nodes]:
+def three_nodes(*flags: str, page_bytes: int = 0) -> Iterator[Nodes]:
     """Three new nodes, on which clients may delete all keys."""
     with tempfile.TemporaryDirectory() as folder:
         kvctl = Kvctl(Path(folder) / "home")
+        if page_bytes := page_bytes or int(os.environ.get("PAGE_BYTES", "0")):
+            (Path(folder) / "node.toml").write_text(f"page_bytes = {page_bytes}\n")
+            flags += ("--config", str(Path(folder) / "node.toml"))
         try:
             kvctl.up(3, "--fronts", "--max-pair", "1MB", "--allow-flush", *flags)
             yield Nodes(kvctl)

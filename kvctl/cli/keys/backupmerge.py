@@ -63,6 +63,13 @@ class MergeCommand:
 
     def run(self, *, yes: bool) -> None:
         """Merge, or show what that would do. Raises `KvError`."""
+        try:
+            self._run(yes=yes)
+        finally:
+            if isinstance(self._target, KeyMerge):
+                self._target.close()
+
+    def _run(self, *, yes: bool) -> None:
         ctl, checkpoint = self._ctl, self._checkpoint
         total = self._verify()
         what, risks = self._describe(total)
@@ -98,6 +105,8 @@ class MergeCommand:
         with progress_bar("verifying", self._chain.files[0].manifest.counts.keys) as advance:
             for block in self._chain.blocks():
                 selected += sum(map(self._target.selects, block))
+                if isinstance(self._target, KeyMerge):
+                    self._target.keep_pages(block)
                 has_tables = has_tables or any(entry.key.startswith(NAMES) for entry in block)
                 advance(len(block))
         options = self._options

@@ -57,9 +57,10 @@ def incr(
 
 def ttl(ctl: Ctl, key: KeyArg) -> None:
     """Print the remaining time to live of a key. Exits with 5 if it does not exist."""
+    from kvctl.operate.parts import fetch_or_describe
     from kvctl.output import Table, View, key_fields, utc
 
-    item = only_value(ctl, ctl.client().fetch(key_bytes(key)))
+    item = only_value(ctl, fetch_or_describe(ctl.client(), key_bytes(key)))
     (value,) = item.siblings
     left = seconds_left(value.expires_at)
     ends = utc(value.expires_at or None)
@@ -82,8 +83,14 @@ def expire(
     ],
 ) -> None:
     """Set or remove the time to live of a key."""
+    from kvctl.operate.parts import fetch_or_describe, is_described, set_lifetime
+
     lifetime = None if after == "never" else seconds(after)
-    item = ctl.client().fetch(key_bytes(key))
+    item = fetch_or_describe(ctl.client(), key_bytes(key))
+    if is_described(item):
+        set_lifetime(ctl.writer(), item.key, lifetime)
+        ttl(ctl, key)
+        return
     (value,) = only_value(ctl, item).siblings
     lasting = msgspec.structs.replace(value, expires_at=0)
     written = ctl.writer().put(item.key, lasting, if_match=item.context, ttl=lifetime, story=True)

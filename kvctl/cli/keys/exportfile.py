@@ -29,6 +29,7 @@ import msgspec
 
 from kvctl.client.errors import Invalid, KvError
 from kvctl.client.items import Item, Sibling
+from kvctl.operate.parts import PartSpool, is_no_single_value, read_parts
 from kvctl.output import Json, Object, show, to_json, utc
 from kvnode.config.textfile import private
 from kvnode.protocol.types import decode_record
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
 FORMAT, VERSION = "kvctl.export", 2
 """Version 1 has no header, and no `kind`, `flags`, `lease` or `beside` in its lines."""
 INCOMPLETE_VERSION = 3
-"""That of a file whose header says why it is `incomplete`. No reader may overlook that."""
+"""That of a file whose header says why it is `incomplete`, or that may have collections in parts."""
 BATCH = 256
 """How many keys of a scan are held while their registers are read."""
 AS_IT_IS = "export again; to import the file as it is, delete its header and trailer lines"
@@ -51,6 +52,17 @@ class Exported(NamedTuple):
     item: Item
     beside: tuple[Sibling, ...] = ()
     """Values that were written in another mode, if the key is a register."""
+    part: int = 0
+    parts: int = 0
+    """Of a large collection: which of how many lines this is."""
+
+
+def in_parts(db: int, key: bytes, spool: PartSpool) -> Iterator[Exported]:
+    """The lines of a large collection."""
+    for number, part in enumerate(spool, 1):
+        item = Item(key, b"", register=True, db=db)
+        item.siblings = (part,)
+        yield Exported(item, (), number, len(spool))
 
 
 def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
@@ -66,7 +78,13 @@ def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
         for item in batch:
             chosen = reads.get(item.key)
             if isinstance(chosen, KvError):
-                chosen = client.fetch(item.key, mode="strong")
+                again = _read_again(client, item.key)
+                if isinstance(again, PartSpool):
+                    beside = _plain_values(client, item)
+                    for line in in_parts(item.db, item.key, again):
+                        yield line._replace(beside=beside if line.part == 1 else ())
+                    continue
+                chosen = again
             if chosen is not None and chosen.found:
                 chosen.register = True
                 yield Exported(chosen, _plain_values(client, item))
@@ -77,6 +95,16 @@ def exported(client: Client, prefix: bytes) -> Iterator[Exported]:
                     yield Exported(item)
             elif item.found:
                 yield Exported(item)
+
+
+def _read_again(client: Client, key: bytes) -> Item | PartSpool:
+    """A register as one value, or else in parts."""
+    try:
+        return client.fetch(key, mode="strong")
+    except Invalid as error:
+        if not is_no_single_value(error):
+            raise
+    return read_parts(client, key) or client.fetch(key, mode="strong")
 
 
 def _plain_values(client: Client, scanned: Item) -> tuple[Sibling, ...]:
@@ -95,18 +123,19 @@ def write_export(
     *,
     keep_permissions: bool = False,
     incomplete: str = "",
+    may_have_parts: bool = False,
 ) -> tuple[int, str]:
-    """Write these lines between a header and a trailer. Returns their count and their checksum."""
+    """Write these lines between a header and a trailer. Returns their keys' count, and the checksum."""
     now = utc(time.time_ns() // 1_000_000)
     header: Object = {
         "format": FORMAT,
-        "version": VERSION,
+        "version": INCOMPLETE_VERSION if may_have_parts else VERSION,
         "created_at": now,
         "prefix": show(prefix),
     }
     if incomplete:
         header |= {"version": INCOMPLETE_VERSION, "incomplete": incomplete}
-    count, digest = 0, hashlib.sha256()
+    count, keys, digest = 0, 0, hashlib.sha256()
     with ExitStack() as stack:
         file: IO[bytes] | gzip.GzipFile = stack.enter_context(_replacing(path, keep_permissions))
         if path.lower().endswith(".gz"):
@@ -117,9 +146,10 @@ def write_export(
             digest.update(raw)
             file.write(raw)
             count += 1
+            keys += not isinstance(line, dict) or line.get("part", 1) == 1
         trailer: Object = {"format": FORMAT, "count": count, "sha256": digest.hexdigest()}
         file.write(f"{to_json(trailer)}\n".encode())
-    return count, digest.hexdigest()
+    return keys, digest.hexdigest()
 
 
 @contextmanager

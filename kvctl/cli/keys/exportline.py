@@ -15,6 +15,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, NoReturn
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvctl.client.errors import Invalid
 from kvctl.client.items import Sibling
@@ -22,7 +23,8 @@ from kvctl.client.requests import key_bytes
 from kvnode import config
 from kvnode.config.tomlfile import nearest
 from kvnode.protocol.limits import meta_problem
-from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.redis.kinds import COLLECTIONS, KIND_NAMES, STREAM, kind_problem
+from kvnode.protocol.redis.pages import kind_of
 from kvnode.protocol.types import FLAG_BITS, LEASE_BITS, pack_meta
 
 PAIR_CHARS_MAX = 6 * config.PAIR_BYTES_CEILING + 64 * 1024
@@ -38,8 +40,8 @@ EXCERPT = 60
 BY_RECORDS = 'save it by rows; in pandas: df.to_json(FILE, orient="records")'
 VALUE_FIELDS = ("value", "encoding", "expires_at", "kind", "flags", "lease")
 COLUMNS = ("key", "key_encoding", "db", "register", *VALUE_FIELDS)
-FIELDS = (*COLUMNS, "siblings", "beside")
-KINDS = {name: kind for kind, name in KIND_NAMES.items()}
+FIELDS = (*COLUMNS, "siblings", "beside", "part", "parts")
+KINDS = {name: kind for kind, name in (KIND_NAMES | COLLECTIONS).items()}
 _TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _SECONDS, _MILLISECONDS = (1e9, 1e11), (1e12, 1e14)
 """Unix times from 2001 to 5138 in either unit. The ranges lie apart, so a number tells its unit."""
@@ -55,6 +57,9 @@ class Line(Struct, frozen=True):
     beside: int = 0
     """How many values of another mode stood beside the register. They cannot be written."""
     db: int = 0
+    part: int = 0
+    parts: int = 0
+    """Of a large collection or a stream: which of how many lines this is."""
 
 
 class Members(tuple[tuple[str, Any], ...]):
@@ -190,7 +195,15 @@ def _line(key: bytes, fields: Mapping[str, object], wall_ms: int) -> Line:
             f"it has {len(values)} siblings; puts can leave {config.SIBLINGS_MAX} at most"
         )
     alive = tuple(each for each in values if not 0 < each.expires_at <= wall_ms)
-    return Line(key, alive, register, len(beside), _database(fields.get("db")))
+    line = Line(key, alive, register, len(beside), _database(fields.get("db")))
+    part, parts = _bits(fields, "part", 32), _bits(fields, "parts", 32)
+    if not (part or parts or any(kind_of(each.meta) == STREAM for each in values)):
+        return line
+    if not 1 <= part <= parts:
+        raise Invalid("a stream or a part needs `part` and `parts`, with `part` from 1 to `parts`")
+    if not register or kind_of(values[0].meta) not in COLLECTIONS:
+        raise Invalid("only a register with a collection or a stream can be in parts")
+    return replace(line, part=part, parts=parts)
 
 
 def _values(fields: Mapping[str, object], name: str, shared: Mapping[str, object]) -> list[Sibling]:
@@ -211,7 +224,10 @@ def _value(fields: Mapping[str, object]) -> Sibling:
         raise Invalid(f"kind must be one of {', '.join(KINDS)}, not {excerpt(kind)!r}")
     flags, lease = _bits(fields, "flags", FLAG_BITS), _bits(fields, "lease", LEASE_BITS)
     meta = pack_meta(KINDS[kind], flags, lease)
-    if problem := meta and meta_problem(value, meta):
+    problem = (
+        kind_problem(STREAM, value) if kind == "stream" else meta and meta_problem(value, meta)
+    )
+    if problem:
         raise Invalid(problem)
     return Sibling(value, 0, 0, _expiry(fields.get("expires_at")), meta)
 

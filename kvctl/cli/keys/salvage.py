@@ -5,6 +5,8 @@ Promises: the export is marked as incomplete. Never: needs a cluster, or writes 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Annotated
 
@@ -14,6 +16,7 @@ from kvctl.cli.line.command import Ctl, command
 from kvctl.cli.line.words import Usage
 from kvctl.effects import Reads
 from kvctl.output import Object, Table, View, show, tally
+from kvnode.protocol.redis.databases import split_key
 
 INCOMPLETE = "it was salvaged from a damaged node, so keys may be missing, old, or deleted since"
 
@@ -46,7 +49,7 @@ def salvage(
     as it is. The export is marked as incomplete. Exits with 9 if no key can be read.
     """
     from kvctl.backup.salvage import SalvagedKeys, is_in_data_directory
-    from kvctl.cli.keys.exportfile import write_export
+    from kvctl.cli.keys.exportfile import in_parts, write_export
     from kvctl.render.keys import export_line
 
     target = Path(file).resolve()
@@ -57,8 +60,19 @@ def salvage(
     if is_in_data_directory(target):
         raise Usage(f"{show(file)} is in a data directory: write the export to a sound disk")
     keys = SalvagedKeys(Path(source), target.parent)
-    lines = (export_line(item, beside) for item, beside in keys)
-    count, checksum = write_export(file, b"", lines, incomplete=INCOMPLETE)
+
+    def lines() -> Iterator[Object]:
+        for item, beside in keys:
+            yield export_line(item, beside)
+        for stored, parts in keys.large:
+            db, key = split_key(stored)
+            if parts is None:
+                ctl.note(f"key '{show(key)}' of database {db} is left out: a page of it is missing")
+            else:
+                yield from (export_line(*line) for line in in_parts(db, key, parts))
+
+    with closing(keys.large):
+        count, checksum = write_export(file, b"", lines(), incomplete=INCOMPLETE)
     if keys.table_rows:
         ctl.note(f"an export cannot hold DynamoDB tables: {tally(keys.table_rows, 'row')} left out")
     ctl.note(f"the export is incomplete: {INCOMPLETE}")

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from kvctl.cli.keys.exportfile import Exported
     from kvctl.cli.keys.exportline import Line
     from kvctl.cli.keys.importfile import ImportEntry
+    from kvctl.cli.keys.importparts import PartedImport
     from kvctl.client.blocking import Client
 
 CHUNK, CHUNK_BYTES = 512, 4 * 1024 * 1024
@@ -92,14 +93,18 @@ def export(
             if one.beside:
                 what = "a register with values of another mode beside it, which import cannot write"
                 ctl.note(f"key '{show(one.item.key)}': {what}")
-            tick(1)
+            tick(one.part <= 1)
             yield one
 
     with counting("exported", prints=file in (None, "-")) as tick:
         lines = (export_line(*one) for one in counted(tick))
         if file is not None:
             count, checksum = write_export(
-                file, start_of_keys, lines, keep_permissions=keep_permissions
+                file,
+                start_of_keys,
+                lines,
+                keep_permissions=keep_permissions,
+                may_have_parts=client.admin.welcome().has_pages,
             )
         elif ctl.form_given in (None, "jsonl"):
             sys.stdout.flush()
@@ -219,6 +224,7 @@ class Importing:
         self._begin = begin
         self._chunk: dict[bytes, tuple[ImportEntry, Line]] = {}
         self._chunk_bytes = 0
+        self._parted: PartedImport | None = None
         self.next_line = begin
         """All lines before this one are done."""
         self.imported = 0
@@ -226,6 +232,14 @@ class Importing:
 
     def run(self, entries: Iterable[ImportEntry]) -> Iterator[tuple[ImportEntry, KvError | None]]:
         """Write every entry, and yield what became of it, in any order."""
+        try:
+            yield from self._run(entries)
+            yield from self._finish_parts()
+        finally:
+            if self._parted is not None:
+                self._parted.discard()
+
+    def _run(self, entries: Iterable[ImportEntry]) -> Iterator[tuple[ImportEntry, KvError | None]]:
         for entry in entries:
             if entry.line < self._begin:
                 continue
@@ -234,6 +248,8 @@ class Importing:
             except Invalid as error:
                 yield entry, error
                 continue
+            if self._parted is not None and not self._parted.continues_with(line):
+                yield from self._finish_parts()
             if self._db not in (None, line.db):
                 if self._target is not None:
                     text = f"it is of database {line.db}, and earlier lines are of {self._db}"
@@ -242,6 +258,10 @@ class Importing:
                 yield from self._flush()
                 self.next_line = entry.line
             self._db = line.db
+            if line.parts:
+                yield from self._flush()
+                self._add_part(entry, line)
+                continue
             if not line.values and not line.beside:
                 self.expired += 1
                 yield entry, None
@@ -254,6 +274,27 @@ class Importing:
             self._chunk[line.key] = (entry, line)
             self._chunk_bytes += sum(len(each.value) for each in line.values)
         yield from self._flush()
+
+    def _add_part(self, entry: ImportEntry, line: Line) -> None:
+        from kvctl.cli.keys.importparts import PartedImport
+
+        if self._parted is None:
+            db = line.db if self._target is None else self._target
+            client = None if self._client is None else self._client.database(db)
+            self._parted = PartedImport(client, entry, line)
+            self.next_line = entry.line
+        self._parted.add(line)
+
+    def _finish_parts(self) -> Iterator[tuple[ImportEntry, KvError | None]]:
+        """Give the collection whose parts have come its key. It counts as its first line."""
+        parted, self._parted = self._parted, None
+        if parted is None:
+            return
+        error = parted.finish()
+        if error is None:
+            self.expired += parted.expired
+            self.imported += not parted.expired
+        yield parted.entry, error
 
     def _flush(self) -> Iterator[tuple[ImportEntry, KvError | None]]:
         """Write a batch."""

@@ -309,11 +309,13 @@ def each(
     ctl: Ctl, keys: list[str], r: str | None, mode: str | None
 ) -> Iterable[tuple[bytes, bool]]:
     """Whether each of these keys has a value. Raises the error of the first that cannot be read."""
+    from kvctl.operate.parts import is_no_single_value
+
     for key, item in ctl.client().get_many(map(key_bytes, keys), r=r, mode=mode).items():
-        if isinstance(item, KvError):
+        if isinstance(item, KvError) and not is_no_single_value(item):
             raise item
         assert isinstance(key, bytes)
-        yield key, item.found
+        yield key, isinstance(item, KvError) or item.found
 
 
 def cp(

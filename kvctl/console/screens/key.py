@@ -35,6 +35,7 @@ from kvctl.console.widgets.table import Column, KeyTable, Row
 from kvctl.console.widgets.tones import Cell, Line, cut_middle, wrapped
 from kvctl.local.dotlog import remember_dots
 from kvctl.operate.fields import FieldDraft, FieldName, field_names
+from kvctl.operate.parts import excerpt_of, fetch_or_describe, is_described
 from kvctl.operate.replicas import explain_sides
 from kvctl.output import show
 from kvctl.render.explain import dots_of
@@ -77,8 +78,11 @@ def fetch_details(client: Client, key: bytes) -> KeyDetails:
     """Fetch all replicas of a key, and what a read returns."""
     sides = tuple(explain_sides(client, key))
     explained, item, problem = combined(sides), None, ""
+    excerpt = None
     try:
-        item = client.fetch(key, mode="strong" if is_register(explained) else "eventual")
+        item = fetch_or_describe(client, key, "strong" if is_register(explained) else "eventual")
+        if is_described(item):
+            excerpt = excerpt_of(client, key, values.PREVIEW_ROWS)
     except KvError as error:
         problem = error.message
     return KeyDetails(
@@ -88,6 +92,7 @@ def fetch_details(client: Client, key: bytes) -> KeyDetails:
         wall_ms=time.time_ns() // 1_000_000,
         sides=sides,
         problem=problem,
+        excerpt=excerpt,
         earlier=remember_dots(client.db, key, dots_of(explained)),
     )
 
@@ -229,6 +234,12 @@ class KeyPage(QuestionPage[KeyDetails]):
             return wrapped(((self.answer, "dim"),), width)
         if self.replicas:
             return key_lines(self.key, self.answer, width, low=self.has_class("-low"))
+        if self.answer.excerpt is not None:
+            note = f"At most {values.PREVIEW_ROWS} are shown. Use a Redis client to change them."
+            return [
+                *wrapped(((note, "dim"),), width),
+                *values.value_lines(self.answer.excerpt, width),
+            ]
         if self.item is not None:
             return values.value_lines(self.item, width)
         why = self.answer.problem or "It was never written, was deleted, or has expired"
@@ -283,7 +294,7 @@ class KeyPage(QuestionPage[KeyDetails]):
 
     def action_edit(self) -> None:
         """Edit the whole value, or merge its siblings."""
-        if self.item is None or self.waiting:
+        if self.item is None or self.waiting or is_described(self.item):
             self._change(keyactions.edit_key, self.db, self.key)
         else:
             self._change(keyactions.edit_item, self.item)

@@ -39,6 +39,7 @@ from kvctl.console.widgets.pane import Pane, Text
 from kvctl.console.widgets.table import Column, KeyTable, Row
 from kvctl.console.widgets.tones import Line, clean, cut_middle
 from kvctl.operate.browse import Branch, KeySearch, SearchPage, folded, parent_of
+from kvctl.operate.parts import fetch_or_describe
 from kvctl.operate.tables import TableItem
 from kvctl.output import show, tally
 
@@ -311,7 +312,9 @@ class Keys(Page):
         found = self._found
         if not isinstance(item, TableItem):
             with suppress(KvError):  # the row stays as it was listed
-                now = await self.board.asker.ask(lambda kv: kv.database(item.db).fetch(item.key))
+                now = await self.board.asker.ask(
+                    lambda kv: fetch_or_describe(kv.database(item.db), item.key)
+                )
                 if now.found and _id(item) in found and item.db == self._source[0]:
                     found[_id(item)] = now, row_of(now)
                 elif item.db == self._source[0]:

@@ -18,8 +18,10 @@ from kvctl.client.items import Item, Sibling
 from kvctl.console.widgets.tones import Line, Span, cut_middle, fit, widest, width_of
 from kvctl.facts.health import size, span
 from kvctl.operate.editing import COLLECTIONS, is_deeply_nested
+from kvctl.operate.parts import is_described
 from kvctl.operate.tables import TableItem
 from kvctl.output import escape, show, tally, utc
+from kvctl.render.collections import stream_entries
 
 PAGE_BYTES, PREVIEW_BYTES = 100_000, 3_000
 """How much of a value is shown on its page, and beside the list of keys."""
@@ -31,6 +33,7 @@ TITLES = {
     "list": ("INDEX", "ELEMENT"),
     "set": ("#", "MEMBER"),
     "zset": ("MEMBER", "SCORE"),
+    "stream": ("ID", "FIELDS"),
     "item": ("ATTRIBUTE", "TYPE", "VALUE"),
 }
 _BINARY = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f\udc80-\udcff]")
@@ -77,6 +80,8 @@ def table_of(item: Item, most: int | None = None) -> ValueTable | None:
     members = value.members
     if members is None:
         return None
+    if value.kind == "stream":
+        members = {at: b" ".join(fields) for at, fields in stream_entries(value.value).items()}
     pairs: list[Any] = list(members.items() if isinstance(members, dict) else enumerate(members))
     rows = [(_cell(name), _cell(part)) for name, part in pairs[:most]]
     return ValueTable(TITLES[value.kind], rows, len(pairs))
@@ -121,6 +126,8 @@ def summary_of(item: Item) -> str:
 
 def contents_of(item: Item) -> str:
     """The size of a value, and how many rows it has."""
+    if is_described(item):
+        return show(item.siblings[-1].value.partition(b" of ")[2])
     table, kind = table_of(item, 0), type_of(item)[0]
     if table is None:
         return size(bytes_of(item))

@@ -9,6 +9,7 @@ comes back decided by consensus.
     together.py    several commands on one key as one
     evaluation.py  scripts: jobs for the Lua process, and the write of what one has made
     unpacked.py    collections that stay unpacked between commands
+    paged/         collections that are larger than a pair
     integers.py    numbers in arguments
     packing.py     replies on the wire between nodes
     stored.py      content as nodes keep it

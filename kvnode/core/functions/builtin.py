@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from kvnode.core.functions.content import (
     GONE,
+    NEEDS_PAGES,
     NOT_AN_INTEGER,
     OK,
     STRING,
@@ -24,9 +25,11 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.integers import integer
 from kvnode.core.functions.together import pack_step
 from kvnode.protocol.limits import meta_problem
+from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGED_KINDS
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS, LEASE_BITS, pack_meta
 
 READ_STEP = pack_step(b"kv:read", ())
+READ_STORED = b"kv:stored"
 
 
 def get(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -41,6 +44,11 @@ def delete(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def read(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """`kv:read`: value, expiry, flags and kind; null without a value."""
+    return Outcome(NEEDS_PAGES) if content.kind in HEAD_KINDS else read_stored(content, args, now)
+
+
+def read_stored(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:stored`: the same for a coordinator, which is also given a head."""
     if content.value is None:
         return Outcome(None)
     return Outcome((content.value, content.expires_at, content.flags, content.kind))
@@ -71,7 +79,7 @@ def write(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     expires_at, flags, kind = map(integer, args[1:])
     if expires_at < 0 or flags >> FLAG_BITS or kind >> KIND_BITS:
         return Outcome(NOT_AN_INTEGER)
-    if problem := meta_problem(args[0], pack_meta(kind, flags, 0)):
+    if kind not in PAGED_KINDS and (problem := meta_problem(args[0], pack_meta(kind, flags, 0))):
         return Outcome(Problem(f"ERR {problem}"))
     return Outcome(OK, Content(args[0], expires_at, flags, kind))
 
@@ -100,6 +108,7 @@ SINGLE: dict[bytes, Function] = table(
     (b"GET", get, 0, 0),
     (b"DEL", delete, 0, 0),
     (b"kv:read", read, 0, 0),
+    (READ_STORED, read_stored, 0, 0),
     (b"kv:write", write, 4, 4),
     (b"kv:lease", set_lease, 1, 1),
 )

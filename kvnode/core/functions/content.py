@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.protocol.limits import PAIR_SETTING
 from kvnode.protocol.redis.databases import TABLES_HEADER, client_key
-from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.redis.kinds import COLLECTIONS, HEAD_KINDS, KIND_NAMES, PAGED_KINDS
 from kvnode.protocol.types import HASH as HASH
 from kvnode.protocol.types import STRING as STRING
 from kvnode.protocol.types import version_token
@@ -119,7 +119,7 @@ SYNTAX = Problem("ERR syntax error")
 NOT_AN_INTEGER = Problem("ERR value is not an integer or out of range")
 EXCEEDS = {
     kind: f"ERR {'sorted set' if name == 'zset' else name} exceeds maximum allowed size"
-    for kind, name in KIND_NAMES.items()
+    for kind, name in (KIND_NAMES | COLLECTIONS).items()
 }
 """Kind of value -> how the error for its size begins."""
 TOO_LARGE = Problem(
@@ -127,6 +127,9 @@ TOO_LARGE = Problem(
     f"({PAIR_SETTING})"
 )
 """What a function says, which does not know the node's limit."""
+NEEDS_PAGES = Problem("ERR this needs the pages of a large collection: send it as a transaction")
+"""What a function says that meets a head. Its round or transaction writes nothing."""
+_WANTS_PAGES = (NEEDS_PAGES.text, *(EXCEEDS[kind] for kind in COLLECTIONS))
 
 
 class Refused(Exception):
@@ -171,9 +174,8 @@ def _written(outcome: Outcome, content: Content, now: int) -> Outcome:
     """The outcome with content that can be stored: an expired value is a delete."""
     if content.value is None or 0 < content.expires_at <= now:
         return Outcome(outcome.reply, GONE)
-    if len(content.value) > config.PAIR_BYTES_CEILING:
-        ceiling = too_large(config.PAIR_BYTES_CEILING, content.kind)
-        return Outcome(ceiling if content.kind else TOO_LARGE)
+    if not content.kind and len(content.value) > config.PAIR_BYTES_CEILING:
+        return Outcome(TOO_LARGE)
     return outcome
 
 
@@ -199,7 +201,10 @@ def size_problem(
     """
     size = len(client_key(key)) + len(content.value or b"")
     fits = size <= limit or key.startswith(TABLES_HEADER)  # items have a limit of their own
-    return None if fits or not enlarges(before, content) else too_large(limit, content.kind)
+    if fits or content.kind in PAGED_KINDS:
+        return None
+    grows = before.kind in HEAD_KINDS or enlarges(before, content)
+    return too_large(limit, content.kind) if grows and content.value is not None else None
 
 
 def too_large(limit: int, kind: int = STRING) -> Problem:
@@ -210,3 +215,8 @@ def too_large(limit: int, kind: int = STRING) -> Problem:
 def is_too_large(problem: Problem) -> bool:
     """Whether this is the error for the size of a pair."""
     return problem.text.startswith(tuple(EXCEEDS.values()))
+
+
+def wants_pages(reply: object) -> bool:
+    """Whether a command has written nothing because its collection has pages, or would need some."""
+    return type(reply) is Problem and reply.text.startswith(_WANTS_PAGES)

@@ -1,6 +1,6 @@
 """Scripts as the core sees them: a job for the Lua process, its result, and the write that follows.
 
-Promises: a job names everything that its result depends on, but for random numbers. Never: runs Lua
+Promises: a job names everything that its result depends on, but for the Lua process' own seed. Never: runs Lua
 (`shell/lua` does), or decides which result counts (`core/transactions/scripts.py`).
 """
 
@@ -24,6 +24,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.protocol.limits import meta_problem
 from kvnode.protocol.notifications import Publication, Topic
+from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.transactions import SWAP
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS
 
@@ -48,6 +49,15 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """What `TIME` tells the first step; each further one gets a microsecond more. 0 for `wall`."""
     receivers: tuple[tuple[Topic, int], ...] = ()
     """What `PUBLISH` answers for these channels; 0 for any other."""
+    seed: int = 0
+    """For random numbers and new ids. It is the same in each run of a batch, and in no other one."""
+    page_bytes: int = 0
+    may_page: bool = False
+    """Whether every member can read a head."""
+    disk_full: bool = False
+    """Whether new pages may be refused, so that a plain collection which shrinks has to stay one."""
+    pages: dict[bytes, bytes] = {}
+    """Pages of the large collections among `contents`, by their digests."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):
@@ -63,6 +73,14 @@ class ScriptResult(Struct, array_like=True, gc=False):
     """The latest microsecond that a script has got from `TIME`; 0 if none has asked."""
     messages: tuple[tuple[int, Publication], ...] = ()
     """What it would publish, each with the number of its step."""
+    missing_keys: tuple[bytes, ...] = ()
+    """Undeclared keys that a script has used, and that the job lacks."""
+    missing_pages: dict[bytes, bytes] | None = None
+    """Key -> digest. If any key or page is missing, nothing else of this result counts."""
+    refusal: str = ""
+    """Why the changes cannot be stored. It replaces all replies."""
+    exceeded: bool = False
+    """Whether a command was refused for what all transactions have read together."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -105,7 +123,7 @@ def swap(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         return Outcome(1, GONE)
     if expires_at >> 63 or flags >> FLAG_BITS or kind >> KIND_BITS:
         return Outcome(SYNTAX)
-    if problem := kind and meta_problem(value, kind):
+    if problem := kind and kind not in HEAD_KINDS and meta_problem(value, kind):
         return Outcome(Problem(f"ERR {problem}"))
     return Outcome(1, Content(value, expires_at, flags, kind))
 

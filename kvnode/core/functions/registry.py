@@ -14,6 +14,7 @@ from msgspec import Struct
 from kvnode import config
 from kvnode.core.functions import builtin, evaluation, together
 from kvnode.core.functions.content import (
+    NEEDS_PAGES,
     Changes,
     Command,
     Content,
@@ -23,7 +24,9 @@ from kvnode.core.functions.content import (
     Refused,
     Reply,
 )
+from kvnode.core.functions.paged import parts
 from kvnode.core.functions.unpacked import as_stored, with_room
+from kvnode.protocol.redis.kinds import HEAD_KINDS
 
 T = TypeVar("T")
 UNKNOWN = Outcome(Problem("ERR this node does not know that function"))
@@ -51,6 +54,8 @@ class FunctionSet(Struct, frozen=True, kw_only=True):
     """Those that only ask whether there is a value."""
     impatient: Collection[bytes] = ()
     """Those whose transaction is refused once it has queued for `INTENT_WAIT_MS`."""
+    paged: Mapping[bytes, Function] = {}
+    """Steps that only a coordinator with pages can carry out (`paged/paging.py`)."""
 
 
 def always(_: Sequence[bytes]) -> bool:
@@ -60,7 +65,8 @@ def always(_: Sequence[bytes]) -> bool:
 
 BUILTIN = FunctionSet(
     steps=builtin.SINGLE | evaluation.FUNCTIONS,
-    reads=(b"GET", b"kv:version", b"kv:read"),
+    reads=(b"GET", b"kv:version", b"kv:read", b"kv:part", builtin.READ_STORED),
+    paged=parts.FUNCTIONS,
     blind={b"DEL": always},
 )
 
@@ -83,7 +89,8 @@ class Functions:
 
     def __init__(self, *protocols: FunctionSet) -> None:
         sets = BUILTIN, *protocols
-        steps = _merged(each.steps for each in sets)
+        self.paged = _merged(each.paged for each in sets)
+        steps = _merged([*(each.steps for each in sets), dict.fromkeys(self.paged, _needs_pages)])
         combined = together.functions(steps, self.ready_for)
         self.single = _merged([steps, combined, *(each.versioned for each in sets)])
         self.several = _merged(each.several for each in sets)
@@ -94,6 +101,10 @@ class Functions:
         self._blind = _merged(each.blind for each in sets)
         self._unpacked = _merged(each.unpacked for each in sets)
         self._valueless = frozenset(name for each in sets for name in each.valueless)
+        self.with_pages = self.single | self.paged | parts.READ
+        """In place of `single`, where heads have been opened."""
+        self.on_elements = frozenset((*self._unpacked, *self.paged, *self.several))
+        """Those that cannot do without the pages of a large collection."""
 
     def apply(
         self, name: bytes, args: Sequence[bytes], content: Content, now: int, cas: int = 0
@@ -145,6 +156,7 @@ class Functions:
                 keys = (step.key, *step.more)
                 held |= {key: as_stored(held[key]) for key in keys}
                 try:
+                    _refuse_heads(keys, held)
                     reply, changes = self.several[step.function](keys, step.args, held)
                 except Refused as refused:
                     reply, changes = refused.problem, {}
@@ -156,6 +168,16 @@ class Functions:
             held |= changes
             changed |= changes
         return tuple(replies), {key: as_stored(content) for key, content in changed.items()}
+
+
+def _needs_pages(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    return Outcome(NEEDS_PAGES)
+
+
+def _refuse_heads(keys: Sequence[bytes], held: Mapping[bytes, Content]) -> None:
+    """A head must not be moved or copied as if it were a value."""
+    if any(held[key].kind in HEAD_KINDS for key in keys):
+        raise Refused(NEEDS_PAGES)
 
 
 def _merged(tables: Iterable[Mapping[bytes, T]]) -> dict[bytes, T]:

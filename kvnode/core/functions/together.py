@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from kvnode.core.functions.content import (
+    NEEDS_PAGES,
     Content,
     Function,
     Outcome,
@@ -68,6 +69,8 @@ def _together(single: Mapping[bytes, Function], ready_for: Prepare) -> Function:
         for name, rest in _steps(args[1:], single):
             content = ready_for(name, rest, content)
             reply, after = single[name](content, rest, now)
+            if reply is NEEDS_PAGES:
+                return Outcome(reply)
             replies.append(reply)
             if after is not None:
                 written = content = after._replace(cas=-1)  # which no client can name

@@ -86,6 +86,8 @@ def as_stored(content: Content) -> Content:
 def with_room(args: Sequence[bytes], content: Content, room: int) -> Content:
     """A collection unpacked, unless these arguments could make it larger than `room` bytes."""
     assert content.value is not None
+    if type(content.value) is not bytes and unpacked_in(content) is None:
+        return content  # it has pages
     growth = sum(map(len, args)) + ARGUMENT_BYTES * len(args)
     value = unpacked_in(content)
     if value is not None and value.size + growth > room:

@@ -42,6 +42,7 @@ from kvnode.protocol.messages import (
     Status,
     Welcome,
 )
+from kvnode.protocol.redis.pages import without_heads
 from kvnode.protocol.replication import UNREADABLE, ReplicaRefused
 from kvnode.protocol.ring import Member, hash_slot
 from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
@@ -124,6 +125,7 @@ class Observer:
             date_ms=0 if local.standing.refusal else local.cluster_wall,
             databases=config.DATABASES + 1,
             watches=True,
+            has_pages=local.paged_keys.stored,
         )
         local.outbox.send(client, welcome)
 
@@ -216,7 +218,7 @@ class Observer:
             return msgspec.structs.replace(state, state=UNREADABLE)
         if kept == EMPTY:
             return state
-        register = RegisterState(kept.promised, kept.accepted, kept.value)
+        register = RegisterState(kept.promised, kept.accepted, without_heads(kept.value))
         only = state.state == "absent" and kept.accepted != NO_BALLOT
         return msgspec.structs.replace(
             state,

@@ -92,6 +92,7 @@ class Restorer:
             queued=self._queued,
             full=local.intake.full,
             failure=self._run.failure if self._run else "",
+            knows_pages=True,
         )
         self._outbox.ack(client, state)
 

@@ -23,7 +23,7 @@ from kvnode import config
 from kvnode.core.operations.frozen import FrozenView
 from kvnode.core.state.local import Local
 from kvnode.core.state.outbox import Turn
-from kvnode.core.values.consensus import decode_register
+from kvnode.core.values.consensus import HEAD_BYTES, decode_register
 from kvnode.core.values.scratch import ScratchFailed
 from kvnode.core.values.store import Hint, Unreadable
 from kvnode.protocol.backup.snapshots import (
@@ -38,6 +38,8 @@ from kvnode.protocol.backup.snapshots import (
     SnapshotPage,
 )
 from kvnode.protocol.messages import Done, Error, Failed
+from kvnode.protocol.redis.databases import PAGES_HEADER
+from kvnode.protocol.redis.pages import has_head
 from kvnode.protocol.types import ClientId, Millis, WallMillis
 
 HintCopies = Callable[[], list[dict[bytes, Hint]]]
@@ -45,6 +47,10 @@ HintCopies = Callable[[], list[dict[bytes, Hint]]]
 LAST_BACKUP = "last-backup"
 """The fact that has the moment of the last backup that was finished."""
 FAILURES = (Unreadable, ScratchFailed, msgspec.MsgspecError)
+
+
+class OlderReader(Exception):
+    """The snapshot has large collections, and its reader would take their pages for keys."""
 
 
 class Snapshot(Struct):
@@ -59,6 +65,7 @@ class Snapshot(Struct):
     """When its fence lapses; without a fence, when it counts as abandoned."""
     fenced: bool = True
     names_damaged: bool = False
+    knows_pages: bool = False
     hints: list[dict[bytes, Hint]] = []
     view: FrozenView | None = None
     """Made when it is first needed: after the writes of its turn, and before any later ones."""
@@ -101,6 +108,7 @@ class OpenSnapshots:
                 lost=lost,
                 omitted=lost.difference(ask.even_lost),
                 due=local.now + ask.fence_ms,
+                knows_pages=ask.knows_pages,
             )
             self.open[ask.snapshot] = snapshot
         lost_here = tuple(sorted(snapshot.lost))
@@ -142,6 +150,9 @@ class OpenSnapshots:
             if ask.after < view.merged:
                 return self._refuse(client, ask.rid, "the pages of a snapshot are read in order")
             return local.outbox.send(client, self._page_or_wait(snapshot, ask))
+        except OlderReader:
+            text = "it has large collections or streams: upgrade kvctl to 0.5.0 or later"
+            return self._refuse(client, ask.rid, text)
         except FAILURES as error:
             return self._refuse(client, ask.rid, self._drop_failed(ask.snapshot, error))
 
@@ -187,6 +198,11 @@ class OpenSnapshots:
             {key: row for key, row in rows.items() if partition(key) not in lost} if lost else rows
             for rows in (page.records, page.registers)
         )
+        if not self.open[ask.snapshot].knows_pages and any(
+            key.startswith(PAGES_HEADER) or has_head(row[HEAD_BYTES:])
+            for key, row in registers.items()
+        ):
+            raise OlderReader
         if view.selected is None:
             registers = {
                 k: msgspec.msgpack.encode(decode_register(r)) for k, r in registers.items()

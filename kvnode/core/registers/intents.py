@@ -25,12 +25,13 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Outcome, Reply
-from kvnode.core.functions.builtin import READ_STEP
+from kvnode.core.functions.builtin import READ_STEP, READ_STORED
 from kvnode.core.functions.packing import pack_reply
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import Write, content_of, digest_of_write, stored
-from kvnode.core.functions.together import UNREADABLE, names_in
+from kvnode.core.functions.together import UNREADABLE, names_in, pack_step
 from kvnode.core.registers.effect import Effect, version_of, within
+from kvnode.protocol.redis.kinds import HEAD_KINDS
 from kvnode.protocol.requests import Put
 from kvnode.protocol.transactions import (
     ABORT,
@@ -134,6 +135,8 @@ def _run(
     """The replies of a transaction's commands on this key, and what they write."""
     content = GONE if old is MISSING else content_of(old)
     now = 0 if COMPUTED.issuperset(names_in(args[1:])) else wall
+    if content.kind in HEAD_KINDS and args[1:] == (READ_STEP,):
+        args = args[0], pack_step(READ_STORED, ())
     outcome: Outcome = within(limit, key, content, functions.apply(b"kv:exec", args, content, now))
     return outcome.reply, None if outcome.content is None else stored(outcome.content)
 

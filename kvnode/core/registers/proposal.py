@@ -34,6 +34,8 @@ from kvnode.core.state.floors import reaped_until
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import is_eventual
 from kvnode.protocol.messages import Error, Put
+from kvnode.protocol.redis.kinds import COLLECTIONS
+from kvnode.protocol.redis.pages import plain_bytes_max
 from kvnode.protocol.transactions import ENDINGS, INTENT_WRITES
 from kvnode.protocol.types import Record
 
@@ -106,6 +108,10 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
             return Refusal(Error.INDETERMINATE, text)
         # What one owner alone has accepted could be chosen after this answer. This ends it.
         return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
+    if version.meta in COLLECTIONS and (
+        len(version.value or b"") > plain_bytes_max(local.settings.page_bytes)
+    ):
+        local.paged_keys.hint(ask.key)
     if version.intent is not None or (current and current[0].intent is not None):
         assert_decided_once(ask, current[0] if current else MISSING, version)
     if ask.function or not ask.author:

@@ -326,7 +326,12 @@ class Scanner:
         after = bound if bound and not cut else kept[-1] if kept else b""
         marked = tuple(key for key in kept if key in lives)
         scanned = Scanned(
-            rid=page.ask.rid, rows=rows, after=after, more=cut or bool(bound), registers=marked
+            rid=page.ask.rid,
+            rows=rows,
+            after=after,
+            more=cut or bool(bound),
+            registers=marked,
+            describes=page.ask.describe,
         )
         return scanned, {key: locked[key] for key in kept if key in locked}
 

@@ -25,6 +25,7 @@ from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
 from kvnode.core.state.outbox import Outbox
+from kvnode.core.state.pagedkeys import PagedKeys
 from kvnode.core.state.peers import Peers
 from kvnode.core.state.promises import Promises
 from kvnode.core.state.questions import RANDOM_BITS, Questions
@@ -72,6 +73,7 @@ class Local:
         "median_ahead",
         "now",
         "outbox",
+        "paged_keys",
         "peers",
         "promises",
         "protocol",
@@ -118,6 +120,7 @@ class Local:
         self.rng = rng
         self.settings = settings
         self.outbox = Outbox(store, me)
+        self.paged_keys = PagedKeys(self.outbox)
         self.budget = Budget(settings.background_percent)
         self.intake = FileIntake(store, self.outbox, self.budget)
         self.damage = DamagedRows(store)
@@ -149,8 +152,7 @@ class Local:
         self.median_ahead = 0
         """How far the median of the members' wall clocks is ahead of this node's, in ms."""
         self.majority_ahead: int | None = None
-        """How far ahead the clocks of a majority of all members are at least; None while fewer have
-        been heard."""
+        """The least that a majority of the clocks is ahead; None while fewer have been heard."""
         self.skewed = False
         """Whether any peer's clock is so far off that deadlines must allow for it."""
         self.deaf = False

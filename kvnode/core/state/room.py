@@ -8,6 +8,8 @@ from __future__ import annotations
 from kvnode.core.state.local import Local
 from kvnode.core.values.store import EXHAUSTED, OVERFULL
 from kvnode.core.values.versions import merge_held
+from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGE
+from kvnode.protocol.redis.pages import kind_of, size_in
 from kvnode.protocol.types import Record, decode_record
 
 DISK_FULL = "its disk is full"
@@ -20,8 +22,17 @@ def payload(register: Record) -> int:
         return 0
     version = register[0]
     write = version.intent.write if version.intent else None
-    values = version.value, write[0] if write else None
-    return max(0 if value is None else 1 + len(value) for value in values)
+    staged = _size(write[0], write[2]) if write else 0
+    return max(_size(version.value, version.meta), staged)
+
+
+def _size(value: bytes | None, meta: int) -> int:
+    """A head has the size of all its elements, so that a pop never grows, wherever they move."""
+    if value is None:
+        return 0
+    if kind_of(meta) in HEAD_KINDS:
+        return 8 + size_in(value)
+    return 1 if kind_of(meta) == PAGE else 1 + len(value)
 
 
 def record_fits(local: Local, key: bytes, record: bytes) -> bool:

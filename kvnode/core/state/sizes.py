@@ -1,6 +1,8 @@
 """The size limit of a put, for a key that may have been written under a higher one.
 
-Promises: a put that does not enlarge this node's copy of its key is within the limit.
+Promises: a put that does not enlarge this node's copy of its key is within the limit. So is a
+collection in mode `strong` whose elements are: what a get has returned can be put back. The next
+command that changes it gives it pages.
 Never: reads anything for a put within `max_pair_bytes`.
 """
 
@@ -12,7 +14,9 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.protocol.messages import Get, Put
-from kvnode.protocol.types import Version, decode_record
+from kvnode.protocol.redis.kinds import KIND_NAMES, unpack_collection
+from kvnode.protocol.redis.pages import PAGED_PROTOCOL, kind_of
+from kvnode.protocol.types import HASH, STRONG, Version, decode_record
 
 
 def pair_limit(local: Local, request: Get | Put) -> int:
@@ -22,9 +26,22 @@ def pair_limit(local: Local, request: Get | Put) -> int:
         return limit
     value_bytes = len(request.value or b"")
     size = len(request.key) + value_bytes
-    if size > limit and _holds_as_much(local, request.key, value_bytes):
+    if size > limit and (
+        _may_get_pages(local, request) or _holds_as_much(local, request.key, value_bytes)
+    ):
         return size
     return limit
+
+
+def _may_get_pages(local: Local, request: Put) -> bool:
+    kind = kind_of(request.meta)
+    if request.mode != STRONG or local.protocol < PAGED_PROTOCOL or kind not in KIND_NAMES:
+        return False
+    items = unpack_collection(kind, request.value or b"")
+    if not items:
+        return False
+    elements = map(b"".join, items.items()) if kind == HASH else items
+    return max(map(len, elements)) <= local.settings.max_pair_bytes
 
 
 def _holds_as_much(local: Local, key: bytes, value_bytes: int) -> bool:

@@ -42,6 +42,8 @@ class Negotiation:
         self.agreed: dict[NodeId, Greeting] = {}
         """Peer -> a greeting that `admits` has passed since the protocol last changed."""
         self._ranges: dict[NodeId, tuple[int, int]] = {}
+        self.floor = oldest
+        """A node whose newest protocol is below this could not read what is stored here."""
         self.unsaved = False
         """Whether `save` would return anything new."""
 
@@ -71,13 +73,13 @@ class Negotiation:
             self._heard = {peer: self._heard[peer] for peer in self._peers if peer in self._heard}
             self.agreed.clear()
         self.agreed.pop(sender, None)
-        if greeting.knows_any(self._oldest, self._newest):
+        if greeting.knows_any(self.floor, self._newest):
             self._heard[sender] = greeting
         else:
             self._heard.pop(sender, None)
         self._choose()
         readable = self._oldest <= greeting.version <= self._newest
-        if readable and greeting.knows_any(self.protocol, self.protocol):
+        if readable and sender in self._heard and greeting.knows_any(self.protocol, self.protocol):
             self.agreed[sender] = greeting
         return sender in self.agreed
 
@@ -89,6 +91,8 @@ class Negotiation:
                 f"{theirs}, and this node knows {protocol_range(self._oldest, self._newest)}: they "
                 "cannot work together. Upgrade all members to one release before any gets the next"
             )
+        if not greeting.knows_any(self.floor, self._newest):
+            return f"{theirs}, and cannot read the large collections of this cluster: upgrade it"
         behind = [p for p, heard in self._counted().items() if heard.known[1] < greeting.known[0]]
         if not behind:
             return ""

@@ -7,7 +7,7 @@ of scans, this node's answers to its own requests, ticks.
     only reads      one digest read, or two equal readings (`snapshots.py`); locks if the keys keep changing
     one key         one function, in one round
     several keys    locks (`locking.py`), after those that are ahead at this node (`queueing.py`)
-    a script        `scripts.py`
+    a script        `scripts.py`; so does one that has met a large collection, and written nothing
 """
 
 from __future__ import annotations
@@ -19,19 +19,37 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import Reply, pack_step
+from kvnode.core.functions.builtin import READ_STORED
+from kvnode.core.functions.content import NEEDS_PAGES, wants_pages
 from kvnode.core.functions.packing import pack_reply
+from kvnode.core.functions.together import UNREADABLE
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Steps, Tasks
+from kvnode.core.transactions.collector import PageCollector
 from kvnode.core.transactions.locking import IntentWrites, is_committed, reply_of
 from kvnode.core.transactions.queueing import TransactionQueue
 from kvnode.core.transactions.scripts import Scripts
 from kvnode.core.transactions.snapshots import CHANGING, Snapshots, replies_at_once
+from kvnode.core.transactions.wholevalues import WholeValues
 from kvnode.protocol.messages import Error, Failed, Put, Scanned, Written
 from kvnode.protocol.notifications import size_of, total_size_problem
+from kvnode.protocol.redis.kinds import PAGED_KINDS
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import RELEASE, SCRIPT, Transact, transaction_problem
 from kvnode.protocol.types import DEFAULT, STRONG, Address, Intent, Millis, Record
+
+_ON_STORED = (READ_STORED, b"kv:write")
+_STORED_KINDS = frozenset((b"%d" % kind,) for kind in PAGED_KINDS)
+
+
+def _uses_stored(ask: Transact) -> bool:
+    """Whether a transaction would see a head, or forge one."""
+    return any(
+        step.function == READ_STORED
+        or (step.function == b"kv:write" and step.args[3:] in _STORED_KINDS)
+        for step in ask.steps
+    )
 
 
 class Transactions:
@@ -60,19 +78,26 @@ class Transactions:
         """Ids of the committed transactions whose keys this node releases."""
         self._queue = TransactionQueue(local, self.tasks, self._finishing)
         self.scripts = Scripts(local, self.tasks, self._finishing, self._answer, publisher)
+        self.whole_values = WholeValues(local, tasks, self.scripts.evaluator)
+        self._collector = PageCollector(local, tasks)
 
     def on_transact(self, client: Address, ask: Transact) -> None:
         """Begin a transaction, or refuse it before it leaves a trace."""
         local, keys, steps = self._local, ask.keys, len(ask.steps or ask.gets)
+        functions = {step.function for step in ask.steps}
         if problem := transaction_problem(keys, steps):
             refusal = Error.INVALID, problem
+        elif not functions.isdisjoint(_ON_STORED) and client != local.me and _uses_stored(ask):
+            refusal = Error.INVALID, "no client reads or writes a head or a page"
         elif not local.routes.is_member:
             refusal = Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
         elif self.tasks.transactions + len(self._queue.waiting) >= config.TRANSACTIONS_MAX:
             refusal = Error.OVERLOADED, f"{config.TRANSACTIONS_MAX} transactions are under way here"
         elif ask.messages:
             return self.tasks.start(self._publishing(client, ask))
-        elif SCRIPT not in (functions := {step.function for step in ask.steps}):
+        elif SCRIPT not in functions:
+            if self._expects_pages(ask, functions):
+                return self._with_pages(client, ask)
             longest = config.BALLOT_LIFE_MS + steps  # many keys take many ballots
             timeout = min(ask.timeout_ms or local.settings.deadline_ms, longest)
             go_on = partial(self._after_reading, client, ask, keys, local.now + timeout)
@@ -82,11 +107,33 @@ class Transactions:
                 and timeout > config.HURRIED_MS
             )
             return None if reads and self._read_list(keys, go_on) else go_on(None)
-        elif self.scripts.waiting >= config.SCRIPTS_WAITING_MAX:
-            refusal = Error.OVERLOADED, f"{config.SCRIPTS_WAITING_MAX} scripts wait here"
         else:
             return self.scripts.begin(client, ask, keys)
         return self._answer(client, ask.rid, Failed(0, 0, *refusal))
+
+    def _expects_pages(self, ask: Transact, functions: set[bytes]) -> bool:
+        known, hinted = self._local.functions, self._local.paged_keys.hinted
+        if not functions.isdisjoint(known.paged):
+            return True
+        return bool(hinted) and any(
+            step.function in known.on_elements and not hinted.isdisjoint((step.key, *step.more))
+            for step in ask.steps
+        )
+
+    def _with_pages(self, client: Address, ask: Transact) -> None:
+        """Begin a transaction that needs the pages of large collections."""
+        known, functions = self._local.functions, {step.function for step in ask.steps}
+        if functions <= known.reads:
+            return self.tasks.start(self.scripts.read(client, ask, ask.keys))
+        if not all(name in known.steps or name in known.several for name in functions):
+            return self._answer(client, ask.rid, UNREADABLE)
+        return self.scripts.begin(client, ask, ask.keys, has_scripts=False)
+
+    def _after_first_try(self, client: Address, ask: Transact, result: Reply | Failed) -> None:
+        """Answer a client, unless its transaction has written nothing because it needs pages."""
+        if wants_pages(result) or (ask.steps and type(result) is tuple and NEEDS_PAGES in result):
+            return self._with_pages(client, ask)
+        return self._answer(client, ask.rid, result)
 
     def _publishing(self, client: Address, ask: Transact) -> Coroutine[None]:
         """Carry out a transaction, and then publish its messages, also if its client has gone."""
@@ -116,7 +163,7 @@ class Transactions:
                 ask, keys, records, self._local.cluster_wall, self._local.functions
             )
             if result is not CHANGING:
-                return self._answer(client, ask.rid, result)
+                return self._after_first_try(client, ask, result)
         return self.tasks.start(self._transact(client, ask.with_steps(), keys, deadline))
 
     def _transact(
@@ -127,7 +174,7 @@ class Transactions:
         functions = {step.function for step in ask.steps}
         if not keys:
             return self._answer(client, ask.rid, ())
-        answer = partial(self._answer, client, ask.rid)
+        answer = partial(self._after_first_try, client, ask)
         if self._local.functions.reads.issuperset(functions):
             few = 1 < len(keys) <= config.TRANSACTION_ASKED_MAX and not ask.pipelined
             # Where transactions queue, no two readings would be equal.
@@ -226,8 +273,9 @@ class Transactions:
         self.tasks.start(steps())
 
     def on_tick(self, now: Millis) -> None:
-        """Let queued transactions go on that have waited for long."""
+        """Let queued transactions go on that have waited for long, and collect pages."""
         self._queue.on_tick(now)
+        self._collector.on_tick(now)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

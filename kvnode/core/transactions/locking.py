@@ -18,6 +18,10 @@ first key is held before any other, is released after all others, and is never h
 The coordinator carries out all steps, at one time (`moment.py`). The new value of the first key goes
 with the commit. A key that is only overwritten gets its value with its first hold. The first hold of
 another key carries its commands, and is repeated only if the coordinator then computes something else.
+
+A script may use undeclared keys. They are held too, and it runs again. The other keys stay locked, so
+that a name which it makes from them stays the same. But backups need the commit record in the smallest
+key, so a key below the first one takes a new attempt.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.functions import GONE, Content, Problem, Reply, builtin, pack_step
-from kvnode.core.functions.content import Changes
+from kvnode.core.functions.content import NEEDS_PAGES, Changes
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import digest_of_write, stored
@@ -40,6 +44,8 @@ from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Outcome, Steps
 from kvnode.core.transactions.moment import moment_of
 from kvnode.protocol.messages import Error, Failed, Put, Written
+from kvnode.protocol.redis.kinds import COLLECTIONS
+from kvnode.protocol.redis.pages import PAGED_PROTOCOL, plain_bytes_max
 from kvnode.protocol.transactions import (
     ABORT,
     COMMIT,
@@ -58,8 +64,22 @@ ANTICIPATING_PROTOCOL = 4
 ABORTED = Failed(0, 0, Error.OVERLOADED, KEYS_IN_USE)
 EXPIRING = Failed(0, 0, Error.OVERLOADED, "keys of this transaction expired while it read them")
 
+SMALLER_KEY = Failed(
+    0,
+    0,
+    Error.OVERLOADED,
+    "the script used other undeclared keys in each attempt: name them in KEYS",
+)
+
+
+class MoreKeys(msgspec.Struct, frozen=True):
+    """An evaluation is discarded, because a script has used these keys without declaring them."""
+
+    keys: tuple[bytes, ...]
+
+
 Evaluate: TypeAlias = Callable[
-    [Mapping[bytes, Content], WallMillis], Steps[tuple[Reply, Changes, Time] | Failed]
+    [Mapping[bytes, Content], WallMillis], Steps[tuple[Reply, Changes, Time] | MoreKeys | Failed]
 ]
 """What the locked keys hold, and the time -> the replies of a transaction with scripts, what it
 writes, and the time after which those writes must be dated (`scriptclock.py`)."""
@@ -170,6 +190,9 @@ class Attempt:
         """The times of the versions that the held keys have."""
         self._committed: bool | None = False
         """None if nobody knows."""
+        self._wall: WallMillis = 0
+        """The time of the last evaluation."""
+        self.undeclared: list[bytes] = []
 
     def run(self, evaluate: Evaluate | None) -> Steps[Reply | Failed]:
         """Steps 1 to 3. Ends with the replies, with null or a problem of a hold, or with a failure."""
@@ -203,7 +226,12 @@ class Attempt:
             for key, replies in self._told.items()
         }
         computed = yield from self._compute(contents, evaluate)
-        if isinstance(computed, Failed):
+        while isinstance(computed, MoreKeys):
+            if (stop := (yield from self._hold_undeclared(computed.keys))) != ():
+                return stop
+            contents |= {key: builtin.content_held(self._told[key]) for key in computed.keys}
+            computed = yield from self._compute(contents, evaluate)
+        if isinstance(computed, Failed | Problem):
             return computed
         replies, changed = computed
         commands = {k: [b"", *builtin.writing(new)] for k, new in changed.items() if k not in blind}
@@ -213,14 +241,25 @@ class Attempt:
             elif key not in changed:
                 commands[key] = [b"", builtin.READ_STEP]  # takes back what its hold has written
         last = commands.pop(first, [])
-        if found := [key for key in commands if key not in contents]:  # index entries of items
+        if found := [key for key in commands if key not in contents]:  # pages, and index entries
             assert first < min(found), "backups need the commit record in the smallest key"
             self._others += found
+            self._deadline += config.PAGE_MS * len(found) if evaluate else 0
             if problem := transaction_problem(self._others, 0):
                 return Failed(0, 0, Error.INVALID, problem)
         if (stop := (yield from self._hold(commands))) != ():
             return stop
         return (yield from self._commit(replies, last))
+
+    def _hold_undeclared(self, keys: Sequence[bytes]) -> Steps[Reply | Failed]:
+        self.undeclared += keys
+        self._others += keys
+        if problem := transaction_problem([self._first, *self._others], 0):
+            return Failed(0, 0, Error.INVALID, problem)
+        if min(keys) < self._first:
+            return SMALLER_KEY
+        self._deadline += config.PAGE_MS * len(keys)
+        return (yield from self._hold({key: [b"", builtin.READ_STEP] for key in keys}))
 
     def _has_staged(self, key: bytes, content: Content | None) -> bool:
         """Whether the hold of a key has made this content of it; None for no change."""
@@ -228,27 +267,38 @@ class Attempt:
 
     def _compute(
         self, contents: Mapping[bytes, Content], evaluate: Evaluate | None
-    ) -> Steps[tuple[Reply, Changes] | Failed]:
+    ) -> Steps[tuple[Reply, Changes] | MoreKeys | Problem | Failed]:
         """Carry out all steps at one time. Ends with their replies and what they write."""
-        wall = moment_of(contents.values(), self._local.cluster_wall)
+        wall = moment_of(contents.values(), self._wall or self._local.cluster_wall)
         if wall is None:
             return EXPIRING
+        self._wall = wall
         if evaluate is None:
-            return self._local.functions.run(
+            plain = self._local.functions.run(
                 self._ask.steps,
                 contents,
                 lambda step, held: self._local.functions.apply(
                     step.function, step.args, held, wall
                 ),
             )
+            return NEEDS_PAGES if self._needs_pages(*plain) else plain
         began = self._local.now
         dated = {key: held._replace(cas=self._versions[key]) for key, held in contents.items()}
         evaluated = yield from evaluate(dated, wall)
         self._deadline += self._local.now - began  # scripts have a limit of their own
-        if isinstance(evaluated, Failed):
+        if isinstance(evaluated, Failed | MoreKeys):
             return evaluated
         replies, changes, self._writes.after = evaluated
         return replies, changes
+
+    def _needs_pages(self, replies: Sequence[Reply], changes: Changes) -> bool:
+        """Whether a step has met a head, or a collection is to get one."""
+        if NEEDS_PAGES in replies:
+            return True
+        sizes = [len(new.value or b"") for new in changes.values() if new.kind in COLLECTIONS]
+        if not sizes or self._local.protocol < PAGED_PROTOCOL:
+            return False
+        return max(sizes) > plain_bytes_max(self._local.settings.page_bytes)
 
     def _hold(self, commands: dict[bytes, list[bytes]]) -> Steps[Reply | Failed]:
         """Hold keys. Ends with what stops the transaction; empty if nothing does."""
@@ -333,3 +383,6 @@ def lock(
         finish.finishing.discard(intent.id)
         if not again:
             return
+        if attempt.undeclared:
+            ask = replace(ask, steps=(), gets=[*ask.keys, *attempt.undeclared])
+            intent = replace(intent, first=ask.key)

@@ -35,12 +35,21 @@ class ScriptClock:
     def __init__(self) -> None:
         self._last = 0
 
-    def reserve(self, count: int, wall: WallMillis, versions: Iterable[Time]) -> int:
-        """The first of so many microseconds in a row, for scripts on keys with these versions."""
+    def reserve(
+        self, count: int, wall: WallMillis, versions: Iterable[Time], again: int = 0
+    ) -> int:
+        """The first of so many microseconds in a row, for scripts on keys with these versions.
+
+        again: what a discarded run of the same scripts has got. They keep it if it is late enough.
+        """
         limit = (wall + config.SCRIPT_TIME_AHEAD_MS) * 1000
-        first = self._last + 1 if wall * 1000 <= self._last < limit else wall * 1000
+        first = wall * 1000
         for time in versions:
             if time >> 16 >= wall and first <= (floor := micros_of(time)) < limit:
                 first = floor + 1
+        if first <= again < limit:
+            return again
+        if first <= self._last < limit:
+            first = self._last + 1
         self._last = first + count - 1
         return first

@@ -26,6 +26,7 @@ from kvnode.fronts.common.asking import (
     in_part,
 )
 from kvnode.protocol.redis.databases import MARK, stored_key
+from kvnode.protocol.transactions import SCRIPT
 from kvnode.protocol.types import EVENTUAL
 
 
@@ -48,6 +49,9 @@ def in_database(request: Request, db: int) -> Request:
 def _stored(run: Run, db: int) -> Run:
     if not (db or run.more) and run.key < MARK:
         return run
+    if run.function == SCRIPT and not run.key:  # no key tells the database of its undeclared ones
+        source, mode, *rest = run.args
+        return replace(run, args=(source, b"%b %d" % (mode, db), *rest))
     more = tuple([stored_key(db, key) for key in run.more])
     return replace(run, key=stored_key(db, run.key), more=more)
 

@@ -19,7 +19,7 @@ the one that was written last.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from random import Random
 from typing import Any, TypeAlias, cast
 
@@ -27,7 +27,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import Content, Problem, Reply
+from kvnode.core.functions import Content, Problem, Reply, Simple
+from kvnode.core.functions.content import wants_pages
 from kvnode.core.functions.packing import unpack_reply
 from kvnode.core.functions.registry import Functions
 from kvnode.core.functions.stored import content_of
@@ -46,7 +47,8 @@ from kvnode.fronts.common.oversized import Oversized
 from kvnode.protocol import messages as m
 from kvnode.protocol.notifications import Disconnected, DoorReply, DoorRequest, Gap, Push
 from kvnode.protocol.redis.databases import STORED, are_usual, key_problem
-from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.redis.kinds import kind_name
+from kvnode.protocol.redis.pages import without_heads
 from kvnode.protocol.redis.patterns import matches, prefix_of
 from kvnode.protocol.requests import EVENTUAL_KEY
 from kvnode.protocol.transactions import KeyStep
@@ -62,6 +64,10 @@ from kvnode.protocol.types import (
 )
 
 EMPTY = Content(None)
+AS_TRANSACTION = Simple("as a transaction")
+"""In place of a known reply: the run was sent as a transaction, which can use pages."""
+ASK_AGAIN = Simple("ask again")
+"""In place of a reply: the run has done nothing, and has to be sent in that way."""
 
 Tell: TypeAlias = Callable[[Connection, Ask], Reply]
 """Answers what only the node itself knows."""
@@ -94,11 +100,12 @@ class Lookups(Struct):
         """Count one lookup. It has missed if it answers as it would without the key."""
         if type(reply) is Problem:
             return
-        absent = (
-            None
-            if run.function == b"GET"
-            else functions.apply(run.function, run.args, EMPTY, 0).reply
-        )
+        if run.function in functions.paged:
+            absent = functions.paged[run.function](EMPTY, run.args, 0).reply
+        elif run.function == b"GET":
+            absent = None
+        else:
+            absent = functions.apply(run.function, run.args, EMPTY, 0).reply
         if reply == absent:
             self.misses += 1
         else:
@@ -135,6 +142,8 @@ class Desk:
         """Request id -> the question, and its reply if that is known already."""
         self._held: deque[m.Message] = deque()
         """Messages of `_asked` that have not gone to the node yet."""
+        self.paged_keys: Container[bytes] = ()
+        """Keys that the node expects to have large collections."""
         self._remembers = False
         """Whether the node is asked how each request went, since the first KV.STORY."""
         self._story: m.Story | None = None
@@ -160,7 +169,11 @@ class Desk:
             if asked is None:
                 self._hear_unasked(message)
                 continue
-            self.connection.answer(rid - 1, self._heard(message, *asked, wall))
+            reply = self._heard(message, *asked, wall)
+            if reply is ASK_AGAIN:
+                self._held.append(self._as_transaction(rid, cast("Run", asked[0])))
+            else:
+                self.connection.answer(rid - 1, reply)
 
     def _hear_unasked(self, message: object) -> None:
         if isinstance(message, Push):
@@ -187,7 +200,7 @@ class Desk:
 
     def hear_alone(self, message: Any, wall: WallMillis) -> bytes | None:
         """The packed reply to the lone command. None if it has gone to the pipeline: the node was too
-        busy to begin it, or has not read a list as a whole.
+        busy to begin it, has not read a list as a whole, or needs pages for it.
         """
         connection = self.connection
         assert connection.lone is not None
@@ -198,9 +211,14 @@ class Desk:
                 self._asked.pop(message.rid, None)
                 connection.enqueue()
                 return None
-        connection.lone = None
         if not isinstance(lone, list):
-            return packer(self._heard(message, lone, self._asked.pop(message.rid)[1], wall))
+            reply = self._heard(message, lone, self._asked.pop(message.rid)[1], wall)
+            if reply is ASK_AGAIN:
+                connection.enqueue()
+                return None
+            connection.lone = None
+            return packer(reply)
+        connection.lone = None
         if type(message) is m.Written:
             values: Any = unpack_reply(message.reply)
             self._lookups.count_gets(values)
@@ -216,6 +234,7 @@ class Desk:
         self, message: m.Message, question: Question, reply: Reply, wall: WallMillis
     ) -> Reply:
         """The reply that an answer gives. `reply` is the one that was known when it was asked."""
+        as_transaction = reply is AS_TRANSACTION
         if self._remembers and isinstance(message, m.Got | m.Written | m.Failed):
             self._story = message.story
         if type(message) is m.Got and type(question) is Run:
@@ -224,6 +243,8 @@ class Desk:
             reply = self._reply(message, question, wall)
         elif message.reply:
             reply = unpack_reply(message.reply)
+            if as_transaction and type(reply) is tuple:
+                (reply,) = reply
         elif type(question) is Run and question.mode == STRONG:  # its key is eventual
             reply = self._functions.blind_outcome(question.function, question.args, wall).reply
         if type(question) is Run:
@@ -232,6 +253,8 @@ class Desk:
             elif question.function in self._counted:
                 self._lookups.count_one(self._functions, question, reply)
             if type(reply) is Problem:
+                if wants_pages(reply) and not as_transaction:
+                    return ASK_AGAIN
                 self._oversized.note_replies((question,), reply)
         elif type(question) is Together:
             self._lookups.count(self.connection, question.runs, reply)
@@ -318,6 +341,10 @@ class Desk:
         """The same for one function of one key."""
         if not 0 < len(run.key) <= config.KEY_BYTES_MAX and (problem := no_key(run.key)):
             return problem
+        if run.function in self._functions.on_elements and (
+            run.function in self._functions.paged or run.key in self.paged_keys
+        ):
+            return self._as_transaction(rid, run)
         known: Reply = None
         if run.function in self._functions.reads:
             message: ToNode = m.Get(
@@ -341,6 +368,11 @@ class Desk:
             message = self._put(rid, run, content or EMPTY, wall)
         self._asked[rid] = (run, known)
         return message
+
+    def _as_transaction(self, rid: int, run: Run) -> m.Transact:
+        self._asked[rid] = (run, AS_TRANSACTION)
+        step = KeyStep(run.key, run.function, run.args)
+        return m.Transact(rid, (step,), config.FRONT_TIMEOUT_MS, db=STORED)
 
     def _transact(self, rid: int, together: Together) -> ToNode | Reply:
         """The same for several functions at one moment."""
@@ -421,7 +453,9 @@ class Desk:
             case m.Explained(), Ask():
                 return stories.explained(message, wall)
             case m.Got(), Ask():
-                return tuple(version.value for version in alive_in(message.record, wall))
+                return tuple(
+                    version.value for version in alive_in(without_heads(message.record), wall)
+                )
             case m.Scanned(), Walk():
                 return self._page(message, question, wall)
             case _:
@@ -434,7 +468,7 @@ class Desk:
             content = newest(row.record, wall)
             if walk.ends_alive and content.value is not None:
                 last = row.key
-            wanted = not walk.kind or KIND_NAMES.get(content.kind, "unknown").encode() == walk.kind
+            wanted = not walk.kind or kind_name(content.kind).encode() == walk.kind
             if wanted and content.value is not None and matches(walk.pattern, row.key):
                 details = row.key, content.expires_at, len(content.value)
                 found.append(details if walk.details else row.key)

@@ -30,7 +30,7 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.core.functions.registry import UNKNOWN, Functions, FunctionSet
-from kvnode.protocol.redis.kinds import KIND_NAMES
+from kvnode.protocol.redis.kinds import kind_name
 
 MONTH_S = 30 * 24 * 60 * 60
 """Up to this an expiry counts from now; a greater one is a date in seconds since 1970."""
@@ -82,7 +82,7 @@ def moment(text: bytes, now: int) -> int:
 def held(content: Content) -> bytes | None:
     """The value, if it is a string."""
     if content.kind != STRING:
-        kind = KIND_NAMES.get(content.kind)
+        kind = kind_name(content.kind)
         raise Refused(Problem(f"SERVER_ERROR this key holds a {kind} of a Redis client"))
     return content.value
 

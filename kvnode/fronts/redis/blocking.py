@@ -93,10 +93,14 @@ def _without_waiting(name: str, args: Args) -> Fan:
     (run,) = request.runs
     keys = run.key, *run.more
     combining.FUNCTIONS[run.function](keys, run.args, dict.fromkeys(keys, GONE))
+    _check_keys(keys)
+    return request
+
+
+def _check_keys(keys: Args) -> None:
     for key in keys:
         if problem := key_problem(0, key):
             raise Refused(Problem(f"ERR {problem}"))
-    return request
 
 
 def _timeout_ms(text: bytes) -> int:
@@ -108,18 +112,24 @@ def _timeout_ms(text: bytes) -> int:
     return math.ceil(seconds * 1000)
 
 
+def awaited_keys(keys: Args, db: int) -> tuple[bytes, ...]:
+    """The stored keys for which a command waits. Raises `Refused`."""
+    if len(keys) > config.BLOCKING_KEYS_MAX:
+        limit = f"the limit is {config.BLOCKING_KEYS_MAX}"
+        raise Refused(Problem(f"ERR the command waits for {len(keys)} keys; {limit}"))
+    _check_keys(keys)
+    return tuple(stored_key(db, key) for key in keys)
+
+
 class BlockingPop:
     """The steps of one blocking command."""
 
     def __init__(self, pop: Pop, db: int, listener: Listener) -> None:
         """Raises `Refused`."""
-        if len(pop.keys) > config.BLOCKING_KEYS_MAX:
-            limit = f"the limit is {config.BLOCKING_KEYS_MAX}"
-            raise Refused(Problem(f"ERR the command waits for {len(pop.keys)} keys; {limit}"))
         self._pop = pop
         self._db = db
         self._listener = listener
-        self._stored = tuple(stored_key(db, key) for key in pop.keys)
+        self._stored = awaited_keys(pop.keys, db)
         self._waited = False
 
     def request(self) -> Request:

@@ -116,7 +116,7 @@ def _keys(command: Sequence[bytes]) -> Reply:
         known = command[0].decode("latin-1").lower() in SPECS
         reason = "Invalid number of arguments specified for command"
         return Problem(f"ERR {reason if known else 'Invalid command specified'}")
-    if not (spec.first or spec.numkeys):
+    if not spec.has_keys:
         return Problem("ERR The command has no key arguments")
     keys = spec.keys(command)
     count = command[spec.numkeys] if spec.numkeys else b""

@@ -27,7 +27,7 @@ from kvnode.fronts.common.asking import Ask, Fan, Known, Request, Run, Then, fir
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import flush, in_database
 from kvnode.fronts.common.pipeline import Packer
-from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans
+from kvnode.fronts.redis import answers, blocking, databases, pubsub, scans, xread
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
@@ -585,6 +585,11 @@ class RedisConnection(Connection):
         if self.mode != STRONG:
             return in_mode(Run(command[1], command[0].upper()), self.mode, reads=False)
         try:
+            if spec.name == "xread":
+                read = xread.StreamRead(command[1:], self.version)
+                if read.timeout_ms is None or not waits:
+                    return in_database(read.at_once(), self.db)
+                return xread.BlockingRead(read, self.db, self._listen(), self.number).request()
             pop = blocking.parse(spec.name, command[1:])
             if not waits:
                 return in_database(pop.at_once, self.db)

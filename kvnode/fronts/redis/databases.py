@@ -57,12 +57,12 @@ def memory_usage(args: Args, db: int) -> Request:
 
     def size(replies: Sequence[Reply]) -> Reply:
         match replies[0]:
-            case (bytes(value), _, _, _):
-                return len(args[0]) + len(value)
+            case int(value_bytes):
+                return len(args[0]) + value_bytes
             case other:
                 return other
 
-    return Fan((Run(stored_key(db, args[0]), b"kv:read"),), size)
+    return Fan((Run(stored_key(db, args[0]), b"kv:size"),), size)
 
 
 def move(args: Args, db: int) -> Request:

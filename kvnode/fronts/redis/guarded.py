@@ -50,7 +50,7 @@ _WITHOUT_KEYS = {
 COMMAND_ROLES = {
     name: Role.READ if "readonly" in spec.flags else Role.WRITE
     for name, spec in SPECS.items()
-    if spec.first or spec.numkeys
+    if spec.has_keys
 } | by_name(_WITHOUT_KEYS)
 """A subcommand stands behind its command and a bar. The role of a command on keys follows from its row."""
 

@@ -85,7 +85,7 @@ def rule_of(spec: Spec, of_connection: Container[str]) -> ScopeRule | None:
     """The rule of a command. `of_connection`: the commands that do not pass through `in_database`."""
     if spec.name in RULES or spec.name in of_connection:
         return RULES.get(spec.name)
-    return _in_database if spec.first or spec.numkeys else None
+    return _in_database if spec.has_keys else None
 
 
 def command_in_scope(

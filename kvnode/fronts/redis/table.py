@@ -35,8 +35,17 @@ class Spec(NamedTuple):
         """Whether a command has the right number of words."""
         return len(command) == self.arity or len(command) >= -self.arity > 0
 
+    @property
+    def has_keys(self) -> bool:
+        """Whether the command can name keys."""
+        return bool(self.first) or "movablekeys" in self.flags
+
     def keys(self, command: Sequence[bytes]) -> list[bytes]:
         """The keys in a command."""
+        if self.name == "xread":
+            words = [*map(bytes.upper, command), b"STREAMS"]
+            streams = command[words.index(b"STREAMS") + 1 :]
+            return list(streams[: len(streams) // 2])
         end = self.last + 1 if self.last >= 0 else len(command) + self.last + 1
         keys = list(command[self.first : end : self.step]) if self.first else []
         if self.numkeys and (count := command[self.numkeys]).isdigit() and len(count) < 10:
@@ -190,6 +199,13 @@ zintercard   -3 readonly,keys@1 0 0 0 sorted-set  How many members all of the se
 zunionstore  -4 write,keys@2   1  1 1 sorted-set  Stores the members of any of the sets
 zinterstore  -4 write,keys@2   1  1 1 sorted-set  Stores the members of all of the sets
 zdiffstore   -4 write,keys@2   1  1 1 sorted-set  Stores the members of the first set alone
+xadd         -5 write,fast     1  1 1 stream      Adds an entry
+xtrim        -4 write          1  1 1 stream      Removes the oldest entries
+xdel         -3 write,fast     1  1 1 stream      Removes entries by their ids
+xlen          2 readonly,fast  1  1 1 stream      How many entries there are
+xrange       -4 readonly       1  1 1 stream      The entries between two ids
+xrevrange    -4 readonly       1  1 1 stream      The entries between two ids, from the newest
+xread        -4 readonly,blocking,movablekeys 0 0 0 stream Reads or awaits the entries after given ids
 eval         -3 keys@2         0  0 0 scripting   Runs a Lua script
 evalsha      -3 keys@2         0  0 0 scripting   Runs a script that this node knows
 eval_ro      -3 readonly,keys@2 0 0 0 scripting   Runs a Lua script that may only read

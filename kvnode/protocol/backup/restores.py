@@ -84,6 +84,8 @@ class RestoreState(Wire, frozen=True, tag=116):
     """Whether the next block has to wait."""
     failure: Text = ""
     """Why a block that it had taken was not stored."""
+    knows_pages: bool = False
+    """Whether it can read large collections."""
 
 
 class BeginRestore(Wire, frozen=True, tag=117):

@@ -36,6 +36,8 @@ class OpenSnapshot(Wire, frozen=True, tag=110):
     """After this time the fence lapses, and the snapshot is dropped."""
     even_lost: Annotated[tuple[Count, ...], Meta(max_length=config.SLOTS_MAX)] = ()
     """Partitions whose rows are wanted even if this node reports them as lost."""
+    knows_pages: bool = False
+    """Whether the reader marks a file that has large collections. If not, it is refused at the first."""
 
 
 class SnapshotOpened(Wire, frozen=True, tag=111):

@@ -3,4 +3,5 @@
 patterns.py   glob patterns
 databases.py  databases 0 to 15, as ranges of stored keys
 kinds.py      how hashes, lists, sets and sorted sets are packed into one value
+pages.py      how large ones, and streams, are stored as a head and pages
 """

@@ -23,11 +23,14 @@ MARK = b"\xff\xff\xff"
 """How a header begins. Nothing sorts higher, so `key >= MARK` tells whether a key begins with it."""
 TABLES = config.DATABASES
 """The database of DynamoDB's tables. Clients may read it, and only the door writes it."""
+PAGES = TABLES + 1
+"""The database of the pages of large collections. No client can name it."""
 HEADERS = tuple(
     start + crc_hqx(start, 0).to_bytes(2)
-    for start in (MARK + bytes([db]) for db in range(TABLES + 1))
+    for start in (MARK + bytes([db]) for db in range(PAGES + 1))
 )
 TABLES_HEADER = HEADERS[TABLES]
+PAGES_HEADER = HEADERS[PAGES]
 STORED = -1
 """In place of a database: the keys of this message are stored keys, of any database. A scan
 of them leaves the tables out."""
@@ -81,6 +84,6 @@ def key_problem(db: int, key: bytes) -> str:
     most = config.TABLE_KEY_BYTES_MAX if number == TABLES else config.KEY_BYTES_MAX
     if not 0 < len(own) <= most:
         return f"a key has 1 to {most} bytes here, this one has {len(own)}"
-    if db == STORED and key >= MARK and stored_key(*split_key(key)) != key:
+    if db == STORED and key >= MARK and (number == PAGES or stored_key(number, own) != key):
         return "this is not the stored key of any database"
     return ""

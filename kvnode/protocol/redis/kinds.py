@@ -7,6 +7,9 @@ that is no value.
     list   a msgpack array of elements
     set    a msgpack array of distinct members, in the order in which they came
     zset   a msgpack map of members and 64-bit floats, by score and then by member
+
+A stream is never stored as one value. In an export it is a msgpack array of its highest id, and a map of
+ids and their fields. `pages.py` has the stored form of streams and large collections.
 """
 
 from __future__ import annotations
@@ -18,15 +21,28 @@ import msgspec
 
 from kvnode.protocol.types import HASH, STRING
 
-LIST, SET, ZSET = 2, 3, 4
+LIST, SET, ZSET, STREAM = 2, 3, 4, 5
 KIND_NAMES = {STRING: "string", HASH: "hash", LIST: "list", SET: "set", ZSET: "zset"}
 """The kind in a version's `meta` -> what TYPE and an export call it."""
+COLLECTIONS = {HASH: "hash", LIST: "list", SET: "set", ZSET: "zset", STREAM: "stream"}
+HEAD, DESCRIBED = 0x10, 0x20
+"""Flags of such a kind: the value is the head of a large collection; or it is a text that describes
+one, in a reply."""
+HEAD_KINDS = frozenset(HEAD | kind for kind in COLLECTIONS)
+PAGE = 0x40
+"""The kind of a page."""
+PAGED_KINDS = HEAD_KINDS | {PAGE}
+STREAM_ID_BYTES = 16
 
 _FORMS: dict[int, tuple[Any, str]] = {
     HASH: (dict[bytes, bytes], "map of one field or more"),
     LIST: (list[bytes], "array of one element or more"),
     SET: (list[bytes], "array of one member or more, each once"),
     ZSET: (dict[bytes, float], "map of one member or more with their scores, the lowest first"),
+    STREAM: (
+        tuple[bytes, dict[bytes, list[bytes]]],
+        "array of its highest id, and a map of rising ids with their fields and values",
+    ),
 }
 _DECODERS = {kind: msgspec.msgpack.Decoder(form) for kind, (form, _) in _FORMS.items()}
 
@@ -54,5 +70,18 @@ def kind_problem(kind: int, value: bytes) -> str:
         valid = len(set(items)) == len(items)
     elif valid and kind == ZSET:
         valid = not any(map(math.isnan, items.values())) and list(items) == list(by_score(items))
-    name, form = KIND_NAMES[kind], _FORMS[kind][1]
+    elif valid and kind == STREAM:
+        valid = _is_stream(*items)
+    name, form = COLLECTIONS[kind], _FORMS[kind][1]
     return "" if valid else f"the value is not a {name}: that is a msgpack {form}"
+
+
+def _is_stream(last_id: bytes, entries: dict[bytes, list[bytes]]) -> bool:
+    ids = [*entries, last_id]
+    paired = all(fields and not len(fields) % 2 for fields in entries.values())
+    return paired and ids == sorted(ids) and set(map(len, ids)) == {STREAM_ID_BYTES}
+
+
+def kind_name(kind: int) -> str:
+    """What TYPE calls a value of any kind."""
+    return KIND_NAMES.get(kind) or COLLECTIONS.get(kind & ~(HEAD | DESCRIBED), "unknown")

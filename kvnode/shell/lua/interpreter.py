@@ -1,6 +1,6 @@
 """The interpreter: carries out the steps of a job, and runs each script in the sandbox.
 
-Promises: a script reaches its declared keys and nothing else. As in Redis, what it has written before
+Promises: a script reaches the keys of its database and nothing else. As in Redis, what it has written before
 an error stays. Never: limits time, or survives a crash of Lua: `child.py` and `process.py` see to that.
 """
 
@@ -15,22 +15,14 @@ from typing import Any
 from lupa.lua51 import LuaRuntime
 
 from kvnode import config
-from kvnode.core.functions import Content, Problem, Reply, size_problem
-from kvnode.core.functions.content import SYNTAX, Changes
+from kvnode.core.functions import Content, Problem, Reply
+from kvnode.core.functions.content import SYNTAX, Changes, Refused
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult, Step
 from kvnode.core.functions.packing import pack_reply
-from kvnode.fronts.redis.functions.declared import FUNCTIONS
-from kvnode.fronts.redis.scripts.calls import ScriptKeys
-from kvnode.fronts.redis.scripts.requests import (
-    COMPILES,
-    NOT_COMPILED,
-    WRITES,
-    sha_of,
-    split_mode,
-    usable_keys,
-)
+from kvnode.fronts.redis.scripts.calls import JobKeys, ScriptKeys
+from kvnode.fronts.redis.scripts.requests import COMPILES, NOT_COMPILED, WRITES, sha_of, split_mode
 from kvnode.protocol.notifications import Publication
-from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.databases import MARK, split_key
 from kvnode.protocol.transactions import SCRIPT, KeyStep
 from kvnode.shell.lua.binary import Cmsgpack, LuaStruct
 from kvnode.shell.lua.cjson import Cjson
@@ -59,6 +51,7 @@ SHEBANG_FLAGS = {
     b"no-cluster",
     b"allow-cross-slot-keys",
 }
+DATABASES = {b"%d" % db: db for db in range(config.DATABASES)}
 ERROR_BYTES_MAX = 4_096
 ARGUMENTS_MAX = 1_000
 BUSY = Problem("TRYAGAIN other scripts kept the Lua process of this node busy. Nothing was done")
@@ -126,6 +119,8 @@ class Interpreter:
             max_memory=config.SCRIPT_MEMORY_BYTES,
         )
         self._cjson = Cjson(lua, None)
+        self._secret = secrets.randbits(62)
+        self._random = Rand48(0)
         redis: dict[str, Callable[..., Any]] = {
             "sha1hex": _sha1hex,
             "setresp": self._choose_protocol,
@@ -136,7 +131,7 @@ class Interpreter:
             b"cmsgpack": self._library(Cmsgpack(lua).functions()),
             b"struct": self._library(LuaStruct(lua).functions()),
             b"bit": self._library(BIT),
-            b"math": self._library(Rand48(secrets.randbits(31)).functions()),
+            b"math": self._library(self._random.functions()),
         }
         sandbox = files("kvnode.shell.lua").joinpath("sandbox.lua").read_bytes()
         self._compile, self._run, self._run_spread, self._cjson.null = lua.execute(
@@ -146,13 +141,12 @@ class Interpreter:
             lua.table_from(libraries),
             lambda: self._library(Cjson(lua, self._cjson.null).functions()),
         )
-        self._seeds = itertools.count(secrets.randbits(62))
         self._compiled: dict[bytes, tuple[Any, bool]] = {}
         """Source -> its function, and whether it may only read."""
         self._compiled_bytes = 0
-        self._keys = ScriptKeys({}, 0, 0, self._seeds)
+        self._shared = JobKeys(ScriptJob(0, [], {}, 0, 0), iter(()))
+        self._keys = ScriptKeys(self._shared, {})
         """Those of the script that runs."""
-        self._oversized: list[bytes] = []
         self._latest = 0
         self._messages: tuple[tuple[int, Publication], ...] = ()
         self._version = 2
@@ -163,8 +157,10 @@ class Interpreter:
 
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
-        held, changed, packed, first = {**job.contents}, {}, [], 0
-        self._oversized, self._latest = [], 0
+        self._random.next_seed = seed = job.seed ^ self._secret
+        self._shared = shared = JobKeys(job, itertools.count(seed << 32))
+        held, changed, packed, first = shared.paging.open(), {}, [], 0
+        self._latest = 0
         self._messages = ()
         for steps in job.transactions:
             replies, changes = self._transaction(enumerate(steps, first), held, job, begins)
@@ -174,14 +170,17 @@ class Interpreter:
             first += len(steps)
             held |= changes
             changed.update(changes)
-        return ScriptResult(job.rid, packed, changed, self._oversized, self._latest, self._messages)
+        result = shared.paging.result(packed, {} if shared.missing else changed)
+        result.latest = self._latest
+        result.messages = self._messages
+        result.missing_keys = tuple(shared.missing)
+        return result
 
     def _transaction(
         self, steps: Iterable[tuple[int, Step]], held: Changes, job: ScriptJob, begins: Begins
     ) -> tuple[Reply, Changes]:
         replies: list[Reply] = []
         changed: Changes = {}
-        before = held
         for number, step in steps:
             reply: Reply
             if not begins(job, number):
@@ -191,15 +190,10 @@ class Interpreter:
             elif step[1] == SCRIPT:
                 reply, changes = self._script(step, held, job, number)
             else:
-                (reply,), changes = FUNCTIONS.run(
-                    [KeyStep(*step)],
-                    held,
-                    lambda own, of: FUNCTIONS.apply(own.function, own.args, of, job.wall),
-                )
-                for key, new in changes.items():
-                    if problem := size_problem(key, new, job.pair_bytes_max, before[key]):
-                        self._oversized.append(client_key(key))
-                        return problem, {}
+                try:
+                    reply, changes = self._shared.paging.step(KeyStep(*step), held)
+                except Refused as refused:
+                    return refused.problem, {}
             replies.append(reply)
             held = held | changes
             changed |= changes
@@ -208,22 +202,18 @@ class Interpreter:
     def _script(
         self, step: Step, held: Mapping[bytes, Content], job: ScriptJob, number: int
     ) -> tuple[Reply, Changes]:
-        key, _, args, more = step
-        keys = (key, *more) if key else ()
+        key, _, args, _ = step
         if len(args) < 3 or not (args[2].isdigit() and len(args[2]) < 10):
             return SYNTAX, {}
         source, mode, names = args[0], args[1], args[3 : 3 + int(args[2])]
         mode, channel_prefixes = split_mode(mode)
-        stored, copies = {}, {}
-        if names == keys:  # as in database 0
-            for key in keys:
-                copies[key] = held[key]
-        elif len(usable := usable_keys(names)) == len(keys):
-            stored = dict(zip(usable, keys, strict=True))
-            copies = dict(zip(usable, map(held.__getitem__, keys), strict=True))
-        else:
+        db = 0 if key < MARK else split_key(key)[0]
+        if not key:
+            mode, _, named = mode.partition(b" ")
+            db = DATABASES.get(named or b"0", config.DATABASES)
+        if db >= config.DATABASES:
             return SYNTAX, {}
-        self._keys = own = ScriptKeys(copies, job.wall, job.pair_bytes_max, self._seeds)
+        self._keys = own = ScriptKeys(self._shared, held, db)
         own.micros = (job.micros or own.micros) + number
         own.channel_prefixes = channel_prefixes
         if job.receivers:
@@ -241,13 +231,10 @@ class Interpreter:
             reply = reply_from(value, self._version) if returned else _error(value, source, line)
         except LuaMisuse as misuse:
             reply = Problem(str(misuse))
-        self._oversized += own.oversized
         if own.messages:
             self._messages += tuple(zip(itertools.repeat(number), own.messages))
         self._latest = own.micros if own.timed else self._latest
-        return reply, {
-            stored[name]: new for name, new in own.changes.items()
-        } if stored else own.changes
+        return reply, own.changes
 
     def _run_with(self, function: Any, keys: int, words: tuple[bytes, ...]) -> Any:
         """Run a script with so many of these words as KEYS, and the rest as ARGV. Lua makes a table

@@ -11,6 +11,7 @@ import operator
 import struct
 from collections.abc import Callable, Sequence
 from functools import reduce
+from hashlib import blake2b
 from typing import Any
 
 from kvnode.shell.lua.values import LuaMisuse, number_argument
@@ -74,16 +75,22 @@ class Rand48:
     """`math.random` and `math.randomseed` by the generator `lrand48` of POSIX, as in Redis."""
 
     def __init__(self, seed: int) -> None:
-        self._seed(seed)
+        self.next_seed: int | None = seed
+        """The seed of a job, until its first number is drawn. It is hashed: jobs count upward."""
+        self._state = 0
 
     def functions(self) -> dict[str, Callable[..., Any]]:
         """Its functions by name."""
         return {"random": self._random, "randomseed": self._seed}
 
     def _seed(self, *args: Any) -> None:
+        self.next_seed = None
         self._state = _whole(args, 1, "randomseed") % WORD << 16 | 0x330E
 
     def _random(self, *args: Any) -> float:
+        if self.next_seed is not None:
+            self._state = int.from_bytes(blake2b(b"%d" % self.next_seed, digest_size=6).digest())
+            self.next_seed = None
         self._state = (self._state * 0x5DEECE66D + 0xB) % (1 << 48)
         most = WORD // 2 - 1
         fraction = (self._state >> 17) % most / most

@@ -53,6 +53,8 @@ JUDGE = "judge"
 """Name of the client that reads everything in the end."""
 ENDS_WITHIN_MS = 5_000
 """Time limit of the last reads of registers."""
+PAGE_BYTES = (48, 64, 96, 128, 160)
+"""So small that the pages of collections split and merge all the time."""
 HEALS_WITHIN_MS = 60_000
 """Once all is mended the store must converge within this time, by its own means: nobody orders a
 repair."""
@@ -218,13 +220,14 @@ class Clients:
 def world_of(case: Case, library: Library, tell: Tell | None = None) -> World:
     """The world of a case. With one seed in four, its nodes begin with the oldest protocol."""
     usual = Settings(repair_interval_ms=case.repair_interval_ms)
+    settings = variations.SHORT_GRACE if case.reaps else usual
     world = World(
         case.seed,
         nodes=case.nodes,
         n=case.n,
-        settings=variations.SHORT_GRACE if case.reaps else usual,
+        settings=replace(settings, page_bytes=PAGE_BYTES[case.seed % len(PAGE_BYTES)]),
         tell=tell,
-        upgrading=_upgrades(case),
+        upgrading=upgrades(case),
     )
     world.native = library(world)
     return world
@@ -306,7 +309,7 @@ def _run(case: Case, world: World) -> CaseReport:
     )
 
 
-def _upgrades(case: Case) -> bool:
+def upgrades(case: Case) -> bool:
     """Whether some nodes speak the oldest member protocol."""
     return case.seed % 8 in (1, 7)
 
@@ -316,7 +319,7 @@ def _clients(
 ) -> Clients | RedisClients | TransactionClients | TableClients:
     assert case.load.speaks != MIXED, "the mixed workload has a run of its own: `mixed/run.py`"
     if case.load.speaks == DYNAMODB:
-        one_id = case.seed % 3 == 0 and not _upgrades(case)
+        one_id = case.seed % 3 == 0 and not upgrades(case)
         return TableClients(world, case.ops, one_id=one_id, calm=case.calm)
     if case.load.speaks == TRANSACTIONS:
         return TransactionClients(world, case)

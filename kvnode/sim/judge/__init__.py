@@ -11,6 +11,7 @@ orders.py       the same for the commands of Redis clients
 redis.py        a small Redis, by which those are judged
 transactions.py a small Redis of several keys, and transactions as their clients saw them
 notifications.py  subscribers and waiters
+jobs.py         the elements of large collections; `pages.py` their stored pages
 serial.py       whether they are strictly serializable, by a search for an order
 cycles.py       the same for list-append, by a search for cycles
 """

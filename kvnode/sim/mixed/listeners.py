@@ -52,7 +52,8 @@ def node_for(world: World, place: int) -> NodeId | None:
     return members[place % len(members)] if members else None
 
 
-def _fate(reply: object) -> Fate:
+def fate_of(reply: object) -> Fate:
+    """Whether a command with this reply has taken effect. Only the errors of faults may come."""
     if not isinstance(reply, ErrorReply):
         return Fate.FAILED if reply is None else Fate.OK
     assert reply.text.startswith((*MAYBE_DONE, *NOT_DONE)), f"a client is told {reply.text}"
@@ -110,7 +111,7 @@ class Listeners:
             return self._after(AGAIN_MS, self._subscribe, place, command)
 
         def on_reply(reply: object) -> None:
-            if _fate(reply) is Fate.OK:
+            if fate_of(reply) is Fate.OK:
                 history.confirmed = timeline.now
                 if not self._ended:
                     self._publish()
@@ -167,7 +168,7 @@ class Listeners:
 
     def _on_published(self, message: SentMessage, reply: object) -> None:
         self._unanswered -= 1
-        message.fate = _fate(reply)
+        message.fate = fate_of(reply)
 
     # ---- queues ----------------------------------------------------------------------------
 
@@ -189,8 +190,8 @@ class Listeners:
 
         def on_reply(reply: object) -> None:
             self._unanswered -= 1
-            queue.pushed |= dict.fromkeys(elements, _fate(reply))
-            if _fate(reply) is Fate.FAILED:
+            queue.pushed |= dict.fromkeys(elements, fate_of(reply))
+            if fate_of(reply) is Fate.FAILED:
                 self._after(2 * AGAIN_MS, self._push, queue)
 
         queue.pushed |= dict.fromkeys(elements, Fate.UNKNOWN)
@@ -209,8 +210,8 @@ class Listeners:
 
         def on_reply(reply: Any) -> None:
             queue.waiting -= 1
-            if _fate(reply) is not Fate.OK:
-                queue.unknown_pops += _fate(reply) is Fate.UNKNOWN and command != move
+            if fate_of(reply) is not Fate.OK:
+                queue.unknown_pops += fate_of(reply) is Fate.UNKNOWN and command != move
                 self._after(2 * AGAIN_MS if reply else 0, self._wait, queue, place)
             elif command == move:
                 queue.moved.append(reply)

@@ -41,6 +41,7 @@ from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
 from kvnode.sim.judge.transactions import Transaction
+from kvnode.sim.mixed import jobs
 from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients, TimedBackup, Tools
 from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.listeners import Listeners
@@ -66,7 +67,7 @@ NOT_EMPTY = "is not empty"
 
 def run_mixed(case: Case, tools: Tools, tell: Tell | None = None) -> CaseReport:
     """Run a case of the mixed workload from its beginning to the verdict."""
-    with in_force(short_limits(calm=case.calm) | variations.limits_of(case)):
+    with in_force(short_limits(calm=case.calm) | variations.limits_of(case) | jobs.LIMITS):
         return MixedRun(case, tools, tell).run()
 
 
@@ -90,6 +91,7 @@ class MixedRun:
         self._outcomes: Counter[str] = Counter()
         self._healed_ms: int | None = None
         self._table: TableClients | None = None
+        self._jobs: jobs.JobClients
         self._listeners: Listeners | None = None
         self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
 
@@ -113,6 +115,7 @@ class MixedRun:
         if self._case.seed % 16 in WITH_TABLE:
             self._begin_table(clients)
         self._listeners = Listeners(world, self._case, clients)
+        self._jobs = jobs.JobClients(world, self._case, clients)
         self._watch_group(clients, ops)
         breaker, operators = self._disturb(0, self._second)
         for op in ops:
@@ -238,7 +241,8 @@ class MixedRun:
         """Mend all, read every key, and judge the act."""
         world, case = self._world, self._case
         world.run_until(
-            lambda: clients.done and (not self._table or self._table.done), HEALS_WITHIN_MS
+            lambda: clients.done and self._jobs.done and (not self._table or self._table.done),
+            HEALS_WITHIN_MS,
         )
         self._faults += breaker.counts
         self._healed_ms = max(self._healed_ms or 0, heal(world, case, breaker, operators))
@@ -249,6 +253,10 @@ class MixedRun:
             self._table.read_all("", self._violations)
         world.run(EXPIRED_MS)
         self._conclude_notifications()
+        if restored:
+            self._violations += self._jobs.check_restored(restored, clients)
+        else:
+            self._violations += self._jobs.conclude(self._backups, self._outcomes)
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
         self._await_unlocked(clients.stored_keys(self._groups))

@@ -10,7 +10,7 @@ Never: loses bytes of a wire that lasts, or limits them: buffers belong to `shel
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from random import Random
 
 import hiredis
@@ -131,6 +131,7 @@ class SimDoor:
         self._wake = wake
         self._number = 0
         self.counts: dict[str, CommandCounts] = {}
+        self.paged_keys: Container[bytes] = ()
         self._stopping = False
         self.guests: dict[Address, tuple[Desk, GuestWire]] = {}
         self.due: list[tuple[Address, bytes | list[Message]]] = []
@@ -160,6 +161,7 @@ class SimDoor:
         else:
             protocol = "dynamodb" if isinstance(desk, HttpDesk) else "redis"
             desk.connection.counts = self.counts.setdefault(protocol, defaultdict(int))
+            desk.paged_keys = self.paged_keys
             self.guests[name] = desk, wire
 
     def stop(self, wall: WallMillis) -> None:

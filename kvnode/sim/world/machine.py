@@ -155,6 +155,7 @@ class SimNode:
         self._inbox: deque[tuple[Address, bytes | bytearray]] = deque()
         self._driver = Driver(self.node, self.disk, self, self._look)
         self.local.requests.doors = self.door.counts
+        self.door.paged_keys = self.local.paged_keys.hinted
         self._debts = Debts()
         self._turn_at = 0
         self.wake()

@@ -197,7 +197,12 @@ def test_every_other_function_can_write() -> None:
     }
     missing = FUNCTIONS.single.keys() - FUNCTIONS.reads - wrote
     # Their arguments are made, not typed.
-    assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write"}, missing
+    assert missing <= {b"kv:exec", b"kv:swap", b"ddb:write"} | {
+        b"XADD",
+        b"XDEL",
+        b"XTRIM",
+        b"kv:append",
+    }, missing
 
 
 def test_a_cas_does_not_fit_behind_a_write_in_the_same_round():

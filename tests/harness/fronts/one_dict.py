@@ -6,13 +6,16 @@ from collections.abc import Callable
 from random import Random
 
 from kvnode.core.functions import Content, Outcome, Problem, Reply, Simple
+from kvnode.core.functions.content import NEEDS_PAGES
 from kvnode.core.functions.evaluation import ScriptJob
 from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.paged.reader import DAMAGED
 from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
 from kvnode.fronts.common.connection import Connection
 from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.protocol.redis.databases import STORED, client_key, split_key
+from kvnode.protocol.redis.pages import digest_of_page
 from kvnode.protocol.redis.patterns import matches
 from kvnode.protocol.transactions import SCRIPT
 from tests.harness.fronts.lua import evaluate
@@ -21,7 +24,12 @@ from tests.harness.fronts.lua import evaluate
 class OneDict:
     """Keys and what they hold. Every write gets a new ballot."""
 
-    def __init__(self, wall: Callable[[], int] = lambda: 1_800_000_000_000) -> None:
+    def __init__(
+        self, wall: Callable[[], int] = lambda: 1_800_000_000_000, page_bytes: int = 0
+    ) -> None:
+        """`page_bytes`: with any, collections get pages."""
+        self.page_bytes = page_bytes
+        self.runs = 0
         self.contents: dict[bytes, Content] = {}
         self.asked: list[Question] = []
         self.wall = wall
@@ -33,6 +41,9 @@ class OneDict:
         """The answer of a node that owns everything."""
         self.asked.append(question)
         match question:
+            case Run(_, function) if self.page_bytes or function in FUNCTIONS.paged:
+                replies = self._together((question,), {})
+                return replies[0] if isinstance(replies, tuple) else replies
             case Run(key, function, args):
                 before = self.contents.get(key, Content(None))
                 reply, after = FUNCTIONS.apply(
@@ -81,19 +92,39 @@ class OneDict:
         for key, content in held.items():
             held[key] = content if self._held(key) else Content(None, cas=content.cas)
 
-        if any(run.function == SCRIPT for run in runs):
-            steps = [(run.key, run.function, run.args, run.more) for run in runs]
-            result = evaluate(ScriptJob(1, [steps], held, wall, self.pair_bytes_max))
-            self._write(result.changes)
-            return unpack_reply(result.replies[0])
+        if self.page_bytes or any(run.function == SCRIPT for run in runs):
+            return self._evaluate(runs, held, wall)
 
         def single(run, content):
             reply, after = FUNCTIONS.apply(run.function, run.args, content, wall)
             return Outcome(reply, after and after._replace(cas=-1))
 
         replies, changes = FUNCTIONS.run(runs, held, single)
+        if NEEDS_PAGES in replies:
+            return self._evaluate(runs, held, wall)
         self._write(changes)
         return replies
+
+    def _evaluate(self, runs, held, wall):
+        """Run a job until it has its keys and pages."""
+        steps = [(run.key, run.function, run.args, run.more) for run in runs]
+        job = ScriptJob(1, [steps], held, wall, self.pair_bytes_max, seed=self.runs)
+        job.page_bytes, job.may_page = self.page_bytes or 10**6, True
+        while True:
+            self.runs += 1
+            result = evaluate(job)
+            if not (result.missing_keys or result.missing_pages):
+                break
+            for key in result.missing_keys:
+                held[key] = self.contents[key] if self._held(key) else Content(None)
+            for key, digest in (result.missing_pages or {}).items():
+                job.pages[digest] = self.contents.get(key, Content(None)).value or b""
+                if digest_of_page(job.pages[digest]) != digest:
+                    return DAMAGED
+        if result.refusal:
+            return Problem(result.refusal)
+        self._write(result.changes)
+        return unpack_reply(result.replies[0])
 
     def _is(self, key: bytes, kind: bytes) -> bool:
         told = FUNCTIONS.apply(b"TYPE", (), self.contents[key], self.wall()).reply

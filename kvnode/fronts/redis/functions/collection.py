@@ -6,31 +6,43 @@ Never: draws a random number: a pick follows from the seed that the command brin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from hashlib import shake_128
-from typing import Any
+from typing import Any, TypeAlias, TypeVar
 
 from kvnode import config
 from kvnode.core.functions.content import (
     GONE,
+    NEEDS_PAGES,
     SYNTAX,
     WRONG_TYPE,
     Content,
+    Outcome,
     Problem,
     Refused,
     Reply,
 )
 from kvnode.core.functions.integers import INT_MAX, integer
+from kvnode.core.functions.paged import tree
+from kvnode.core.functions.paged.entries import paged_in
+from kvnode.core.functions.paged.parts import usual_count
+from kvnode.core.functions.paged.views import PagedDict, PagedList
 from kvnode.core.functions.unpacked import unpacked_in
 from kvnode.fronts.redis.functions.numbers import cursor_in
 from kvnode.protocol.redis.kinds import (
+    HEAD,
     KIND_NAMES,
+    LIST,
     SET,
     by_score,
     pack_collection,
     unpack_collection,
 )
 from kvnode.protocol.redis.patterns import matches
+
+T = TypeVar("T")
+Named: TypeAlias = dict[bytes, Any] | PagedDict
+"""A hash, a set or a sorted set."""
 
 NOT_POSITIVE = Problem("ERR value is out of range, must be positive")
 OUT_OF_RANGE = Problem("ERR value is out of range")
@@ -40,16 +52,27 @@ TOO_MANY = Problem(
 )
 
 
-def unpacked(content: Content, kind: int, *, ordered: bool = True) -> Any:
+def unpacked(
+    content: Content, kind: int, names: Sequence[bytes] = (), *, ordered: bool = True
+) -> Any:
     """The dict or list that a key of this kind holds, for a set a dict of its members; None without a
     value. Unless they are asked for `ordered`, the members of a sorted set may have any order.
+
+    A large collection comes as a view. names: those that the command will use, to be read at once.
     """
     if content.value is None:
         return None
     if content.kind != kind:
-        raise Refused(WRONG_TYPE)
+        raise Refused(NEEDS_PAGES if content.kind == HEAD | kind else WRONG_TYPE)
     if (value := unpacked_in(content)) is not None:
         return value.in_order() if ordered else value.items
+    if paged := paged_in(content):
+        if kind == LIST:
+            return PagedList(paged)
+        view = PagedDict(paged)
+        if names:
+            view.look_up(names)
+        return view
     items = unpack_collection(kind, content.value)
     if items is None:
         raise Refused(Problem(f"ERR the {KIND_NAMES[kind]} in this key is damaged"))
@@ -60,11 +83,27 @@ def holding(content: Content, kind: int, items: Any, *, ordered: bool = True) ->
     """The content with this dict or list. `ordered`: the members of a sorted set stand in their order."""
     if not items:
         return GONE
+    if type(items) in (PagedList, PagedDict):
+        changed: Content = items.changed().within(content)
+        return changed
     if (value := unpacked_in(content)) is not None:
         value.change(items, ordered=ordered)
         return Content(content.value, content.expires_at, content.flags, kind)
     items = list(items) if kind == SET else items if ordered else by_score(items)
     return Content(pack_collection(items), content.expires_at, content.flags, kind)
+
+
+def whole(held: dict[bytes, T] | PagedDict) -> dict[bytes, T]:
+    """All elements of a hash, set or sorted set."""
+    return held.whole() if isinstance(held, PagedDict) else held
+
+
+def without(content: Content, kind: int, held: Named, names: Sequence[bytes]) -> Outcome:
+    """How many of these fields or members there were, and the content without them."""
+    if isinstance(held, PagedDict):
+        held.look_up(names)
+    gone = [held.pop(name) for name in names if name in held]
+    return Outcome(len(gone), holding(content, kind, held) if gone else None)
 
 
 def at_least(least: int, text: bytes, problem: Problem = NOT_POSITIVE) -> int:
@@ -90,37 +129,62 @@ def span(first: int, last: int, length: int) -> slice:
 
 
 def scanned(
+    content: Content,
+    kind: int,
     args: Sequence[bytes],
-    members: Callable[[], Collection[bytes]],
-    shown: Callable[[bytes], Iterable[bytes]],
+    shown: Callable[[bytes, Any], Iterable[bytes]],
 ) -> Reply:
-    """The reply to HSCAN, SSCAN and ZSCAN: all members that match, at once, and cursor 0."""
-    cursor_in(args[0])
-    held, pattern = members(), b"*"
+    """The reply to HSCAN, SSCAN and ZSCAN. What would fit a pair comes at once, whatever the cursor is."""
+    cursor = cursor_in(args[0])
+    held, pattern, count = unpacked(content, kind) or {}, b"*", 10
     rest = iter(args[1:] if held else ())
     for word in rest:
         value = next(rest, None)
         if value is not None and word.upper() == b"MATCH":
             pattern = value
-        elif value is None or word.upper() != b"COUNT" or integer(value) < 1:
+        elif value is None or word.upper() != b"COUNT" or (count := integer(value)) < 1:
             raise Refused(SYNTAX)
-    return b"0", tuple(text for each in held if matches(pattern, each) for text in shown(each))
+    following = 0
+    if isinstance(held, PagedDict) and held.paged.least_plain_bytes > held.paged.pair_bytes_max:
+        count = max(count, config.SCAN_ELEMENTS_MIN)
+        following, held = held.scan(cursor, min(count, usual_count(held.paged)))
+    found = [pair for pair in whole(held).items() if matches(pattern, pair[0])]
+    return b"%d" % following, tuple(text for pair in found for text in shown(*pair))
 
 
-def picked(members: Collection[bytes], count: int, seed: bytes, now: int) -> list[bytes]:
+def picked(held: Named, count: int, seed: bytes, now: int) -> list[bytes]:
     """So many distinct members at random, or for a negative count so many that may repeat."""
-    pool = list(members)
-    if count < 0 and pool and -count * (max(map(len, pool)) + 8) > config.PICKED_BYTES_MAX:
+    if not held:
+        return []
+    if not isinstance(held, PagedDict):
+        pool = list(held)
+        _check_repeats(count, pool)
+        return [pool[place] for place in _random_places(len(pool), count, seed, now)]
+    _check_repeats(count, [b""])
+    if min(count, len(held)) > config.ELEMENTS_AT_ONCE_MAX:
+        raise Refused(tree.TOO_MANY)
+    found = held.at(_random_places(len(held), count, seed, now))
+    _check_repeats(count, found)
+    return found
+
+
+def _check_repeats(count: int, members: list[bytes]) -> None:
+    if count < 0 and -count * (max(map(len, members)) + 8) > config.PICKED_BYTES_MAX:
         raise Refused(TOO_MANY)
-    number = min(count, len(pool)) if count >= 0 or not pool else -count
-    number = max(number, 0)
+
+
+def _random_places(length: int, count: int, seed: bytes, now: int) -> list[int]:
+    number = min(count, length) if count >= 0 else -count
     noise = memoryview(shake_128(b"%b %d" % (seed, now)).digest(8 * number)).cast("Q")
     if count < 0:
-        return [pool[draw % len(pool)] for draw in noise]
+        return [draw % length for draw in noise]
+    # A Fisher-Yates shuffle that keeps only the places which it has moved.
+    places, moved = [], dict[int, int]()
     for place, draw in enumerate(noise):
-        other = place + draw % (len(pool) - place)
-        pool[place], pool[other] = pool[other], pool[place]
-    return pool[:number]
+        other = place + draw % (length - place)
+        places.append(moved.get(other, other))
+        moved[other] = moved.get(place, place)
+    return places
 
 
 def pick_options(args: Sequence[bytes], word: bytes) -> tuple[int, bool]:

@@ -25,7 +25,7 @@ from kvnode.core.functions.content import (
     Unordered,
 )
 from kvnode.fronts.redis.functions import lists, sets, zsets
-from kvnode.fronts.redis.functions.collection import at_least, holding
+from kvnode.fronts.redis.functions.collection import at_least, holding, whole
 from kvnode.fronts.redis.functions.numbers import double
 from kvnode.fronts.redis.functions.zsets import Scores
 from kvnode.protocol.redis.kinds import SET, ZSET, by_score
@@ -123,7 +123,7 @@ def _stored(
 
 def _of_sets(how: int, *, stores: bool = False) -> Command:
     def combine(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
-        found = _members(how, [sets.members(held[key]) for key in keys[stores:]])
+        found = _members(how, [whole(sets.members(held[key])) for key in keys[stores:]])
         return _stored(keys[0], held, SET, found) if stores else (Unordered(tuple(found)), {})
 
     return combine
@@ -143,13 +143,15 @@ def _limit(args: Args) -> int | None:
 def sintercard(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     """SINTERCARD."""
     limit = _limit(args)
-    return len(_members(INTER, [sets.members(held[key]) for key in keys])[:limit]), {}
+    return len(_members(INTER, [whole(sets.members(held[key])) for key in keys])[:limit]), {}
 
 
 def _scored(content: Content) -> Scores:
     """A sorted set, or a set whose members all have the score 1."""
     is_set = content.value is not None and content.kind == SET
-    return dict.fromkeys(sets.members(content), 1.0) if is_set else zsets.scores(content)
+    if is_set:
+        return dict.fromkeys(whole(sets.members(content)), 1.0)
+    return whole(zsets.scores(content))
 
 
 def zintercard(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
@@ -196,7 +198,7 @@ def _of_zsets(how: int, *, stores: bool = False) -> Command:
         found = by_score(found)
         if stores:
             return _stored(keys[0], held, ZSET, {member: s + 0.0 for member, s in found.items()})
-        return zsets.shown(found, found, with_scores=with_scores), {}
+        return zsets.shown(found.items(), with_scores=with_scores), {}
 
     return combine
 
@@ -206,8 +208,7 @@ def zrangestore(keys: Args, args: Args, held: Held) -> tuple[Reply, Changes]:
     if len(args) < 2:
         raise Refused(SYNTAX)
     wanted = zsets.selection(args, stores=True)
-    source = zsets.scores(held[keys[-1]])
-    found = by_score({member: source[member] for member in wanted.of(source)})
+    found = by_score(dict(wanted.of(zsets.scores(held[keys[-1]]))))
     return _stored(keys[0], held, ZSET, found)
 
 

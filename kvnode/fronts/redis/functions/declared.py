@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvnode.core.functions.content import table
 from kvnode.core.functions.registry import Functions, FunctionSet, always
 from kvnode.fronts.redis.functions import (
     bits,
@@ -17,6 +18,7 @@ from kvnode.fronts.redis.functions import (
     lists,
     moves,
     sets,
+    streams,
     strings,
     zsets,
 )
@@ -56,8 +58,9 @@ def _is_plain_set(args: Sequence[bytes]) -> bool:
 DECLARED = FunctionSet(
     steps=_STEPS,
     several=moves.FUNCTIONS | combining.FUNCTIONS,
-    reads=(_READONLY & _STEPS.keys()) | {b"OBJECT"},
+    reads=(_READONLY & {*_STEPS, *streams.FUNCTIONS}) | {b"OBJECT", b"kv:size", streams.READ_AFTER},
     blind={b"SET": _is_plain_set, b"SETEX": always, b"PSETEX": always, b"UNLINK": always},
+    paged=streams.FUNCTIONS | table((b"kv:size", keys.size, 0, 0)),
     unpacked=_KINDS,
     valueless=_WITHOUT_VALUE,
 )

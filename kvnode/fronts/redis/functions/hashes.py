@@ -1,8 +1,7 @@
-"""The hash commands of Redis. A hash is one value: a msgpack map of its fields, in their order.
+"""The hash commands of Redis.
 
-Promises: each answers as Redis 7.2 does; a hash without fields is no value. Never: changes one field
-by itself: the whole hash is one register, so it is bounded by the size of a pair, and a change of
-several fields is atomic.
+Promises: each answers as Redis 7.2 does; a hash without fields is no value. Never: changes the order of
+the fields, which is that of their insertion.
 """
 
 from __future__ import annotations
@@ -25,11 +24,14 @@ from kvnode.core.functions.content import (
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.redis.functions.collection import (
     TOO_MANY,
+    Named,
     holding,
     pick_options,
     picked,
     scanned,
     unpacked,
+    whole,
+    without,
 )
 from kvnode.fronts.redis.functions.numbers import added, real, real_sum
 from kvnode.fronts.redis.table import commands
@@ -39,9 +41,9 @@ NOT_A_FLOAT = Problem("ERR hash value is not a float")
 INFINITE = Problem("ERR value is NaN or Infinity")
 
 
-def fields(content: Content) -> dict[bytes, bytes]:
+def fields(content: Content, names: Sequence[bytes] = ()) -> Named:
     """The fields of a hash; none if there is no value."""
-    return unpacked(content, HASH) or {}
+    return unpacked(content, HASH, names) or {}
 
 
 # ---- reading -----------------------------------------------------------------------------------
@@ -54,26 +56,27 @@ def hget(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def hmget(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HMGET."""
-    held = fields(content)
+    held = fields(content, args)
     found = tuple(held.get(name) for name in args)
-    if sum(map(len, filter(None, found))) > len(content.value or b"") + config.REPEATED_BYTES_MAX:
+    room = min(len(content.value or b""), config.PAGES_READ_BYTES_MAX) + config.REPEATED_BYTES_MAX
+    if sum(map(len, filter(None, found))) > room:
         return Outcome(Problem("ERR the reply would be too long: name each field once"))
     return Outcome(found)
 
 
 def hgetall(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HGETALL."""
-    return Outcome(Pairs(tuple(fields(content).items())))
+    return Outcome(Pairs(tuple(whole(fields(content)).items())))
 
 
 def hkeys(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HKEYS."""
-    return Outcome(tuple(fields(content)))
+    return Outcome(tuple(whole(fields(content))))
 
 
 def hvals(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HVALS."""
-    return Outcome(tuple(fields(content).values()))
+    return Outcome(tuple(whole(fields(content)).values()))
 
 
 def hlen(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -92,14 +95,8 @@ def hstrlen(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 
 def hscan(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """HSCAN: a hash is small, so all fields come at once and the next cursor is always 0."""
-    held: dict[bytes, bytes] = {}
-
-    def names() -> dict[bytes, bytes]:
-        held.update(fields(content))
-        return held
-
-    return Outcome(scanned(args, names, lambda name: (name, held[name])))
+    """HSCAN."""
+    return Outcome(scanned(content, HASH, args, lambda name, value: (name, value)))
 
 
 def hrandfield(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -121,7 +118,7 @@ def _set(content: Content, pairs: Sequence[bytes]) -> tuple[int, Content]:
     """How many fields are new, and the content with all of them."""
     held = fields(content)
     before = len(held)
-    held.update(zip(pairs[::2], pairs[1::2], strict=True))
+    held.update(dict(zip(pairs[::2], pairs[1::2], strict=True)))
     return len(held) - before, holding(content, HASH, held)
 
 
@@ -146,9 +143,7 @@ def hsetnx(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def hdel(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """HDEL: the reply counts the fields that were there."""
-    held = fields(content)
-    gone = [held.pop(name) for name in args if name in held]
-    return Outcome(len(gone), holding(content, HASH, held) if gone else None)
+    return without(content, HASH, fields(content), args)
 
 
 def hincrby(content: Content, args: Sequence[bytes], now: int) -> Outcome:

@@ -20,9 +20,9 @@ from kvnode.core.functions.content import (
     table,
 )
 from kvnode.core.functions.integers import is_integer
+from kvnode.core.functions.paged.entries import paged_in
 from kvnode.fronts.redis.functions.collection import unpacked
-from kvnode.fronts.redis.functions.hashes import fields
-from kvnode.protocol.redis.kinds import KIND_NAMES, LIST, SET, ZSET
+from kvnode.protocol.redis.kinds import HEAD, LIST, SET, STREAM, ZSET, kind_name
 
 EMBEDDED_BYTES = 44
 """Longest string that Redis calls `embstr`."""
@@ -30,6 +30,8 @@ LISTPACK_FIELDS, LISTPACK_BYTES = 512, 64
 """Most fields of a hash that Redis calls `listpack`, and their longest name or value."""
 LISTPACK_MEMBERS, LISTPACK_LIST_BYTES = 128, 8_192
 """The same for the members of a set or sorted set, and for the bytes of a list."""
+
+LARGE_ENCODINGS = {LIST: b"quicklist", ZSET: b"skiplist", STREAM: b"stream"}
 
 NO_FREQUENCY = Problem(
     "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
@@ -46,7 +48,12 @@ def type_of(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """TYPE."""
     if content.value is None:
         return Outcome(Simple("none"))
-    return Outcome(Simple(KIND_NAMES.get(content.kind, "unknown")))
+    return Outcome(Simple(kind_name(content.kind)))
+
+
+def size(content: Content, args: Sequence[bytes], now: int) -> Outcome:
+    """`kv:size`: the bytes of a value, or of all entries of a large collection."""
+    return Outcome(None if content.value is None else len(content.value))
 
 
 def describe(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -68,8 +75,10 @@ def describe(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 
 def _encoding(content: Content, value: bytes) -> bytes:
+    if content.kind & HEAD or paged_in(content):
+        return LARGE_ENCODINGS.get(content.kind & ~HEAD, b"hashtable")
     if content.kind == HASH:
-        held = fields(content)
+        held = unpacked(content, HASH)
         small = all(len(text) <= LISTPACK_BYTES for pair in held.items() for text in pair)
         return b"listpack" if small and len(held) <= LISTPACK_FIELDS else b"hashtable"
     if content.kind == LIST:

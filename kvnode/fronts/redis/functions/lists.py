@@ -1,11 +1,13 @@
-"""The list commands of Redis on one key. A list is one value, within the size of a pair.
+"""The list commands of Redis on one key.
 
 Promises: each answers as Redis 7.2 does. Never: waits for an element.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import islice
 
 from kvnode.core.functions.content import (
     NO_ARRAY,
@@ -19,10 +21,12 @@ from kvnode.core.functions.content import (
     wrong_number,
 )
 from kvnode.core.functions.integers import integer
+from kvnode.core.functions.paged.views import PagedList
 from kvnode.fronts.redis.functions.collection import at_least, holding, signed, span, unpacked
 from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import LIST
 
+SEARCH_STEP_MAX, NEAR_PLACES = 16_384, 64
 NO_KEY = Problem("ERR no such key")
 NO_INDEX = Problem("ERR index out of range")
 RANK_ZERO = Problem(
@@ -31,9 +35,26 @@ RANK_ZERO = Problem(
 )
 
 
-def elements(content: Content) -> list[bytes]:
+def elements(content: Content) -> list[bytes] | PagedList:
     """The elements of a list; none if there is no value."""
     return unpacked(content, LIST) or []
+
+
+def _places(
+    held: list[bytes] | PagedList, element: bytes, *, backwards: bool = False, within: int = 0
+) -> Iterator[int]:
+    """Where an element is, among all or `within` so many from one end. It reads no further than it must."""
+    length = len(held)
+    end = min(within or length, length)
+    done = 0
+    while done < end:
+        count = min(done + 4, SEARCH_STEP_MAX, end - done)
+        start = length - done - count if backwards else done
+        part = held[start : start + count]
+        if element in part:
+            found = [place for place, each in enumerate(part, start) if each == element]
+            yield from reversed(found) if backwards else found
+        done += count
 
 
 # ---- reading -----------------------------------------------------------------------------------
@@ -71,11 +92,11 @@ def lpos(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         elif not (rank := signed(value)):
             raise Refused(RANK_ZERO)
     held = elements(content)
-    looked_at = range(len(held))[:: 1 if rank > 0 else -1][: limits.get(b"MAXLEN") or None]
-    places = [place for place in looked_at if held[place] == args[0]][abs(rank) - 1 :]
+    found = _places(held, args[0], backwards=rank < 0, within=limits.get(b"MAXLEN", 0))
+    places = islice(found, abs(rank) - 1, None)
     if b"COUNT" in limits:
-        return Outcome(tuple(places[: limits[b"COUNT"] or None]))
-    return Outcome(places[0] if places else None)
+        return Outcome(tuple(islice(places, limits[b"COUNT"] or None)))
+    return Outcome(next(places, None))
 
 
 # ---- writing -----------------------------------------------------------------------------------
@@ -83,7 +104,11 @@ def lpos(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def pushed(content: Content, new: Sequence[bytes], *, left: bool) -> Outcome:
     """The new length, and the list with these elements, each pushed after the one before."""
-    held = [*reversed(new), *elements(content)] if left else [*elements(content), *new]
+    held = elements(content)
+    if left:
+        held[:0] = new[::-1]
+    else:
+        held[len(held) :] = new
     return Outcome(len(held), holding(content, LIST, held))
 
 
@@ -93,8 +118,10 @@ def popped(content: Content, count: int, *, left: bool) -> tuple[tuple[bytes, ..
     count = min(count, len(held))
     if not count:
         return (), None
-    taken, rest = (held[:count], held[count:]) if left else (held[: -count - 1 : -1], held[:-count])
-    return tuple(taken), holding(content, LIST, rest)
+    end = slice(count) if left else slice(-count, None)
+    taken = held[end]
+    del held[end]
+    return tuple(taken if left else reversed(taken)), holding(content, LIST, held)
 
 
 def _push(*, left: bool, creates: bool) -> Function:
@@ -126,7 +153,8 @@ def lset(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     index = integer(args[0])
     if not -len(held) <= index < len(held):
         raise Refused(NO_INDEX)
-    held[index] = args[1]
+    index %= len(held)
+    held[index : index + 1] = [args[1]]
     return Outcome(OK, holding(content, LIST, held))
 
 
@@ -136,9 +164,11 @@ def linsert(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if side not in (b"BEFORE", b"AFTER"):
         raise Refused(SYNTAX)
     held = elements(content)
-    if pivot not in held:
+    place = next(_places(held, pivot), None)
+    if place is None:
         return Outcome(-1 if held else 0)
-    held.insert(held.index(pivot) + (side == b"AFTER"), element)
+    place += side == b"AFTER"
+    held[place:place] = [element]
     return Outcome(len(held), holding(content, LIST, held))
 
 
@@ -146,18 +176,27 @@ def ltrim(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """LTRIM."""
     first, last = integer(args[0]), integer(args[1])
     held = elements(content)
-    kept = held[span(first, last, len(held))]
-    return Outcome(OK, holding(content, LIST, kept) if len(kept) < len(held) else None)
+    length = len(held)
+    kept = span(first, last, length)
+    del held[kept.stop :]
+    del held[: kept.start]
+    return Outcome(OK, holding(content, LIST, held) if len(held) < length else None)
 
 
 def lrem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """LREM: the first so many, the last so many for a negative count, or all for 0."""
     count = integer(args[0])
     held = elements(content)
-    places = [place for place, element in enumerate(held) if element == args[1]]
-    gone = set(places[count:] if count < 0 else places[: count or None])
-    kept = [element for place, element in enumerate(held) if place not in gone]
-    return Outcome(len(gone), holding(content, LIST, kept) if gone else None)
+    found = _places(held, args[1], backwards=count < 0)
+    gone = sorted(islice(found, min(abs(count), len(held)) or None))
+    removed = len(gone)
+    while gone:
+        # Places near each other go in one change, from the end so that the others stay valid.
+        near = bisect_left(gone, gone[-1] - NEAR_PLACES)
+        stretch = slice(gone[near], gone[-1] + 1)
+        held[stretch] = [element for element in held[stretch] if element != args[1]]
+        del gone[near:]
+    return Outcome(removed, holding(content, LIST, held) if removed else None)
 
 
 FUNCTIONS: dict[bytes, Function] = commands(

@@ -1,4 +1,4 @@
-"""The set commands of Redis on one key. A set is one value, within the size of a pair.
+"""The set commands of Redis on one key.
 
 Promises: each answers as Redis 7.2 does. Never: promises an order of the members.
 """
@@ -9,20 +9,23 @@ from collections.abc import Sequence
 
 from kvnode.core.functions.content import SYNTAX, Content, Function, Outcome, Refused, Unordered
 from kvnode.fronts.redis.functions.collection import (
+    Named,
     at_least,
     holding,
     picked,
     scanned,
     signed,
     unpacked,
+    whole,
+    without,
 )
 from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import SET
 
 
-def members(content: Content) -> dict[bytes, None]:
+def members(content: Content, names: Sequence[bytes] = ()) -> Named:
     """The members of a set, as the keys of a dict; none if there is no value."""
-    return unpacked(content, SET) or {}
+    return unpacked(content, SET, names) or {}
 
 
 def scard(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -32,7 +35,7 @@ def scard(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def smembers(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SMEMBERS."""
-    return Outcome(Unordered(tuple(members(content))))
+    return Outcome(Unordered(tuple(whole(members(content)))))
 
 
 def sismember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -42,13 +45,13 @@ def sismember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def smismember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SMISMEMBER."""
-    held = members(content)
+    held = members(content, args)
     return Outcome(tuple(int(member in held) for member in args))
 
 
 def sscan(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SSCAN."""
-    return Outcome(scanned(args, lambda: members(content), lambda member: (member,)))
+    return Outcome(scanned(content, SET, args, lambda member, _: (member,)))
 
 
 def srandmember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -64,16 +67,14 @@ def sadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SADD: the reply counts the members that are new."""
     held = members(content)
     before = len(held)
-    held |= dict.fromkeys(args)
+    held.update(dict.fromkeys(args))
     new = len(held) - before
     return Outcome(new, holding(content, SET, held) if new else None)
 
 
 def srem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """SREM: the reply counts the members that were there."""
-    held = members(content)
-    gone = [held.pop(member) for member in args if member in held]
-    return Outcome(len(gone), holding(content, SET, held) if gone else None)
+    return without(content, SET, members(content), args)
 
 
 def spop(content: Content, args: Sequence[bytes], now: int) -> Outcome:

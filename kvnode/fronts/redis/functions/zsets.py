@@ -1,4 +1,4 @@
-"""The sorted set commands of Redis on one key. A sorted set is one value, within the size of a pair.
+"""The sorted set commands of Redis on one key.
 
 Promises: each answers as Redis 7.2 does; scores are floats of 64 bits. Never: keeps a score that is
 not a number.
@@ -7,11 +7,11 @@ not a number.
 from __future__ import annotations
 
 import math
-from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from kvnode.core.functions.content import (
+    GONE,
     NO_ARRAY,
     SYNTAX,
     Content,
@@ -25,6 +25,7 @@ from kvnode.core.functions.content import (
 )
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.redis.functions.collection import (
+    Named,
     at_least,
     holding,
     pick_options,
@@ -32,14 +33,16 @@ from kvnode.fronts.redis.functions.collection import (
     scanned,
     span,
     unpacked,
+    without,
 )
 from kvnode.fronts.redis.functions.numbers import double, double_text
+from kvnode.fronts.redis.functions.ranking import Ranking, at_ranks, ranking_of
 from kvnode.fronts.redis.table import commands
 from kvnode.protocol.redis.kinds import ZSET
 
 Scores = dict[bytes, float]
 """Member -> its score."""
-Window = Callable[[Scores], slice]
+Window = Callable[[Ranking], slice]
 """Where a range lies among the members, the lowest first."""
 
 BAD_SCORES = Problem("ERR min or max is not a float")
@@ -56,14 +59,14 @@ ZADD_OPTIONS = frozenset((b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"))
 BYRANK, BYSCORE, BYLEX = b"BYRANK", b"BYSCORE", b"BYLEX"
 
 
-def scores(content: Content, *, ordered: bool = True) -> Scores:
+def scores(content: Content, names: Sequence[bytes] = (), *, ordered: bool = True) -> Named:
     """The members of a sorted set, the lowest first if `ordered`; none if there is no value."""
-    return unpacked(content, ZSET, ordered=ordered) or {}
+    return unpacked(content, ZSET, names, ordered=ordered) or {}
 
 
-def shown(members: Iterable[bytes], held: Scores, *, with_scores: bool) -> Reply:
+def shown(found: Iterable[tuple[bytes, float]], *, with_scores: bool) -> Reply:
     """These members as a reply."""
-    return Rows(tuple((each, held[each]) for each in members)) if with_scores else tuple(members)
+    return Rows(tuple(found)) if with_scores else tuple([member for member, _ in found])
 
 
 # ---- ranges ------------------------------------------------------------------------------------
@@ -71,17 +74,15 @@ def shown(members: Iterable[bytes], held: Scores, *, with_scores: bool) -> Reply
 
 def _ranks(low: bytes, high: bytes) -> Window:
     first, last = integer(low), integer(high)
-    return lambda held: span(first, last, len(held))
+    return lambda ranking: span(first, last, ranking.count)
 
 
 def _scores(low: bytes, high: bytes) -> Window:
     least, most = (double(end.removeprefix(b"("), BAD_SCORES, lax=True) for end in (low, high))
-    start = bisect_right if low.startswith(b"(") else bisect_left
-    stop = bisect_left if high.startswith(b"(") else bisect_right
 
-    def window(held: Scores) -> slice:
-        values = list(held.values())
-        return slice(start(values, least), stop(values, most))
+    def window(ranking: Ranking) -> slice:
+        start = ranking.below_score(least, or_equal=low.startswith(b"("))
+        return slice(start, ranking.below_score(most, or_equal=not high.startswith(b"(")))
 
     return window
 
@@ -90,12 +91,12 @@ def _texts(low: bytes, high: bytes) -> Window:
     if any(end not in (b"-", b"+") and not end.startswith((b"(", b"[")) for end in (low, high)):
         raise Refused(BAD_TEXTS)
 
-    def place(members: list[bytes], end: bytes, behind: bytes) -> int:
+    def place(ranking: Ranking, end: bytes, behind: bytes) -> int:
         if end in (b"-", b"+"):
-            return 0 if end == b"-" else len(members)
-        return (bisect_right if end.startswith(behind) else bisect_left)(members, end[1:])
+            return 0 if end == b"-" else ranking.count
+        return ranking.below_text(end[1:] + b"\0" if end.startswith(behind) else end[1:])
 
-    return lambda held: slice(place(list(held), low, b"("), place(list(held), high, b"["))
+    return lambda ranking: slice(place(ranking, low, b"("), place(ranking, high, b"["))
 
 
 WINDOWS = {BYRANK: _ranks, BYSCORE: _scores, BYLEX: _texts}
@@ -104,7 +105,7 @@ WINDOWS = {BYRANK: _ranks, BYSCORE: _scores, BYLEX: _texts}
 class Selection(NamedTuple):
     """What ZRANGE and its relatives ask for."""
 
-    of: Callable[[Scores], list[bytes]]
+    of: Callable[[Named], list[tuple[bytes, float]]]
     with_scores: bool
 
 
@@ -135,11 +136,13 @@ def selection(
     window = WINDOWS[by](*(args[1::-1] if backwards and by != BYRANK else args[:2]))
     step = -1 if backwards else 1
 
-    def select(held: Scores) -> list[bytes]:
+    def select(held: Named) -> list[tuple[bytes, float]]:
+        ranking = ranking_of(held)
+        ranks = range(ranking.count)
         if by == BYRANK:
-            return list(held)[::step][window(held)]
-        found = list(held)[window(held)][::step][offset:] if offset >= 0 else []
-        return found if limit < 0 else found[:limit]
+            return at_ranks(ranking, ranks[::step][window(ranking)])
+        ranks = ranks[window(ranking)][::step][offset:] if offset >= 0 else range(0)
+        return at_ranks(ranking, ranks if limit < 0 else ranks[:limit])
 
     return Selection(select, with_scores)
 
@@ -147,8 +150,7 @@ def selection(
 def _range(by: bytes = b"", *, backwards: bool = False) -> Function:
     def zrange(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         wanted = selection(args, by, backwards=backwards)
-        held = scores(content)
-        return Outcome(shown(wanted.of(held), held, with_scores=wanted.with_scores))
+        return Outcome(shown(wanted.of(scores(content)), with_scores=wanted.with_scores))
 
     return zrange
 
@@ -156,8 +158,8 @@ def _range(by: bytes = b"", *, backwards: bool = False) -> Function:
 def _count(by: bytes) -> Function:
     def count(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         window = WINDOWS[by](*args)
-        held = scores(content)
-        return Outcome(len(range(len(held))[window(held)]))
+        ranking = ranking_of(scores(content))
+        return Outcome(len(range(ranking.count)[window(ranking)]))
 
     return count
 
@@ -166,7 +168,11 @@ def _remove_range(by: bytes) -> Function:
     def remove(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         window = WINDOWS[by](*args)
         held = scores(content)
-        return _without(content, held, list(held)[window(held)])
+        ranking = ranking_of(held)
+        ranks = range(ranking.count)[window(ranking)]
+        if ranks and len(ranks) == ranking.count:
+            return Outcome(len(ranks), GONE)
+        return without(content, ZSET, held, [member for member, _ in at_ranks(ranking, ranks)])
 
     return remove
 
@@ -186,7 +192,7 @@ def zscore(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 def zmscore(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZMSCORE."""
-    return Outcome(tuple(map(scores(content, ordered=False).get, args)))
+    return Outcome(tuple(map(scores(content, args, ordered=False).get, args)))
 
 
 def _rank(name: str, step: int) -> Function:
@@ -198,7 +204,7 @@ def _rank(name: str, step: int) -> Function:
         held = scores(content)
         if args[0] not in held:
             return Outcome(NO_ARRAY if args[1:] else None)
-        place = list(held)[::step].index(args[0])
+        place = range(len(held))[::step][ranking_of(held).rank(args[0])]
         return Outcome((place, held[args[0]]) if args[1:] else place)
 
     return rank
@@ -206,13 +212,7 @@ def _rank(name: str, step: int) -> Function:
 
 def zscan(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZSCAN."""
-    held: Scores = {}
-
-    def members() -> Scores:
-        held.update(scores(content))
-        return held
-
-    return Outcome(scanned(args, members, lambda member: (member, double_text(held[member]))))
+    return Outcome(scanned(content, ZSET, args, lambda name, score: (name, double_text(score))))
 
 
 def zrandmember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -222,7 +222,7 @@ def zrandmember(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     found = picked(held, count, args[0], now)
     if not args[1:]:
         return Outcome(next(iter(found), None))
-    return Outcome(shown(found, held, with_scores=with_scores))
+    return Outcome(shown([(each, held[each]) for each in found], with_scores=with_scores))
 
 
 # ---- writing -----------------------------------------------------------------------------------
@@ -241,7 +241,7 @@ def zadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     if b"INCR" in options and pairs[2:]:
         raise Refused(ONE_INCREMENT)
     given = [double(text) for text in pairs[::2]]
-    held = scores(content, ordered=False)
+    held = scores(content, pairs[1::2], ordered=False)
     before, changed, last, ordered = len(held), 0, None, True
     for score, member in zip(given, pairs[1::2], strict=True):
         old = held.get(member)
@@ -253,7 +253,7 @@ def zadd(content: Content, args: Sequence[bytes], now: int) -> Outcome:
         if old is None or not (b"GT" in options and new <= old) | (b"LT" in options and new >= old):
             last = new
             if new != old:
-                top = next(reversed(held.items()), None)
+                top = next(reversed(held.items()), None) if type(held) is dict else None
                 ordered &= old is None and (top is None or (top[1], top[0]) < (new, member))
                 held[member], changed = new + 0.0, changed + 1  # Redis stores no negative zero
     reply = last if b"INCR" in options else changed if b"CH" in options else len(held) - before
@@ -265,14 +265,9 @@ def zincrby(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     return zadd(content, (b"INCR", *args), now)
 
 
-def _without(content: Content, held: Scores, members: Iterable[bytes]) -> Outcome:
-    gone = [held.pop(member) for member in members if member in held]
-    return Outcome(len(gone), holding(content, ZSET, held) if gone else None)
-
-
 def zrem(content: Content, args: Sequence[bytes], now: int) -> Outcome:
     """ZREM: the reply counts the members that were there."""
-    return _without(content, scores(content, ordered=False), args)
+    return without(content, ZSET, scores(content, ordered=False), args)
 
 
 def popped(
@@ -280,8 +275,8 @@ def popped(
 ) -> tuple[tuple[tuple[bytes, float], ...], Content | None]:
     """Up to so many members from one end, and the set without them; None if nothing changes."""
     held = scores(content)
-    taken = tuple(held.items())[:: 1 if lowest else -1][:count]
-    return taken, _without(content, held, dict(taken)).content
+    taken = at_ranks(ranking_of(held), range(len(held))[:: 1 if lowest else -1][:count])
+    return tuple(taken), without(content, ZSET, held, [member for member, _ in taken]).content
 
 
 def _pop(*, lowest: bool) -> Function:

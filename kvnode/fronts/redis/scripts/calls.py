@@ -1,16 +1,20 @@
-"""`redis.call`: the commands of one script, on copies of the keys that it has declared.
+"""`redis.call`: the commands of one script, on copies of its keys.
 
 Promises: a command answers as it does outside a script, and one that fails changes nothing. Time
-stands still during a script. Never: touches a key that was not declared.
+stands still during a script. Never: waits for a key or a page that its job lacks: it notes them, and
+goes on as if the key were empty, to find what else is missing. Such a run is discarded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply
-from kvnode.core.functions.content import STRING, Refused, enlarges, too_large
+from kvnode.core.functions.content import GONE, NEEDS_PAGES, Refused, too_large
+from kvnode.core.functions.evaluation import ScriptJob
+from kvnode.core.functions.paged.paging import Paging
+from kvnode.core.functions.paged.reader import DAMAGED, PagesMissing
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.fronts.common.asking import Fan, Known, Request, Run
 from kvnode.fronts.redis import answers, blocking, pubsub
@@ -18,36 +22,50 @@ from kvnode.fronts.redis.commands import Spec, look_up
 from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
+from kvnode.fronts.redis.xread import StreamRead
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
+from kvnode.protocol.redis.databases import stored_key
 
 UNKNOWN = Problem("ERR Unknown Redis command called from script")
 MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script")
 NOT_ALLOWED = Problem("ERR This Redis command is not allowed from script")
 READ_ONLY = Problem("ERR Write commands are not allowed from read-only scripts.")
-GROUPS = frozenset(("string", "bitmap", "generic", "hash", "list", "set", "sorted-set"))
+DISCARDED = Problem("ERR this run of the script lacks keys or pages")
+GROUPS = frozenset(("string", "bitmap", "generic", "hash", "list", "set", "sorted-set", "stream"))
 """Of these groups a script may call the commands that name their keys."""
 DELETES = (b"del", b"DEL")
+
+
+class JobKeys:
+    """What the scripts of one job share."""
+
+    def __init__(self, job: ScriptJob, seeds: Iterator[int]) -> None:
+        self.job = job
+        self.seeds = seeds
+        self.paging = Paging(FUNCTIONS, job)
+        self.missing: dict[bytes, None] = {}
+        """The stored keys that scripts have used, and that the job lacks."""
+        self.calls_ahead = 0
+        """The commands since the first one that lacked a key or a page, with that one."""
 
 
 class ScriptKeys:
     """The keys of one script while it runs, by the names that it has for them."""
 
-    def __init__(
-        self, held: dict[bytes, Content], wall: int, pair_bytes_max: int, seeds: Iterator[int]
-    ) -> None:
-        self._held = held
-        self._wall = wall
-        self._before = self._held.copy()
-        self._limit = pair_bytes_max
-        self._seeds = seeds
+    def __init__(self, shared: JobKeys, before: Mapping[bytes, Content], db: int = 0) -> None:
+        """`before`: what the stored keys of the job hold as the script begins."""
+        self._shared = shared
+        self._paging = shared.paging
+        self._before = before
+        self._db = db
+        self._held: dict[bytes, Content] = {}
+        self._wall = wall = shared.job.wall
         self.read_only = False
         self.micros = wall * 1000
         """What `TIME` tells."""
         self.timed = False
         """Whether the script has asked for that."""
         self._changes: dict[bytes, Content] = {}
-        self.oversized: list[bytes] = []
-        """The keys of the first writes that were refused for their size. A script may not tell."""
         self.messages: list[Publication] = []
         """What it has published."""
         self._published_bytes = 0
@@ -57,21 +75,15 @@ class ScriptKeys:
 
     def call(self, command: Sequence[bytes]) -> Reply:
         """Carry out one command."""
+        if self._shared.calls_ahead:
+            self._shared.calls_ahead += 1
+            if self._shared.calls_ahead > config.SCRIPT_CALLS_AHEAD:
+                return DISCARDED
         plain = PLAIN.get(command[0])
         short = plain.counts(command) if plain else len(command) == 2 and command[0] in DELETES
         allowed = not self.read_only or (plain is not None and "readonly" in plain.flags)
-        if short and allowed and command[1] in self._held:
-            # The short way for nearly all commands; what follows would come to the same.
-            name, key, args = command[0].upper(), command[1], command[2:]
-            if (held := self._held[key]).kind:
-                self._held[key] = held = FUNCTIONS.ready_for(
-                    name, args, held, self._limit - len(key)
-                )
-            outcome = FUNCTIONS.single[name](held, args, self._wall)
-            reply, after = outcome.reply, outcome.content
-            return (
-                self._checked(key, reply) if after is None else self._write({key: after}) or reply
-            )
+        if short and allowed and 0 < len(command[1]) <= config.KEY_BYTES_MAX:
+            return self._call_plain(command[0].upper(), command[1], command[2:])
         spec = look_up(command)
         if isinstance(spec, Problem):
             return MISCOUNTED if spec.text.startswith("ERR wrong number") else UNKNOWN
@@ -91,6 +103,33 @@ class ScriptKeys:
             case _:
                 return NOT_ALLOWED
 
+    def _call_plain(self, name: bytes, key: bytes, args: Sequence[bytes]) -> Reply:
+        """The short way for nearly all commands; `_run` would come to the same."""
+        held, function = self._held.get(key) or self._load(key), FUNCTIONS.with_pages[name]
+        if held.kind:
+            self._held[key] = held = FUNCTIONS.ready_for(name, args, held, self._paging.room(key))
+        try:
+            outcome = function(held, args, self._wall)
+        except PagesMissing:
+            self._shared.calls_ahead += 1
+            return function(GONE, args, self._wall).reply
+        if outcome.content is not None:
+            return self._write({key: outcome.content}) or outcome.reply
+        if outcome.reply is TOO_LARGE:  # a function does not know this node's limit
+            return self._paging.too_large(key, too_large(self._shared.job.pair_bytes_max)).problem
+        return DAMAGED if outcome.reply is NEEDS_PAGES else outcome.reply
+
+    def _load(self, name: bytes) -> Content:
+        """What a key holds that the script has not used yet."""
+        key = stored_key(self._db, name)
+        content = self._before.get(key)
+        if content is None:
+            content = GONE
+            self._shared.missing[key] = None
+            self._shared.calls_ahead += 1
+        self._held[name] = content
+        return content
+
     def _request(self, spec: Spec, args: Sequence[bytes]) -> Request:
         match spec.name:
             case "time":
@@ -103,6 +142,8 @@ class ScriptKeys:
             case "publish" | "spublish":
                 message = pubsub.publication(args, sharded=spec.name == "spublish")
                 return Known(READ_ONLY if self.read_only else self._publish(message))
+            case "xread":
+                return StreamRead(args).at_once()
             case _ if "blocking" in spec.flags:
                 return blocking.parse(spec.name, args).at_once
             case "copy" if [word.upper() for word in args[2:]] in ([], [b"REPLACE"]):
@@ -111,8 +152,8 @@ class ScriptKeys:
                 return Known(SAME_OBJECT) if same else run
             case "copy" | "move":
                 return Known(NOT_ALLOWED)
-            case _ if spec.group in GROUPS and (spec.first or spec.numkeys):
-                return request_of(spec, args, next(self._seeds))
+            case _ if spec.group in GROUPS and spec.has_keys:
+                return request_of(spec, args, next(self._shared.seeds))
             case _:
                 return Known(NOT_ALLOWED)
 
@@ -131,41 +172,31 @@ class ScriptKeys:
             if not 0 < len(key) <= config.KEY_BYTES_MAX:
                 most = config.KEY_BYTES_MAX
                 return Problem(f"ERR a key has 1 to {most} bytes here, this one has {len(key)}")
-            if key not in self._held:
-                name = key[:128].decode("latin-1")
-                return Problem(
-                    f"ERR Script attempted to access undeclared key '{name}': add it to KEYS"
-                )
-        contents = {key: as_stored(self._held[key]) for key in keys}
-        replies, changes = FUNCTIONS.run(
-            fan.runs,
-            contents,
-            lambda run, held: FUNCTIONS.apply(run.function, run.args, held, self._wall),
-        )
+        contents = {key: as_stored(self._held.get(key) or self._load(key)) for key in keys}
+        try:
+            replies, changes = self._paging.run(fan.runs, contents)
+        except PagesMissing:
+            self._shared.calls_ahead += 1
+            return fan.join(self._paging.run(fan.runs, dict.fromkeys(keys, GONE))[0])
         return self._write(changes) or fan.join(replies)
 
     def _write(self, changes: dict[bytes, Content]) -> Problem | None:
-        for key, content in changes.items():
-            large = len(key) + len(content.value or b"") > self._limit
-            if large and enlarges(self._before[key], content):
-                return self._too_large(key, content.kind)
+        limit = self._shared.job.pair_bytes_max
+        for name, content in changes.items():
+            if content.kind or len(name) + len(content.value or b"") > limit:
+                before = self._before.get(stored_key(self._db, name), GONE)
+                try:
+                    changes[name] = self._paging.fit(name, before, content)
+                except Refused as refused:
+                    return refused.problem
         self._held |= changes
         self._changes |= changes
         return None
 
-    def _checked(self, key: bytes, reply: Reply) -> Reply:
-        """The reply of a command that has written nothing, with this node's limit in an error of size."""
-        return self._too_large(key, STRING) if reply is TOO_LARGE else reply
-
-    def _too_large(self, key: bytes, kind: int) -> Problem:
-        if len(self.oversized) < config.OVERSIZED_PREFIXES_MAX:
-            self.oversized.append(key)
-        return too_large(self._limit, kind)
-
     @property
     def changes(self) -> dict[bytes, Content]:
-        """What the script has written."""
-        for key, content in self._changes.items():
-            if content.kind:
-                self._changes[key] = as_stored(content)
-        return self._changes
+        """What the script has written, by stored keys."""
+        changes = {}
+        for name, content in self._changes.items():
+            changes[stored_key(self._db, name)] = as_stored(content) if content.kind else content
+        return changes

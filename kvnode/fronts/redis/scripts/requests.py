@@ -4,7 +4,8 @@ Promises: a script is known from the moment its command is read, so a pipeline m
 Never: tells other nodes of a script, or keeps one over a restart: libraries load it again after NOSCRIPT.
 
 A script is one run of the function `EVAL`. Its keys are those of the run, and its arguments are the
-source, a mode, the number of keys, their names as the script will spell them, and ARGV.
+source, a mode, the number of keys, their names as the script will spell them, and ARGV. Without
+keys, a space and its database may follow the mode.
 """
 
 from __future__ import annotations

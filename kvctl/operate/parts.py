@@ -1,0 +1,236 @@
+"""Streams, and collections that are larger than any value, read and written in parts.
+
+Promises: a part is a `Sibling`, packed as a small collection of its kind. A list is read as it was at
+one moment. Of other types, every element that stays meanwhile is read. A written collection appears
+whole or not at all. Never: keeps more than one reply of a node in memory.
+"""
+
+from __future__ import annotations
+
+import itertools
+import secrets
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from msgspec.structs import replace
+
+from kvctl.client.errors import Conflict, Invalid, KvError
+from kvctl.client.items import Item, Sibling
+from kvctl.client.requests import ttl_ms_of
+from kvnode import config
+from kvnode.protocol.messages import Transact, Written
+from kvnode.protocol.redis.kinds import LIST, STREAM, pack_collection, unpack_collection
+from kvnode.protocol.redis.pages import NO_SINGLE_VALUE, TOO_MUCH_AT_ONCE, kind_of
+from kvnode.protocol.ring import hash_slot
+from kvnode.protocol.transactions import KeyStep
+from kvnode.protocol.types import pack_meta
+
+if TYPE_CHECKING:
+    from kvctl.client.blocking import Client
+
+PART_BYTES, READ_TRIES, STEP_S = 512 * 1024, 5, 60
+DRAFT_MS = 600_000
+"""How long the temporary key of an interrupted write stays."""
+
+
+class PartSpool:
+    """The parts of one collection, in a temporary file. They can be read once."""
+
+    def __init__(self) -> None:
+        self._file = tempfile.SpooledTemporaryFile(PART_BYTES)  # noqa: SIM115 -- see `close`
+        self._sizes: list[int] = []
+
+    def __len__(self) -> int:
+        return len(self._sizes)
+
+    def add(self, part: Sibling) -> None:
+        """Add elements, cut into parts that fit a line of an export."""
+        if len(part.value) > PART_BYTES and (halves := _halves(part)):
+            for half in halves:
+                self.add(half)
+        elif part.members:
+            self._sizes.append(self._file.write(msgspec.msgpack.encode(part)))
+
+    def __iter__(self) -> Iterator[Sibling]:
+        with self._file:
+            self._file.seek(0)
+            for size in self._sizes:
+                yield msgspec.msgpack.decode(self._file.read(size), type=Sibling)
+
+    def close(self) -> None:
+        """Discard the parts."""
+        self._file.close()
+
+
+def _halves(part: Sibling) -> list[Sibling]:
+    """A part as two; none if it has only one element."""
+    kind = kind_of(part.meta)
+    found = unpack_collection(kind, part.value)
+    items = found[1] if kind == STREAM else found
+    if len(items) < 2:
+        return []
+    listed = list(items.items()) if isinstance(items, dict) else items
+    halves = [type(items)(listed[: len(items) // 2]), type(items)(listed[len(items) // 2 :])]
+    if kind == STREAM:
+        halves = [(found[0], half) for half in halves]
+    return [replace(part, value=pack_collection(half)) for half in halves]
+
+
+def as_part(reply: Sequence[Any]) -> Sibling:
+    """The part in what `kv:read` gives."""
+    value, expires_at, flags, kind = reply
+    return Sibling(value, 0, 0, expires_at, pack_meta(kind, flags, 0))
+
+
+def _run(client: Client, steps: Iterable[KeyStep]) -> Any:
+    """The replies of a transaction. Raises `KvError`."""
+    request = Transact(0, tuple(steps), 0, db=client.db)
+    written = client.admin.ask(
+        Written, lambda rid, ms: replace(request, rid=rid, timeout_ms=ms), timeout=STEP_S
+    )
+    replies = msgspec.msgpack.decode(written.reply)
+    for reply in replies if isinstance(replies, list) else [replies]:
+        if isinstance(reply, dict) and reply["type"] == "problem":
+            raise Invalid(reply["text"].removeprefix("ERR "))
+    return replies
+
+
+def is_no_single_value(outcome: object) -> bool:
+    """Whether a get has failed because its key holds a stream, or a collection of more than 1 MB."""
+    return isinstance(outcome, Invalid) and NO_SINGLE_VALUE in outcome.message
+
+
+def fetch_or_describe(client: Client, key: bytes, mode: str | None = None) -> Item:
+    """`Client.fetch`, with a description in place of such a value. Raises `KvError`."""
+    try:
+        return client.fetch(key, mode=mode)
+    except Invalid as error:
+        if not is_no_single_value(error):
+            raise
+    found = [item for item in client.scan(key, limit=1) if item.key == key]
+    return found[0] if found else client.fetch(key, mode=mode)
+
+
+def is_described(item: Item) -> bool:
+    """Whether an item has a description in place of its value."""
+    return any(value.is_description for value in item.siblings)
+
+
+def excerpt_of(client: Client, key: bytes, count: int) -> Item | None:
+    """About so many elements of a large collection, as if they were all. Raises `KvError`."""
+    (reply,) = _run(client, [KeyStep(key, b"kv:part", (b"", b"%d" % count))])
+    if reply is None:
+        return None
+    item = Item(key, b"", register=True, db=client.db)
+    item.siblings = (as_part(reply[2]),)
+    return item
+
+
+def set_lifetime(client: Client, key: bytes, seconds: float | None) -> None:
+    """Set or remove the time to live of a register without reading it. Raises `KvError`."""
+    if seconds is None:
+        _run(client, [KeyStep(key, b"PERSIST")])
+    else:
+        _run(client, [KeyStep(key, b"PEXPIRE", (b"%d" % ttl_ms_of(seconds),))])
+
+
+def read_parts(client: Client, key: bytes) -> PartSpool | None:
+    """All parts of a collection; None if the key holds no large one any more. Raises `KvError`."""
+    for _ in range(READ_TRIES):
+        spool, cursor, first = PartSpool(), b"", None
+        count = config.ELEMENTS_AT_ONCE_MAX
+        while True:
+            step = KeyStep(key, b"kv:part", (cursor, b"%d" % count))
+            try:
+                version, reply = _run(client, [KeyStep(key, b"kv:version"), step])
+            except KvError as error:
+                if TOO_MUCH_AT_ONCE in error.message and count > 1:
+                    count = max(count // 8, 1)  # these elements are far larger than most
+                    continue
+                spool.close()
+                raise error.about(key) from None
+            if reply is None:
+                spool.close()
+                return None
+            collection, cursor, part = reply[0], reply[1], as_part(reply[2])
+            identity = version if kind_of(part.meta) == LIST else collection
+            first = first or identity
+            if identity != first:
+                break
+            spool.add(part)
+            if not cursor:
+                return spool
+        spool.close()
+    text = "the collection kept changing while it was read in parts"
+    raise Conflict(text, "pause its writers, or use kvctl backup create").about(key)
+
+
+def _temporary_key(key: bytes) -> bytes:
+    """A new name in the slot of a key: pages stay where their collection was created."""
+    start, slot = b"kvctl-import:%b:" % secrets.token_hex(8).encode(), hash_slot(key)
+    names = (b"%b%d" % (start, number) for number in itertools.count())
+    return next(name for name in names if hash_slot(name) == slot)
+
+
+class PartWriter:
+    """Builds a collection under a temporary key, and then renames that."""
+
+    def __init__(self, client: Client, key: bytes) -> None:
+        self._client = client
+        self._key = key
+        self._draft = _temporary_key(key)
+        self._expires_at = 0
+        self._begun = False
+
+    def add(self, part: Sibling) -> None:
+        """Add the next part. Raises `KvError`; call `discard` then."""
+        args = b"%d" % kind_of(part.meta), part.value
+        steps = [
+            KeyStep(self._draft, b"EXISTS"),
+            KeyStep(self._draft, b"kv:append", args),
+            KeyStep(self._draft, b"PEXPIRE", (b"%d" % DRAFT_MS,)),
+        ]
+        try:
+            existed, *_ = _run(self._client, steps)
+        except Invalid as error:
+            halves = _halves(part) if TOO_MUCH_AT_ONCE in error.message else []
+            if not halves:
+                raise
+            for half in halves:
+                self.add(half)
+            return
+        if self._begun and not existed:
+            raise Conflict("its earlier parts were deleted meanwhile")
+        self._begun = True
+        self._expires_at = part.expires_at
+
+    def finish(self, *, if_absent: bool = False) -> bool:
+        """Give the collection its key. False if that has a value and `if_absent`. Raises `KvError`."""
+        expiry = KeyStep(self._draft, b"PERSIST")
+        if self._expires_at:
+            expiry = KeyStep(self._draft, b"PEXPIREAT", (b"%d" % self._expires_at,))
+        rename = KeyStep(self._draft, b"RENAMENX" if if_absent else b"RENAME", more=(self._key,))
+        _, renamed, _ = _run(self._client, [expiry, rename, KeyStep(self._draft, b"DEL")])
+        return bool(renamed)
+
+    def discard(self) -> None:
+        """Delete what was written. If that fails, it expires."""
+        with suppress(KvError):
+            _run(self._client, [KeyStep(self._draft, b"DEL")])
+
+
+def write_parts(
+    client: Client, key: bytes, parts: Iterable[Sibling], *, if_absent: bool = False
+) -> bool:
+    """Write a collection. False if the key has a value and `if_absent`. Raises `KvError`."""
+    writer = PartWriter(client, key)
+    try:
+        for part in parts:
+            writer.add(part)
+        return writer.finish(if_absent=if_absent)
+    except KvError as error:
+        writer.discard()
+        raise error.about(key) from None

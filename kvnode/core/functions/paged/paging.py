@@ -1,0 +1,254 @@
+"""One evaluation of commands that may meet large collections, in the node or in its Lua process.
+
+Promises: no two keys ever share pages, and a command that is refused has changed nothing. Never:
+creates a head unless the job allows it.
+
+    open     a head becomes a `Paged`, which commands change like any value
+    fit      after each command: a plain collection that has grown too large becomes one, too
+    store    at the end: each becomes a head and its changed pages, or a plain value again
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions.content import (
+    EXCEEDS,
+    NEEDS_PAGES,
+    Changes,
+    Content,
+    Outcome,
+    Problem,
+    Refused,
+    Reply,
+    enlarges,
+    too_large,
+)
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.packing import pack_reply
+from kvnode.core.functions.paged.balance import Balancer
+from kvnode.core.functions.paged.entries import EMPTY_TREES, Paged, opened, paged_in
+from kvnode.core.functions.paged.reader import DAMAGED, FindPage, PageReader, PagesMissing
+from kvnode.core.functions.paged.tree import each_of
+from kvnode.core.functions.paged.views import empty, extended, plain_value
+from kvnode.core.functions.paged.writing import PageWriter
+from kvnode.core.functions.registry import Functions, KeyedStep
+from kvnode.core.functions.unpacked import as_stored
+from kvnode.protocol.limits import PAIR_SETTING
+from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, STREAM, unpack_collection
+from kvnode.protocol.redis.pages import (
+    TOO_MUCH_AT_ONCE,
+    Head,
+    new_id,
+    pack_head,
+    plain_bytes_max,
+    unpack_head,
+)
+from kvnode.protocol.transactions import KeyStep
+
+NOT_UPGRADED = Problem(
+    "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade"
+)
+WRITES_TOO_MUCH = Problem(
+    f"ERR this would write more than {config.PAGES_WRITTEN_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
+    "do it in parts. Nothing was written"
+)
+
+
+class Paging:
+    """The large collections of one job."""
+
+    def __init__(self, functions: Functions, job: ScriptJob, find: FindPage | None = None) -> None:
+        self._functions = functions
+        self._job = job
+        self._find = find
+        self._used = False
+        """Whether there is any."""
+        self.oversized: list[bytes] = []
+        """The keys of the first writes that were refused for their size. A script may not tell."""
+
+    @cached_property
+    def _reader(self) -> PageReader:
+        return PageReader(self._job.pages, self._find)
+
+    def open(self) -> Changes:
+        """The contents of the job, as commands are given them."""
+        held = {**self._job.contents}
+        for key, content in held.items():
+            if content.kind in HEAD_KINDS:
+                head = unpack_head(content.kind, content.value)
+                if head is not None and head.key == key:
+                    paged = opened(
+                        content.kind ^ HEAD, head, self._reader, self._job.pair_bytes_max
+                    )
+                    held[key] = content._replace(value=paged, kind=paged.kind)
+                    self._used = True
+        return held
+
+    def room(self, name: bytes) -> int:
+        """The most bytes of a plain collection under this key of a client."""
+        room = self._job.pair_bytes_max - len(name)
+        return min(room, plain_bytes_max(self._job.page_bytes)) if self._job.may_page else room
+
+    def run(self, steps: Sequence[KeyedStep], held: Changes) -> tuple[tuple[Reply, ...], Changes]:
+        """The replies and changes of commands, whatever their size. Raises `PagesMissing`."""
+        replies, changes = self._functions.run(steps, held, self._apply)
+        return tuple([DAMAGED if reply is NEEDS_PAGES else reply for reply in replies]), changes
+
+    def _apply(self, step: KeyedStep, content: Content) -> Outcome:
+        function = self._functions.with_pages.get(step.function)
+        if function is None:
+            return self._functions.apply(step.function, step.args, content, self._job.wall)
+        return function(content, step.args, self._job.wall)
+
+    def step(self, step: KeyStep, held: Changes) -> tuple[Reply, Changes]:
+        """One step of a transaction. Raises `Refused` if that fails as a whole."""
+        try:
+            (reply,), changes = self.run([step], {key: held[key] for key in (step.key, *step.more)})
+        except PagesMissing:
+            return None, {}
+        for key, content in changes.items():
+            changes[key] = self.fit(client_key(key), self._job.contents[key], content)
+        return reply, changes
+
+    def fit(self, name: bytes, before: Content, content: Content) -> Content:
+        """What a command has written, in a form that can be stored. Raises `Refused` if there is none.
+
+        before: what the key held earlier. A value may stay as large as that, whatever the limit is.
+        """
+        job, paged = self._job, paged_in(content)
+        if paged is None:
+            size = len(content.value or b"")
+            if content.value is None or size <= self.room(name):
+                return content
+            plain_before = paged_in(before) is None and before.kind not in HEAD_KINDS
+            shrinks = plain_before and not enlarges(before, content)
+            if shrinks and job.disk_full:
+                return content
+            fits = shrinks or len(name) + size <= job.pair_bytes_max
+            paged = self._to_paged(content) if job.may_page else None
+            if fits and (paged is None or paged.largest > self._element_bytes_max):
+                return content
+            if paged is None:
+                raise self.too_large(name, too_large(job.pair_bytes_max, content.kind))
+        elif paged.head is None and not job.may_page:
+            raise Refused(NOT_UPGRADED)
+        if paged.largest > self._element_bytes_max:
+            text = f"an element has {paged.largest} bytes, and may have {self._element_bytes_max} bytes"
+            raise self.too_large(name, Problem(f"{EXCEEDS[paged.kind]}: {text} ({PAIR_SETTING})"))
+        self._used = True
+        return paged.within(content)
+
+    @property
+    def _element_bytes_max(self) -> int:
+        ceiling = config.PAIR_BYTES_CEILING - config.PAGE_OVERHEAD_BYTES
+        return min(self._job.pair_bytes_max, ceiling)
+
+    def _to_paged(self, content: Content) -> Paged | None:
+        items = unpack_collection(content.kind, as_stored(content).value or b"")
+        if not items:
+            return None
+        return replace(
+            extended(empty(content.kind), items), pair_bytes_max=self._job.pair_bytes_max
+        )
+
+    def too_large(self, name: bytes, problem: Problem) -> Refused:
+        """Note that a write of this key is refused for its size."""
+        if len(self.oversized) < config.OVERSIZED_PREFIXES_MAX:
+            self.oversized.append(name)
+        return Refused(problem)
+
+    def result(self, replies: list[bytes], changes: Changes) -> ScriptResult:
+        """The result of the job, with heads and pages in place of its large collections."""
+        result = ScriptResult(self._job.rid, replies, changes, self.oversized)
+        if not self._used:
+            return result
+        result.changes = {}
+        try:
+            if changes and not self._reader.missing:
+                result.changes = self._store(changes)
+        except PagesMissing:
+            assert self._reader.missing
+        except Refused as refused:
+            result.refusal = refused.problem.text
+        result.missing_pages = self._reader.missing
+        result.exceeded = self._reader.exceeded
+        return result
+
+    def _store(self, changes: Changes) -> Changes:
+        stored = dict(changes)
+        large = {key: paged for key, content in changes.items() if (paged := paged_in(content))}
+        owners = _owners(large, changes)
+
+        def store(key: bytes, paged: Paged) -> None:
+            if paged.head is not None and owners[paged.head.id] != key:
+                paged = _copy(paged)
+            stored.update(self._writes(key, paged, changes[key]))
+
+        each_of(store, large.items())
+        written = sum(len(page.value or b"") for key, page in stored.items() if key not in changes)
+        if written > config.PAGES_WRITTEN_BYTES_MAX:
+            raise Refused(WRITES_TOO_MUCH)
+        return stored
+
+    def _writes(self, key: bytes, paged: Paged, content: Content) -> Changes:
+        job, size = self._job, len(paged)
+        if paged.kind != STREAM and size <= min(job.page_bytes, self.room(key)) // 2:
+            return {key: content._replace(value=plain_value(paged))}
+        trees = each_of(Balancer(job.page_bytes).balanced, zip(paged.trees))
+        if paged.head is None:
+            writer = PageWriter(Head(id=new_id(key, b"%d %d " % (job.seed, job.wall)), key=key))
+            head = writer.write(key, (), trees)
+        else:
+            writer = PageWriter(paged.head)
+            head = writer.write(key, opened(paged.kind, paged.head, self._reader).trees, trees)
+        value = pack_head(replace(head, last_id=paged.last_id, serial=paged.serial), size)
+        return {key: content._replace(value=value, kind=HEAD | paged.kind), **writer.pages}
+
+
+def _owners(large: Mapping[bytes, Paged], changes: Changes) -> dict[bytes, bytes]:
+    """Id -> the key that keeps its pages: the old one, unless that has got another value."""
+    owners: dict[bytes, bytes] = {}
+    for key, paged in large.items():
+        if (head := paged.head) is None:
+            continue
+        if key == head.key or head.key not in changes:
+            owners[head.id] = head.key
+        else:
+            owners.setdefault(head.id, key)
+    return owners
+
+
+def _copy(paged: Paged) -> Paged:
+    """A new collection with the same elements."""
+    if len(paged) > config.PAGES_WRITTEN_BYTES_MAX:
+        raise Refused(WRITES_TOO_MUCH)
+    pairs = zip(EMPTY_TREES[paged.kind], paged.trees, strict=True)
+    trees = [replace(new, root=old.slice(0, len(old))) for new, old in pairs]
+    return replace(paged, trees=tuple(trees), head=None)
+
+
+def evaluate(functions: Functions, job: ScriptJob, find: FindPage | None = None) -> ScriptResult:
+    """Carry out a job without scripts."""
+    paging = Paging(functions, job, find)
+    held, changed, packed = paging.open(), Changes(), []
+    for steps in job.transactions:
+        own, written, replies = dict(held), Changes(), []
+        try:
+            for step in steps:
+                reply, changes = paging.step(KeyStep(*step), own)
+                replies.append(reply)
+                own |= changes
+                written |= changes
+        except Refused as refused:
+            packed.append(pack_reply(refused.problem))
+            continue
+        packed.append(pack_reply(replies))
+        held = own
+        changed |= written
+    return paging.result(packed, changed)

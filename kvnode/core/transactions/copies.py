@@ -1,0 +1,95 @@
+"""Where a coordinator gets values and pages: from its own store, or by strong gets.
+
+Promises: a page is returned only if it has the digest that was asked for. Never: takes any other own
+copy for more than a guess: it may be stale, or never be chosen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kvnode import config
+from kvnode.core.functions import GONE, Content
+from kvnode.core.functions.stored import content_of, newest_of
+from kvnode.core.state.local import Local
+from kvnode.core.state.questions import Asker
+from kvnode.core.tasks.scheduler import Steps
+from kvnode.core.values.consensus import HEAD_BYTES, VALUED
+from kvnode.core.values.store import HOLE, Unreadable
+from kvnode.protocol.messages import Error, Failed, Get, Got
+from kvnode.protocol.redis.pages import digest_of_page
+from kvnode.protocol.transactions import KEYS_CHANGING
+from kvnode.protocol.types import DEFAULT, STRONG, Version, decode_record, decode_stored_record
+
+STALE_HEAD = Failed(0, 0, Error.OVERLOADED, KEYS_CHANGING)
+"""A page is not the one that its head names. Mostly the collection has changed since."""
+UNWRITTEN = Version(0, 0, {}, None)
+
+
+class Copies:
+    """The reads of one node's coordinators."""
+
+    def __init__(self, local: Local, rids: Asker) -> None:
+        self._local = local
+        self._rids = rids
+
+    def own_version(self, key: bytes) -> Version | None:
+        """What this node has accepted last; None if that is damaged, or if it is no owner."""
+        local = self._local
+        try:
+            kept = local.outbox.register(key) if local.routes.holds_all((key,)) else HOLE
+        except Unreadable:
+            return None
+        if kept < VALUED:
+            return UNWRITTEN
+        return None if kept >= HOLE else decode_stored_record(kept[HEAD_BYTES:])[0]
+
+    def own(self, key: bytes, *, even_locked: bool = False) -> Content | None:
+        """The same as a content; None also if it is locked."""
+        version = self.own_version(key)
+        if version is None or not (version.intent is None or even_locked):
+            return None
+        ended = 0 < version.expires_at <= self._local.cluster_wall
+        return Content(None, cas=version.time) if ended else content_of(version)
+
+    def own_page(self, key: bytes, digest: bytes) -> bytes | None:
+        """A page from this node's store. Until its release, a new one is in the intent."""
+        version = self.own_version(key)
+        if version is None:
+            return None
+        write = version.intent.write if version.intent is not None else None
+        for page in (write[0] if write else None, version.value):
+            if page is not None and digest_of_page(page) == digest:
+                return page
+        return None
+
+    def get(self, key: bytes, timeout: int, *, follow: bool = True) -> Steps[Content | Failed]:
+        """What a key holds now."""
+        (answer,) = yield [Get(self._rids.next(), key, DEFAULT, STRONG, timeout, follow=follow)]
+        if isinstance(answer, Failed):
+            return Failed(0, 0, answer.error, answer.message, answer.hint)
+        assert isinstance(answer, Got)
+        return content_of(newest_of(decode_record(answer.record))) if answer.record else GONE
+
+    def fetch(
+        self, wanted: Mapping[bytes, bytes], pages: dict[bytes, bytes]
+    ) -> Steps[Failed | None]:
+        """Add the pages with these keys and digests to `pages`, by digest."""
+        requests = []
+        for key, digest in wanted.items():
+            if page := self.own_page(key, digest):
+                pages[digest] = page
+            else:
+                rid = self._rids.next()
+                requests.append(Get(rid, key, DEFAULT, STRONG, config.FRONT_TIMEOUT_MS))
+        failure = None
+        for request, answer in zip(requests, (yield requests), strict=True):
+            if isinstance(answer, Failed):
+                return Failed(0, 0, answer.error, answer.message, answer.hint)
+            assert isinstance(answer, Got)
+            page = decode_record(answer.record)[0].value if answer.record else None
+            if page is not None and digest_of_page(page) == wanted[request.key]:
+                pages[wanted[request.key]] = page
+            else:
+                failure = STALE_HEAD
+        return failure

@@ -1,0 +1,170 @@
+"""The evaluation of a batch on given contents: by the Lua process if it has scripts, else at once.
+
+Promises: a run that lacks a key or a page leaves no write and no message. The next one has the same
+random numbers and, if the versions allow it, the same time, so it asks for the same names. Never:
+decides whether an evaluation counts (`scripts.py`, `pagedreads.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from operator import attrgetter
+from typing import TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import Content, Reply
+from kvnode.core.functions.content import Changes
+from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
+from kvnode.core.functions.paged import paging
+from kvnode.core.functions.paged.reader import READS_TOO_MUCH
+from kvnode.core.state.local import Local
+from kvnode.core.state.ports import Publishes
+from kvnode.core.state.questions import Asker
+from kvnode.core.tasks.scheduler import Outcome, Steps
+from kvnode.core.transactions.copies import Copies
+from kvnode.core.transactions.locking import MoreKeys, is_committed
+from kvnode.core.transactions.moment import moment_of
+from kvnode.core.transactions.scriptclock import ScriptClock, time_of
+from kvnode.protocol.messages import Error, Failed
+from kvnode.protocol.redis.databases import PAGES_HEADER
+from kvnode.protocol.redis.pages import PAGED_PROTOCOL
+from kvnode.protocol.transactions import Transact
+from kvnode.protocol.types import Address, Time, WallMillis
+
+Evaluated: TypeAlias = tuple[tuple[bytes, ...], Changes, Time] | MoreKeys | Failed
+"""The packed replies of each transaction of a batch, what they write together, and the time after which
+that must be dated."""
+
+NO_LUA = Failed(0, 0, Error.OVERLOADED, "the Lua process of this node did not answer in time")
+TOO_MANY_RUNS = (
+    f"the script still needed further keys or pages after {config.SCRIPT_RUNS_MAX} runs: name its "
+    "keys in KEYS, or let it do less. It has written nothing"
+)
+_version_of = attrgetter("cas")
+
+
+class Batch(Struct, eq=False, gc=False):
+    """Transactions that are evaluated one after the other, and written as one."""
+
+    requests: list[tuple[Address, Transact]]
+    has_scripts: bool
+    seed: int = 0
+    pages: dict[bytes, bytes] = {}
+    """Those that were fetched for it, by their digests."""
+    discarded_runs: int = 0
+    micros: int = 0
+    """The time of its last run, if that lacked keys."""
+    guess: tuple[Changes, Evaluated] | None = None
+    """Contents on which it was evaluated without a lock, and the outcome."""
+    retry_singly: bool = False
+    """Whether it was refused for what may be the fault of one transaction."""
+
+
+def refusal_of(text: str) -> Failed:
+    """An error that another attempt would have, too."""
+    return Failed(0, 0, Error.INVALID, text.removeprefix("ERR "))
+
+
+class Evaluator:
+    """Evaluates the batches of one node."""
+
+    def __init__(self, local: Local, rids: Asker, publisher: Publishes) -> None:
+        self._local = local
+        self._rids = rids
+        self._publisher = publisher
+        self._clock = ScriptClock()
+        self.copies = Copies(local, rids)
+
+    def evaluate(
+        self, batch: Batch, contents: Mapping[bytes, Content], wall: WallMillis | None = None
+    ) -> Steps[Evaluated]:
+        """Run a batch until it has all its pages. wall: its time, if not the nearest to now."""
+        local = self._local
+        if self._publisher.staged:
+            self._publisher.settle(batch, committed=False)
+        job = self._job(batch, contents, wall)
+        while True:
+            result: Outcome
+            if batch.has_scripts:
+                (result,) = yield [job]
+            else:
+                result = paging.evaluate(local.functions, job, self.copies.own_page)
+            if type(result) is not ScriptResult or len(result.replies) != len(batch.requests):
+                return NO_LUA
+            if result.missing_pages or result.missing_keys:
+                if stop := (yield from self._after_discarded(batch, job, result)):
+                    return stop
+            elif result.refusal or (result.exceeded and len(batch.requests) > 1):
+                return refusal_of(result.refusal or READS_TOO_MUCH.text)
+            elif not result.messages or self._stage_messages(batch, job, result):
+                break
+            job = replace(job, rid=self._rids.next())
+        changes = {}
+        for key, content in result.changes.items():
+            if key in contents or key.startswith(PAGES_HEADER):
+                changes[key] = content
+        for key, content in contents.items():
+            local.paged_keys.note(key, changes.get(key, content).kind)
+        after = time_of(result.latest) if result.latest else 0
+        return tuple(result.replies), changes, after
+
+    def _job(
+        self, batch: Batch, contents: Mapping[bytes, Content], wall: WallMillis | None
+    ) -> ScriptJob:
+        local = self._local
+        if wall is None:
+            wall = moment_of(contents.values(), local.cluster_wall) or local.cluster_wall
+        steps, count = [], 0
+        for _, ask in batch.requests:
+            steps.append([(s.key, s.function, s.args, s.more) for s in ask.steps])
+            count += len(ask.steps)
+        job = ScriptJob(self._rids.next(), steps, {**contents}, wall, local.settings.max_pair_bytes)
+        job.seed = batch.seed = batch.seed or job.rid
+        job.page_bytes = local.settings.page_bytes
+        job.may_page = local.protocol >= PAGED_PROTOCOL
+        job.disk_full = bool(local.store.fullness or local.peers.full)
+        job.pages = batch.pages
+        if batch.has_scripts:
+            versions = map(_version_of, contents.values())
+            job.micros = self._clock.reserve(count, wall, versions, again=batch.micros)
+            batch.micros = 0
+        return job
+
+    def _after_discarded(
+        self, batch: Batch, job: ScriptJob, result: ScriptResult
+    ) -> Steps[MoreKeys | Failed | None]:
+        """Fetch the pages that a run has lacked. Ends with None if the job can run again."""
+        batch.discarded_runs += 1
+        if batch.discarded_runs >= config.SCRIPT_RUNS_MAX:
+            return refusal_of(TOO_MANY_RUNS)
+        if not result.missing_pages:
+            batch.micros = job.micros
+            return MoreKeys(result.missing_keys)
+        if sum(map(len, batch.pages.values())) > 2 * config.PAGES_READ_BYTES_MAX:
+            return refusal_of(READS_TOO_MUCH.text)
+        return (yield from self.copies.fetch(result.missing_pages, batch.pages))
+
+    def _stage_messages(self, batch: Batch, job: ScriptJob, result: ScriptResult) -> bool:
+        """Stage the messages of a run. False if the job has to run again, because PUBLISH should have
+        had another reply: a number above 0, or an error.
+        """
+        publisher = self._publisher
+        counts = {each.topic: publisher.receivers(each) for _, each in result.messages}
+        if refusal := publisher.refusal():
+            job.failed = job.failed | {
+                step: f"TRYAGAIN {refusal[1]}" for step, _ in result.messages
+            }
+            return False
+        if any(counts.values()) and not job.receivers:
+            job.receivers = tuple(counts.items())
+            return False
+        publisher.staged[batch] = [each for _, each in result.messages]
+        return True
+
+    def settle(self, batch: Batch, result: Reply | Failed) -> None:
+        """Publish or drop the messages of a batch that has ended so."""
+        if self._publisher.staged:
+            self._publisher.settle(batch, committed=is_committed(result))

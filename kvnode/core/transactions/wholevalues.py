@@ -1,0 +1,182 @@
+"""What native clients get in place of a head: the plain value of its collection, with the same version.
+
+Promises: no head leaves the node in a `Got` or a `Scanned`, whichever mechanism has made that: each
+turn is checked as it ends. Never: touches a reply to a member or a protocol port. Those know heads.
+
+A stream, and a collection that is larger than any value may be, fail a get. A scan describes them if
+its client has asked for that, and fails otherwise: an older export would take the text for the value.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.functions import Problem
+from kvnode.core.functions.packing import unpack_reply
+from kvnode.core.functions.paged.entries import opened
+from kvnode.core.functions.paged.reader import DAMAGED, PageReader
+from kvnode.core.functions.stored import content_of
+from kvnode.core.state.local import Local
+from kvnode.core.state.outbox import Sends
+from kvnode.core.tasks.scheduler import Coroutine, Tasks
+from kvnode.core.transactions.copies import STALE_HEAD
+from kvnode.core.transactions.evaluator import Batch, Evaluator, refusal_of
+from kvnode.core.transactions.locking import MoreKeys
+from kvnode.protocol.counts import DOOR_PREFIX
+from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
+from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.kinds import HEAD, STREAM
+from kvnode.protocol.redis.pages import (
+    HEAD_MARK,
+    NO_SINGLE_VALUE,
+    Head,
+    describe,
+    described,
+    has_head,
+    head_of,
+    kind_of,
+)
+from kvnode.protocol.transactions import KeyStep, Transact
+from kvnode.protocol.types import (
+    DEFAULT,
+    STRONG,
+    Address,
+    Millis,
+    Version,
+    decode_record,
+    encode_record,
+)
+
+BUSY = Failed(0, 0, Error.OVERLOADED, "too many reads of whole collections wait here")
+HINT = "use a Redis client or kvctl export; upgrade a kvctl that is older than 0.5.0"
+
+
+class WholeValues:
+    """The replies of one node that wait for pages. It makes one value in a turn."""
+
+    def __init__(self, local: Local, tasks: Tasks, evaluator: Evaluator) -> None:
+        self._local = local
+        self._tasks = tasks
+        self._evaluator = evaluator
+        self.waiting: deque[tuple[Address, Got | Scanned, Millis]] = deque()
+        """Each with its deadline. The first one is being worked on."""
+
+    def hold_back(self, sends: Sends) -> None:
+        """Take the replies with heads out of what a turn sends."""
+        held: list[tuple[Address, Got | Scanned]] = []
+        for to, messages in sends.items():
+            if type(to) is not bytes or to.startswith(DOOR_PREFIX):
+                continue
+            for message in messages:
+                if type(message) is Got:
+                    if HEAD_MARK in message.record and has_head(message.record):
+                        held.append((to, message))
+                elif type(message) is Scanned and _scan_has_head(message):
+                    held.append((to, message))
+        for to, reply in held:
+            sends[to].remove(reply)
+            if not sends[to]:
+                del sends[to]
+            if not self.waiting:
+                self._local.outbox.soon(self._tasks.start, self._work())
+            self.waiting.append((to, reply, self._local.now + config.BALLOT_LIFE_MS))
+
+    def _work(self) -> Coroutine[None]:
+        local = self._local
+        while self.waiting:
+            client, reply, deadline = self.waiting[0]
+            result: Got | Scanned | Failed
+            if local.now >= deadline or len(self.waiting) > config.TRANSACTIONS_MAX:
+                result = BUSY
+            elif isinstance(reply, Got):
+                record = yield from self._record(reply.record, describes=False)
+                result = record if isinstance(record, Failed) else replace(reply, record=record)
+            else:
+                result = yield from self._scanned(reply)
+            if isinstance(result, Failed):
+                result = replace(result, rid=reply.rid, epoch=local.routes.epoch)
+            local.outbox.ack(client, result)
+            self.waiting.popleft()
+
+    def _scanned(self, page: Scanned) -> Coroutine[Scanned | Failed]:
+        rows: list[Row] = []
+        room = config.PAIR_BYTES_CEILING
+        for row in page.rows:
+            if room <= 0:
+                last = rows[-1].key
+                registers = tuple(key for key in page.registers if key <= last)
+                return replace(page, rows=tuple(rows), registers=registers, after=last, more=True)
+            if not has_head(row.record):
+                rows.append(row)
+                continue
+            record = yield from self._record(row.record, describes=page.describes)
+            if isinstance(record, Failed):
+                return record
+            rows.append(Row(row.key, record))
+            room -= len(record)
+        return replace(page, rows=tuple(rows))
+
+    def _record(self, record: bytes, *, describes: bool) -> Coroutine[bytes | Failed]:
+        yield self._tasks.sleep(0)
+        versions = []
+        for version in decode_record(record):
+            plain = yield from self._version(version)
+            if not isinstance(plain, Failed):
+                versions.append(plain)
+            elif describes:
+                versions.append(described(version))
+            else:
+                return plain
+        return encode_record(versions)
+
+    def _version(self, version: Version) -> Coroutine[Version | Failed]:
+        """A version with its plain value; or a later one, if its pages have changed."""
+        pages: dict[bytes, bytes] = {}
+        for _ in range(config.TRANSACTION_TRIES):
+            head = head_of(version)
+            if head is None:
+                return version
+            value = yield from self._value(version, head, pages)
+            if isinstance(value, bytes):
+                return replace(version, value=value, meta=version.meta ^ HEAD, intent=None)
+            if value is not STALE_HEAD:
+                return value
+            (got,) = yield [Get(self._tasks.rids.next(), head.key, DEFAULT, STRONG, 0)]
+            if isinstance(got, Failed):
+                return replace(got, maybe_applied=False)
+            later = decode_record(got.record)[0] if got.record else Version(0, 0, {}, None)
+            if (later.actor, later.time) == (version.actor, version.time):
+                return refusal_of(DAMAGED.text)
+            version = later
+        return STALE_HEAD
+
+    def _value(
+        self, version: Version, head: Head, pages: dict[bytes, bytes]
+    ) -> Coroutine[bytes | Failed]:
+        kind = kind_of(version.meta)
+        name = client_key(head.key)[:128].decode("utf-8", "replace")
+        text = f"{name!r} holds a {describe(kind, head)}, {NO_SINGLE_VALUE}"
+        size = opened(kind ^ HEAD, head, PageReader({})).least_plain_bytes
+        too_large = Failed(0, 0, Error.INVALID, text, HINT)
+        if kind == HEAD | STREAM or size > config.PAIR_BYTES_CEILING:
+            return too_large
+        request = Transact(0, (KeyStep(head.key, b"kv:read"),), 0)
+        batch = Batch([(self._local.me, request)], has_scripts=False, pages=pages)
+        evaluated = yield from self._evaluator.evaluate(batch, {head.key: content_of(version)})
+        assert not isinstance(evaluated, MoreKeys)
+        if isinstance(evaluated, Failed):
+            return evaluated
+        match unpack_reply(evaluated[0][0]):
+            case ((bytes(value), _, _, _),) if len(value) <= config.PAIR_BYTES_CEILING:
+                return value
+            case (Problem(problem),):
+                return refusal_of(problem)
+            case _:
+                return too_large
+
+
+def _scan_has_head(page: Scanned) -> bool:
+    return bool(page.registers) and any(has_head(row.record) for row in page.rows)

@@ -1,0 +1,208 @@
+"""Large collections as they are stored: a head under the client's key, and pages under hidden keys.
+
+Promises: a page has the slot of the key under which its collection was created, and sorts after every
+key of a client. Never: says what an entry means (`core/functions/paged/entries.py`).
+
+    head       HEAD_MARK, the bytes of all entries in 8 bytes, msgpack `Head`
+    page key   PAGES_HEADER, the id, the number in 6 bytes
+    leaf       msgpack array of entries
+    branch     msgpack array of `Child`
+    anchor     the key of the head; it is page 0
+"""
+
+from __future__ import annotations
+
+from binascii import crc_hqx
+from functools import cache
+from hashlib import blake2b
+from typing import Annotated, TypeAlias, final
+
+import msgspec
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from kvnode.protocol.redis.databases import PAGES_HEADER
+from kvnode.protocol.redis.kinds import DESCRIBED, HEAD, HEAD_KINDS, STREAM, ZSET, kind_name
+from kvnode.protocol.ring import SLOTS, hash_slot
+from kvnode.protocol.types import KIND_BITS, Version, decode_record, encode_record
+
+PAGED_PROTOCOL = 5
+"""The member protocol from which a head may be created."""
+HEAD_MARK = b"\xc1kvhead\xc1"
+"""How a head begins. An encoded record without these bytes need not be decoded to rule one out."""
+ID_BYTES, NUMBER_BYTES, DIGEST_BYTES = 16, 6, 12
+ANCHOR = 0
+NO_SINGLE_VALUE = "which cannot be read as one value"
+"""How the error ends for a get of a stream, or of a collection that is larger than any value."""
+TOO_MUCH_AT_ONCE = "MB of large collections at once"
+"""Part of the errors for a command that reads or writes too many pages."""
+_SIZE = slice(len(HEAD_MARK), len(HEAD_MARK) + 8)
+
+Number: TypeAlias = Annotated[int, Meta(ge=0, lt=1 << 47)]
+
+
+@final
+class Child(Struct, frozen=True, array_like=True, gc=False):
+    """What a parent knows of a page, and of all entries below it."""
+
+    count: Number
+    size: Number
+    first: bytes
+    """The start of the first entry."""
+    number: Number
+    digest: bytes
+
+
+class Root(Struct, frozen=True, array_like=True, gc=False):
+    """The part of a tree that is in the head."""
+
+    height: Annotated[int, Meta(ge=0, le=32)]
+    children: list[Child]
+    entries: list[bytes]
+    """In place of children, at height 0."""
+    left: list[bytes]
+    right: list[bytes]
+    """The entries of a list or stream before and after all others."""
+
+
+class Head(Struct, frozen=True, array_like=True, gc=False, kw_only=True):
+    """The value under the key of a large collection."""
+
+    id: Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
+    key: bytes
+    roots: list[Root] = []
+    highest: Number = ANCHOR
+    """The highest page number that was ever used. The anchor is written with the first other page."""
+    free: list[tuple[Number, Number]] = []
+    """Runs of unused numbers: the first, and the one after the last."""
+    abandoned: Number = 0
+    """How often pages were left to the collector."""
+    last_id: bytes = b""
+    """Of a stream: the highest id that it ever had."""
+    serial: Number = 0
+    """Of a hash or set: how many elements were ever added."""
+
+    @property
+    def count(self) -> int:
+        """How many elements the collection has."""
+        root = self.roots[0]
+        own = len(root.left) + len(root.entries) + len(root.right)
+        return own + sum(child.count for child in root.children)
+
+
+pack_page = msgspec.msgpack.Encoder().encode
+unpack_leaf = msgspec.msgpack.Decoder(list[bytes]).decode
+unpack_branch = msgspec.msgpack.Decoder(list[Child]).decode
+_unpack_head = msgspec.msgpack.Decoder(Head).decode
+
+
+def plain_bytes_max(page_bytes: int) -> int:
+    """The size beyond which a collection gets a head, even if `max_pair_bytes` has room for it."""
+    return page_bytes + page_bytes // 4
+
+
+def pack_head(head: Head, size: int) -> bytes:
+    """The value of a head whose entries have this size."""
+    return HEAD_MARK + size.to_bytes(8) + pack_page(head)
+
+
+def unpack_head(kind: int, value: bytes | None) -> Head | None:
+    """The head in a value of this stored kind; None if it is none."""
+    if kind not in HEAD_KINDS or value is None or not value.startswith(HEAD_MARK):
+        return None
+    try:
+        head = _unpack_head(value[_SIZE.stop :])
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+    return head if len(head.roots) == (2 if kind == HEAD | ZSET else 1) else None
+
+
+def kind_of(meta: int) -> int:
+    """The stored kind in the `meta` of a version."""
+    return meta % (1 << KIND_BITS)
+
+
+def head_of(version: Version) -> Head | None:
+    """The head in a version; None if it has another value."""
+    return unpack_head(kind_of(version.meta), version.value)
+
+
+def size_in(head: bytes) -> int:
+    """The bytes of all entries of a collection, by the value of its head."""
+    return int.from_bytes(head[_SIZE])
+
+
+def describe(kind: int, head: Head) -> str:
+    """A large collection in a few words."""
+    one, many = ("entry", "entries") if kind == HEAD | STREAM else ("element", "elements")
+    noun = one if head.count == 1 else many
+    return f"{kind_name(kind)} of {head.count:,} {noun}"
+
+
+def has_head(record: bytes) -> bool:
+    """Whether a version of an encoded record has a head."""
+    return HEAD_MARK in record and any(map(head_of, decode_record(record)))
+
+
+def described(version: Version) -> Version:
+    """A version with a description in place of a head, also in its intent."""
+    intent = version.intent
+    if intent is not None and intent.write is not None:
+        value, expires_at, meta = intent.write
+        value, meta = _description(value, meta)
+        intent = replace(intent, write=(value, expires_at, meta))
+    value, meta = _description(version.value, version.meta)
+    return replace(version, value=value, meta=meta, intent=intent)
+
+
+def _description(value: bytes | None, meta: int) -> tuple[bytes | None, int]:
+    head = unpack_head(kind_of(meta), value)
+    if head is None:
+        return value, meta
+    return describe(kind_of(meta), head).encode(), (meta ^ HEAD) | DESCRIBED
+
+
+def without_heads(record: bytes) -> bytes:
+    """An encoded record with descriptions in place of heads."""
+    if HEAD_MARK not in record:
+        return record
+    return encode_record([described(version) for version in decode_record(record)])
+
+
+def digest_of_page(page: bytes) -> bytes:
+    """What a parent names a page by."""
+    return blake2b(page, digest_size=DIGEST_BYTES).digest()
+
+
+def page_key(collection: bytes, number: int) -> bytes:
+    """The stored key of a page of the collection with this id."""
+    return PAGES_HEADER + collection + number.to_bytes(NUMBER_BYTES)
+
+
+def split_page_key(key: bytes) -> tuple[bytes, int]:
+    """The id and the number in the key of a page."""
+    return key[len(PAGES_HEADER) : -NUMBER_BYTES], int.from_bytes(key[-NUMBER_BYTES:])
+
+
+def new_id(key: bytes, nonce: bytes) -> bytes:
+    """The id of a collection that is created under this key. It begins with a hash tag of its slot."""
+    tag = slot_tag(key)
+    return tag + blake2b(nonce + key, digest_size=ID_BYTES - len(tag)).digest()
+
+
+def slot_tag(key: bytes) -> bytes:
+    """Four bytes that give any key which begins with them the slot of this one."""
+    at = 2 * hash_slot(key)
+    return b"{%b}" % _tags()[at : at + 2]
+
+
+@cache
+def _tags() -> bytes:
+    """Two bytes for each slot, which hash to it."""
+    tags = bytearray(2 * SLOTS)
+    for number in range(1 << 16):
+        tag = number.to_bytes(2)
+        if b"}" not in tag:
+            at = 2 * (crc_hqx(tag, 0) % SLOTS)
+            tags[at : at + 2] = tag
+    return bytes(tags)

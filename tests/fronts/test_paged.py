@@ -1,0 +1,201 @@
+"""Collections with pages answer as plain ones do, and their pages stay sound."""
+
+from __future__ import annotations
+
+import os
+from random import Random
+from typing import Any
+
+import hiredis
+import pytest
+
+from kvnode import config
+from kvnode.core.functions import GONE
+from kvnode.core.functions.paged import views
+from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol.redis.databases import PAGES_HEADER
+from kvnode.protocol.redis.kinds import HEAD_KINDS, LIST
+from kvnode.protocol.redis.pages import new_id, page_key
+from kvnode.protocol.ring import hash_slot
+from tests.harness.fronts.large import LINES, LargeCommands, assert_sound
+from tests.harness.fronts.one_dict import OneDict
+
+SEEDS = range(int(os.environ.get("PAGED_SEEDS", "2")))
+
+
+class Store(OneDict):
+    """A node with pages of some size, and one connection to it."""
+
+    def __init__(self, page_bytes: int = 64) -> None:
+        super().__init__(page_bytes=page_bytes)
+        self._connection = RedisConnection(1)
+
+    def __call__(self, *words: Any) -> Any:
+        reader = hiredis.Reader(replyError=str)
+        reader.feed(self.serve(self._connection, hiredis.pack_command(words)))
+        return reader.gets()
+
+    @property
+    def pages(self) -> dict[bytes, bytes | None]:
+        return {key: c.value for key, c in self.contents.items() if key.startswith(PAGES_HEADER)}
+
+
+def in_order(command, reply):
+    return sorted(reply) if b"RAND" in command[0] and isinstance(reply, list) else reply
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", LINES)
+def test_the_size_of_pages_changes_no_reply(kind, seed, monkeypatch) -> None:
+    monkeypatch.setattr(config, "DRAFT_ENTRIES_MAX", 16)
+    paged, plain = Store((32, 300, 90)[seed % 3]), Store(10**6)
+    plain.pair_bytes_max = 10**6
+    source = LargeCommands(Random(seed), kind)
+
+    for _ in range(200):
+        commands = source.some()
+        replies = [[store(*command) for command in commands][-1] for store in (paged, plain)]
+        if len(commands) == 1:
+            assert in_order(commands[0], replies[0]) == in_order(commands[0], replies[1]), commands
+        else:
+            for command, ours, expected in zip(commands[1:-1], *replies, strict=True):
+                assert in_order(command, ours) == in_order(command, expected), commands
+        assert_sound(paged.contents)
+
+    assert paged.pages and not plain.pages
+
+
+@pytest.mark.parametrize("collide", [False, True])
+def test_a_cursor_returns_each_member_that_stays_once(collide, monkeypatch) -> None:
+    """While others come and go, and also if many have the same hash."""
+    if collide:
+        real = views.name_key
+        monkeypatch.setattr(views, "name_key", lambda name: bytes(5) + real(name)[5:])
+    store, staying = Store(), [b"stays %d" % n for n in range(900)]
+    store.pair_bytes_max = 100
+    store("SADD", "s", *staying, *range(500))
+    cursor, seen, calls = None, [], 0
+
+    while cursor != b"0":
+        cursor, found = store("SSCAN", "s", cursor or 0, "MATCH", "stays*")
+        seen += found
+        store("SREM", "s", *range(calls * 40, calls * 40 + 40))
+        store("SADD", "s", f"new {calls}")
+        calls += 1
+
+    assert calls > 8 and sorted(seen) == sorted(staying)
+
+
+def test_what_fits_a_pair_is_scanned_at_once_and_in_order() -> None:
+    store, members = Store(), [b"%d" % n for n in range(900, 0, -1)]
+    store("SADD", "s", *members)
+    assert store.pages and store("SSCAN", "s", 0) == [b"0", members]
+
+
+def test_random_pops_take_each_member_once() -> None:
+    store = Store()
+    store("SADD", "s", *range(300))
+    assert len(store("SRANDMEMBER", "s", -700)) == 700
+    taken = [member for _ in range(10) for member in store("SPOP", "s", 30)]
+    assert sorted(map(int, taken)) == list(range(300)) and store("EXISTS", "s") == 0
+
+
+def test_a_queue_reuses_its_pages() -> None:
+    """Or each would leave a tombstone for a day."""
+    store = Store()
+    store("RPUSH", "q", *range(1000, 1100))
+    before = len(store.pages)
+    for number in range(1100, 2000):
+        store("RPUSH", "q", number)
+        assert store("LPOP", "q") == b"%d" % (number - 100)
+    assert len(store.pages) < 2 * before
+
+
+def test_pages_merge_and_a_small_collection_is_plain_again() -> None:
+    store = Store(400)
+    store("SADD", "s", *range(2000))
+    for start in range(100, 2000, 10):
+        store("SREM", "s", *range(start, start + 10))
+    assert sum(page is not None for page in store.pages.values()) < 28
+    store("SREM", "s", *range(3, 100))
+    assert store.contents[b"s"].kind not in HEAD_KINDS and store("SCARD", "s") == 3
+
+
+def test_a_collection_that_fits_a_pair_keeps_its_format() -> None:
+    store = Store(8_000)
+    store("RPUSH", "q", bytes(5_000), bytes(4_990))
+    assert store.contents[b"q"].kind == LIST
+
+
+@pytest.mark.parametrize("command", ["RPUSH k", "SADD k", "ZADD k 1", "HSET k "])
+def test_an_element_may_be_as_large_as_a_pair(command) -> None:
+    store, words = Store(8_000), command.split(" ")
+    for filler in b"abc":
+        assert isinstance(store(*words, bytes([filler]) * 10_000), int)
+    before = dict(store.contents)
+    assert "an element has 10001 bytes, and may have 10000" in store(*words, bytes(10_001))
+    assert store.contents == before
+
+
+def test_a_copy_has_pages_of_its_own() -> None:
+    store = Store()
+    store("RPUSH", "a", *range(200))
+    store("COPY", "a", "b")
+    store("LSET", "b", 100, "changed")
+    assert_sound(store.contents)
+    assert store("LINDEX", "a", 100) == b"100"
+
+
+def test_a_head_under_another_key_is_refused() -> None:
+    store = Store()
+    store("RPUSH", "a", *range(200))
+    store.contents[b"b"] = store.contents[b"a"]
+    assert "lost or damaged" in str(store("LPOP", "b", 100))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_garbled_head_is_an_error_or_an_answer(seed) -> None:
+    store, draw = Store(), Random(seed)
+    store("ZADD", "z", *range(120))
+    sound = dict(store.contents)
+    for _ in range(300):
+        value = bytearray(sound[b"z"].value)
+        value[draw.randrange(len(value))] = draw.randrange(256)
+        store.contents = sound | {b"z": sound[b"z"]._replace(value=bytes(value))}
+        assert store("ZCARD", "z") is not False
+        assert store("DEL", "z") == 1 and store.contents[b"z"]._replace(cas=0) == GONE
+
+
+@pytest.mark.parametrize(
+    ("limit", "command", "error"),
+    [
+        ("ELEMENTS_AT_ONCE_MAX", "LRANGE a 0 -1", "elements of a collection at once"),
+        ("ELEMENTS_AT_ONCE_MAX", "COPY a b", "elements of a collection at once"),
+        ("PAGES_READ_BYTES_MAX", "LREM a 0 7", "would read more than"),
+        ("PAGES_WRITTEN_BYTES_MAX", "COPY a b", "would write more than"),
+    ],
+)
+def test_a_command_beyond_a_limit_says_so_and_writes_nothing(
+    limit, command, error, monkeypatch
+) -> None:
+    store = Store()
+    store("RPUSH", "a", *range(900))
+    monkeypatch.setattr(config, limit, 500)
+    before = dict(store.contents)
+    assert error in str(store(*command.split())) and store.contents == before
+    assert store("LRANGE", "a", 450, 451) == [b"450", b"451"]
+
+
+def test_a_script_walks_many_pages_and_keys_in_few_runs() -> None:
+    store = Store(1_000)
+    store("RPUSH", "q", *(b"%0300d" % n for n in range(300)))
+    store.runs = 0
+    drain = "for i = 1, 290 do redis.call('incr', 'n' .. (redis.call('lpop', 'q') or -1) + 0) end"
+    assert store("EVAL", drain, 0) is None
+    assert store.runs < 40
+    assert store("MGET", "n0", "n289", "n290", "n-1") == [b"1", b"1", None, None]
+
+
+def test_pages_have_the_slot_of_their_key() -> None:
+    for key in [b"%d" % n for n in range(3000)] + [b"{a}b", b"{", b"}"]:
+        assert hash_slot(page_key(new_id(key, b""), 125)) == hash_slot(key)

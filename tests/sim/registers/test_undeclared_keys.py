@@ -1,0 +1,88 @@
+"""Scripts that use keys which they have not declared stay atomic."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from kvnode import config
+from kvnode.protocol import messages as m
+from kvnode.protocol.types import DEFAULT, EVENTUAL
+from tests.harness.sim.dialogue import ask, send
+from tests.harness.sim.guarding import world_of
+from tests.harness.sim.scripts import ScriptClients, SimLua, run_script
+
+
+@pytest.fixture
+def world():
+    world = world_of(5)
+    SimLua(world)
+    return world
+
+
+def reply_to(world, script: bytes, *keys: bytes):
+    replies = run_script(world, "n1", script, *keys)
+    world.run_until(lambda: bool(replies))
+    return replies[0]
+
+
+@pytest.mark.parametrize("prefix", [b"a", b"z"])
+def test_names_made_from_a_counter_work_under_contention(world, prefix) -> None:
+    """Whether they sort before the counter or after it."""
+    script = b"local n = redis.call('incr', KEYS[1]) redis.call('incr', ARGV[1] .. n) return n"
+    command = b"EVAL", script, b"1", b"id", prefix
+    clients = ScriptClients(world, Random(1), [command], clients=10, calls=110)
+
+    def check(machine) -> None:
+        for key in (b"id", b"a1", b"a10"):
+            version = machine.node.scripts.evaluator.copies.own_version(key)
+            assert not (version and version.intent) or version.intent.first <= key
+
+    world.after_turn.append(check)
+    world.run_until(lambda: not clients.open)
+
+    assert sorted(reply for *_, reply in clients.history) == list(range(1, 111))
+    names = " ".join(f"{prefix.decode()}{n}" for n in range(1, 112))
+    assert ask(world, "n2", f"MGET {names}") == [[b"1"] * 110 + [None]]
+
+
+@pytest.mark.parametrize("name", [b"table.concat(redis.call('time'))", b"math.random(1e9)"])
+@pytest.mark.parametrize("keys", [(), (b"k",), (b"!", b"k")])
+def test_names_made_from_the_time_or_from_chance_are_found(world, name, keys) -> None:
+    assert reply_to(world, b"return redis.call('incr', %b)" % name, *keys) == 1
+    assert ask(world, "n1", "DBSIZE") == [1]
+
+
+def test_a_discarded_run_leaves_no_write_and_no_message(world) -> None:
+    messages, wire = [], world.node("n2").door.connect()
+    wire.on_message = lambda message: messages.append(message[-1])
+    send(wire, "SUBSCRIBE news")
+    ask(world, "n1", "SET name real")
+    world.run(500)
+    script = b"""local name = redis.call('get', 'name') or 'guessed'
+        redis.call('append', KEYS[1], name) redis.call('set', name, 1)
+        return redis.call('publish', 'news', name)"""
+
+    assert reply_to(world, script, b"log") == 1
+
+    world.run(500)
+    assert messages == [b"real"]
+    assert ask(world, "n1", "MGET log real guessed") == [[b"real", b"1", None]]
+
+
+def test_a_chain_of_too_many_keys_is_refused_and_writes_nothing(world, monkeypatch) -> None:
+    monkeypatch.setattr(config, "SCRIPT_RUNS_MAX", 5)
+    ask(world, "n1", "MSET " + " ".join(f"k{n} k{n + 1}" for n in range(9)))
+    script = b"local k = KEYS[1] while k do k = redis.call('getdel', k) end"
+    assert "name its keys in KEYS" in reply_to(world, script, b"k0").text
+    assert ask(world, "n1", "DBSIZE") == [9]
+
+
+def test_a_script_with_an_eventual_key_fails_alone(world) -> None:
+    world.ask("n1", m.Put(1, b"weak", b"1", DEFAULT, EVENTUAL, 0))
+    world.run(100)
+    names = [b"x", b"y", b"weak", b"z"]
+    replies = [run_script(world, "n1", b"return redis.call('incr', '%b')" % n, b"k") for n in names]
+    world.run_until(lambda: all(replies))
+    assert "mode eventual" in replies.pop(2)[0].text and replies == [[1]] * 3
