@@ -29,6 +29,7 @@ from kvnode.protocol import messages as m
 from kvnode.protocol.liveness import Tenure
 from kvnode.protocol.ring import Member, Move, Ring
 from kvnode.protocol.types import TIME_MAX, Ballot, NodeId, Version, encode_record
+from kvnode.protocol.wire import Count
 
 KINDS: tuple[type[m.Wire], ...] = get_args(m.Message)
 UNBOUNDED = msgspec.Meta()
@@ -174,7 +175,8 @@ class Babbler:
 
     def _field(self, name: str, hint: Any) -> Any:
         rng = self._rng
-        if name in ("record", "value") and bool not in get_args(hint) and rng.random() < 0.8:
+        is_bytes = bool not in get_args(hint) and hint != Count
+        if name in ("record", "value") and is_bytes and rng.random() < 0.8:
             return self._record() if name == "record" or rng.random() < 0.5 else self._value(hint)
         if name == "address":
             return rng.choice(ADDRESSES)
