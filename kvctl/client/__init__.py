@@ -11,6 +11,7 @@ pump.py        turns a session and its sockets
 session.py     the requests in flight, from the first attempt to the outcome; pure
 routes.py      where a request may go
 retries.py     which requests may be sent again, and when
+hedging.py     which requests may be at two nodes at once, and when
 clocks.py      the client's clock, and what time it is on the nodes
 naming.py      the names of writes, which carry that time
 timers.py      timers of an `AsyncClient` that fire also while a test freezes time

@@ -60,6 +60,7 @@ class AsyncClient(AsyncOperations):
         session: bool = True,
         key: KeyPath = None,
         db: int = 0,
+        rack: str | None = None,
     ) -> None:
         """Name the nodes to connect to. The arguments are those of `Client`."""
         self._db = requests.database_of(db)
@@ -67,7 +68,12 @@ class AsyncClient(AsyncOperations):
         self._times = requests.times_of(timeout)
         found = where.resolve(endpoints)
         where.raise_if_stopped(found)
-        self._pool = AsyncPool(found.addresses, ordered=session, key=find_key(key, found.addresses))
+        self._pool = AsyncPool(
+            found.addresses,
+            ordered=session,
+            key=find_key(key, found.addresses),
+            rack=requests.rack_of(rack),
+        )
 
     async def __aenter__(self) -> Self:
         await self._pool.open(max(self._timeout, CONNECT_S))

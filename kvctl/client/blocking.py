@@ -72,6 +72,7 @@ class Client(Operations, DeprecatedMembers):
         session: bool = True,
         key: KeyPath = None,
         db: int = 0,
+        rack: str | None = None,
     ) -> None:
         """Connect to any of the nodes `HOST:PORT,...`. Raises `NoEndpoint` after `timeout`, and not
         before two seconds.
@@ -80,7 +81,8 @@ class Client(Operations, DeprecatedMembers):
         call, in seconds. With `session=False` each write stands alone, as if it came from a client
         of its own. `key` is the key file for a cluster with keys; without it the client takes the
         one that the command line would. Raises `Refused` if the nodes do not accept it. `db` is the
-        database of its keys, from 0 to 15.
+        database of its keys, from 0 to 15. Nodes in its `rack` are asked first; the default is
+        `KVCTL_RACK`.
         """
         self._db = requests.database_of(db)
         self._timeout = timeout
@@ -88,7 +90,10 @@ class Client(Operations, DeprecatedMembers):
         found = where.resolve(endpoints)
         where.raise_if_stopped(found)
         self._pool = Pool(
-            where.dialled(found.addresses), ordered=session, key=find_key(key, found.addresses)
+            where.dialled(found.addresses),
+            ordered=session,
+            key=find_key(key, found.addresses),
+            rack=requests.rack_of(rack),
         )
         try:
             self.database(db)

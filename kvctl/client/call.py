@@ -6,7 +6,8 @@ It only holds values. `session.py` decides where the request goes, and sends it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
+from math import inf
+from typing import NamedTuple, TypeAlias
 
 from kvctl.client.clocks import monotonic
 from kvctl.client.errors import KvError
@@ -25,6 +26,15 @@ BACKOFF_S_MAX = 0.5
 Outcome: TypeAlias = ClientReply | KvError
 
 
+class Attempt(NamedTuple):
+    """A request as it was sent to one node."""
+
+    ask: ClientRequest
+    address: str
+    refused: bool = False
+    """Whether it has ended without a trace."""
+
+
 class Call:
     """A request on its way."""
 
@@ -37,14 +47,18 @@ class Call:
         "due",
         "fixed_author",
         "grace",
+        "hedge_at",
+        "judged_all",
         "lost",
         "notify",
         "outcome",
         "pause",
         "pinned",
         "refused",
+        "rival",
         "sent_at",
         "tried",
+        "wanted_hedge",
     )
 
     def __init__(
@@ -81,6 +95,13 @@ class Call:
         """The refusal of an owner that could not reach a majority, in mode `strong`. It becomes the
         outcome if no other owner can be reached either, without waiting for nodes that may restart.
         """
+        self.hedge_at = inf
+        """When it may go to a second node."""
+        self.wanted_hedge = False
+        self.rival: Attempt | None = None
+        """The attempt before the present one, if that may still be answered or has left no trace."""
+        self.judged_all = True
+        """False if its node may not know that another attempt may have been applied."""
         self.pause = BACKOFF_S
         self.outcome: Outcome | None = None
 

@@ -73,6 +73,10 @@ class Clocks:
         """Whether there is a reading of this node's clock that has not expired."""
         return now < self.nodes.get(address, UNKNOWN).expires_at
 
+    def age(self, address: str, now: float) -> float:
+        """How old the reading of this node's clock is."""
+        return now + EXPIRES_S - self.nodes.get(address, UNKNOWN).expires_at
+
     def has_just_asked(self, address: str, now: float) -> bool:
         """Whether a fresh answer of this node may still come."""
         return any(now - asked <= FRESH_S for asked in self._questions.get(address, {}).values())

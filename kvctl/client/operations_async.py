@@ -574,7 +574,7 @@ class AsyncOperations:
         if watch.everything:
             await self._sleep(watch.pause_s(within_s))
             if watch.prefix:
-                items = [item async for item in self.scan(watch.name, r=watch.r)]
+                items = [item async for item in self.scan(watch.name, r=watch.r, thorough=True)]
             else:
                 items = [await self.fetch(watch.name, r=watch.r, mode=watch.mode)]
         return watch.changed(items)
@@ -587,6 +587,7 @@ class AsyncOperations:
         r: Count = None,
         after: Key = b"",
         deleted: bool = False,
+        thorough: bool = False,
         timeout: float | None = None,
         **misspelt: Never,
     ) -> AsyncIterator[Item]:
@@ -597,11 +598,11 @@ class AsyncOperations:
 
         With `after` the first item is that of the next key. With `deleted` there are also items
         without a value, of keys that still have a tombstone. `timeout` is for each page. `r` is as
-        in `get`.
+        in `get`. A `thorough` scan also waits for a slow node, which alone may have a write with `w=1`.
         """
         if misspelt:
             raise no_such_option(AsyncOperations.scan, misspelt)
-        pages = requests.Pages(prefix, limit, r, after)
+        pages = requests.Pages(prefix, limit, r, after, thorough=thorough or deleted)
         while not pages.done:
             call = await self._do(None, timeout, partial(pages.ask, deleted=deleted))
             items = pages.take(call.outcome, deleted=deleted)

@@ -41,7 +41,7 @@ class Lent(Pump):
     """A pump that goes back to its pool at the end of a `with`."""
 
     def __init__(self, pool: Pool, addresses: tuple[str, ...], author: Author) -> None:
-        super().__init__(addresses, author, pool.cluster_id, pool.key)
+        super().__init__(addresses, author, pool.cluster_id, pool.key, pool.rack)
         self._idle = pool.idle
         self._pool = pool
 
@@ -71,11 +71,17 @@ class Pool:
     """
 
     def __init__(
-        self, addresses: tuple[str, ...], *, ordered: bool = True, key: CurveKey | None = None
+        self,
+        addresses: tuple[str, ...],
+        *,
+        ordered: bool = True,
+        key: CurveKey | None = None,
+        rack: str = "",
     ) -> None:
         """`ordered=False` makes each write stand alone; see `Author`."""
         self.addresses = addresses
         self.key = key
+        self.rack = rack
         self.closed = False
         self.cluster_id = 0
         """The cluster that the first pump reached. Later ones accept no other."""

@@ -43,12 +43,18 @@ class AsyncPool:
     """A pump for the event loop on which it was opened."""
 
     def __init__(
-        self, addresses: tuple[str, ...], *, ordered: bool = True, key: CurveKey | None = None
+        self,
+        addresses: tuple[str, ...],
+        *,
+        ordered: bool = True,
+        key: CurveKey | None = None,
+        rack: str = "",
     ) -> None:
         """`ordered=False` makes each write stand alone; see `Author`."""
         self._addresses = addresses
         self._ordered = ordered
         self._key = key
+        self._rack = rack
         self._loop: asyncio.AbstractEventLoop | None = None
         """The loop that this pool belongs to; None while it is not open."""
         self._pump: Pump
@@ -57,6 +63,7 @@ class AsyncPool:
         self._watched: dict[int, zmq.Socket[bytes]] = {}
         self._due = False
         self._ticker: timers.Timer
+        self._tick_at = 0.0
         self._anchor: list[AsyncPool] = []
         """The loop holds this list, which has the pool while requests are in flight."""
         self._dropped: weakref.finalize[..., AsyncPool]
@@ -68,7 +75,7 @@ class AsyncPool:
         author = Author(SystemRandom(), ordered=self._ordered)
         # The resolver may take its time, and the loop has other things to do.
         addresses = await asyncio.to_thread(where.dialled, self._addresses)
-        self._pump = Pump(addresses, author, key=self._key)
+        self._pump = Pump(addresses, author, key=self._key, rack=self._rack)
         self.session = self._pump.session
         self._loop = loop = get_running_loop()
         links = self._pump.links
@@ -167,6 +174,9 @@ class AsyncPool:
         # ZeroMQ's descriptors are edge-triggered, so go on until nothing is ready.
         if self.session.has_mail or self._pump.links.poll(0):
             self._soon()
+        elif self._anchor and self.session.hedges.due_at < self._tick_at:
+            self._ticker.cancel()
+            self._schedule_tick(self.session.hedges.due_at)
 
     def _watch(self) -> None:
         """Have the loop watch the sockets that were opened since the last time."""
@@ -181,10 +191,15 @@ class AsyncPool:
     def _tick(self) -> None:
         """Look at deadlines from time to time, also while no node says anything."""
         if self._loop is not None:
-            tick = partial(_call, weakref.WeakMethod(self._tick), self._anchor)
-            self._ticker = timers.call_later(self._loop, POLL_MS / 1000, tick)
+            self._schedule_tick(monotonic() + POLL_MS / 1000)
             if self.session.in_flight:
                 self._turn()
+
+    def _schedule_tick(self, at: float) -> None:
+        assert self._loop is not None
+        self._tick_at = at
+        tick = partial(_call, weakref.WeakMethod(self._tick), self._anchor)
+        self._ticker = timers.call_later(self._loop, max(0, at - monotonic()), tick)
 
     async def _connect(self, within_s: float) -> None:
         session = self.session

@@ -44,9 +44,10 @@ class Pump:
         author: Author,
         cluster_id: int = 0,
         key: CurveKey | None = None,
+        rack: str = "",
     ) -> None:
         """`cluster_id` is that of the cluster which this client has reached before, if any."""
-        self.session = Session(addresses, SystemRandom().getrandbits(31) << 32, author)
+        self.session = Session(addresses, SystemRandom().getrandbits(31) << 32, author, rack=rack)
         self.links = Links(cluster_id, key)
         self._first = FirstAnswers(addresses)
         self._refusal = ""
@@ -142,6 +143,9 @@ class Pump:
             wait_s = 0  # but what other nodes have said is read: it may be a new ring
         elif links.dialling:
             wait_s = min(wait_s, DIALLING_S)
+        hedge_in = session.hedges.due_at - now
+        if hedge_in < wait_s:
+            wait_s = max(0, hedge_in + 0.001)
         self._receive(links.hear(links.poll(int(wait_s * 1000))))
         if links.dialling:
             self._look(now)
@@ -150,6 +154,8 @@ class Pump:
             if address in links.refusals:
                 session.note_refusal(address, self._refused(address))
             session.lost(address, out[address] if untouched else ())
+        if hedge_in <= 0:
+            session.hedge()
 
     def _receive(self, heard: Heard) -> None:
         """Hand answers to the session. Those before the first ring are compared first."""

@@ -6,6 +6,7 @@ every node would refuse is refused before it is sent. Nothing here sends anythin
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple, TypeAlias, TypedDict
 
@@ -22,7 +23,16 @@ from kvnode.protocol.limits import PAIR_HINT, meta_problem, pair_problem
 from kvnode.protocol.requests import ChangeKind, Plan
 from kvnode.protocol.ring import Ring
 from kvnode.protocol.transactions import KeyStep, Transact, transaction_problem
-from kvnode.protocol.types import ALL, DEFAULT, EVENTUAL, MAJORITY, MODES, STRONG, NodeId
+from kvnode.protocol.types import (
+    COUNT_WORDS,
+    DEFAULT,
+    EVENTUAL,
+    LOCAL,
+    MAJORITY,
+    MODES,
+    STRONG,
+    NodeId,
+)
 from kvnode.protocol.wire import Condition
 
 Key: TypeAlias = str | bytes
@@ -42,7 +52,6 @@ UNTIL_TIMEOUT = 1 << 30
 """As many attempts as the time allows."""
 GRACE_SHARE = 0.15
 """Of a short timeout, this share is kept for the answer to come back; of a long one, `GRACE_S`."""
-WORDS = {"one": 1, "quorum": MAJORITY, "all": ALL}
 
 
 def key_bytes(key: Key) -> bytes:
@@ -74,18 +83,25 @@ def database_of(db: int, session: Session | None = None) -> int:
     return db
 
 
+def rack_of(asked: str | None) -> str:
+    """The rack of a client; empty for none. Raises `Invalid`."""
+    if asked is not None and not isinstance(asked, str):
+        raise Invalid(f"a rack is a name, not {asked!r}")
+    return os.environ.get("KVCTL_RACK", "") if asked is None else asked
+
+
 def count_of(asked: Count, letter: str) -> int:
     """`r` or `w` as the protocol has it. Raises `Invalid`."""
     if asked is None:
         return DEFAULT
     if isinstance(asked, str):
-        if asked in WORDS:
-            return WORDS[asked]
+        if asked in COUNT_WORDS:
+            return COUNT_WORDS[asked]
         if not asked.isdecimal():
-            raise Invalid(f"{letter} must be a number or one, quorum, all; not {asked!r}")
+            raise Invalid(f"{letter} must be a number or one, local, quorum, all; not {asked!r}")
         asked = int(asked)
     if type(asked) is not int:
-        raise Invalid(f"{letter} must be a number or one, quorum, all; not {asked!r}")
+        raise Invalid(f"{letter} must be a number or one, local, quorum, all; not {asked!r}")
     if not 1 <= asked <= 1 << 16:
         raise Invalid(f"{letter} must be at least 1, not {asked}")
     return asked
@@ -452,9 +468,14 @@ class Transacting:
 class Pages:
     """A scan, page by page: makes the next request, and takes the items from its answer."""
 
-    def __init__(self, prefix: Key, limit: int | None, r: Count, after: Key = b"") -> None:
+    def __init__(
+        self, prefix: Key, limit: int | None, r: Count, after: Key = b"", *, thorough: bool = False
+    ) -> None:
         self._prefix = key_bytes(prefix) if prefix else b""
         self._r = count_of(r, "r")
+        if self._r == LOCAL:
+            raise Invalid("a scan asks all racks, so its r cannot be local")
+        self._quick = self._r in (DEFAULT, MAJORITY) and not thorough
         if limit is not None and type(limit) is not int:
             raise Invalid(f"limit is a number of keys, not {limit!r}")
         self._left = limit
@@ -476,6 +497,7 @@ class Pages:
             db=session.db,
             live=not deleted,
             describe=True,
+            quick=self._quick,
         )
 
     def take(self, outcome: object, *, deleted: bool = False) -> list[Item]:

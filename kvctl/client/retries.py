@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from random import Random
 
-from kvctl.client.call import BACKOFF_S_MAX, Call
+from kvctl.client.call import BACKOFF_S_MAX, GRACE_S, Call
 from kvctl.client.errors import Indeterminate, KvError, NoEndpoint, Unavailable
 from kvnode.protocol.requests import (
     CancelMoves,
@@ -28,6 +28,11 @@ from kvnode.protocol.wire import Condition, Error
 
 class Paused(list[tuple[float, Call]]):
     """The requests that wait until a time of their own, each with that time."""
+
+    @property
+    def calls(self) -> list[Call]:
+        """The requests alone."""
+        return [call for _, call in self]
 
     def back_off(self, call: Call, now: float, rng: Random) -> None:
         """Let a request wait, longer than it did before, but not beyond its deadline."""
@@ -48,6 +53,15 @@ def may_repeat(ask: ClientRequest, *, maybe_applied: bool) -> bool:
     if isinstance(ask, Transact):
         return not (maybe_applied and ask.watched)  # without versions it only reads
     return not maybe_applied or not isinstance(ask, Get | Put) or safe_to_retry(ask)
+
+
+def may_succeed_elsewhere(ask: ClientRequest, failed: Failed, left_s: float) -> bool:
+    """Whether a request with an unknown outcome is worth another attempt at another node."""
+    repeatable = isinstance(ask, Get | Put) and safe_to_retry(ask)
+    unknown = failed.error == Error.INDETERMINATE or (
+        failed.error == Error.REFUSED and failed.maybe_applied
+    )
+    return repeatable and unknown and left_s > GRACE_S
 
 
 def may_have_been_applied(ask: ClientRequest) -> bool:

@@ -1,7 +1,8 @@
 """Where a request may go: the owners of every key, and which nodes have answered lately.
 
-A key goes straight to its first owner. A node that failed or kept silent a moment ago is the last
-choice for a while, and a request is not sent twice to one node while there is another one.
+A key goes straight to its best owner (`kvnode/protocol/ranking.py`). A node that failed or kept silent a
+moment ago is the last choice for a while, and a request is not sent twice to one node
+while there is another one.
 
 This module only chooses. `session.py` sends.
 """
@@ -11,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl.client.call import Call
-from kvnode.protocol.requests import Get, Put, Welcome
+from kvnode.protocol.ranking import Ranking, outside_rack
+from kvnode.protocol.requests import Get, Put, Welcome, wants_local
 from kvnode.protocol.ring import Ring, hash_slot, shift_of
 from kvnode.protocol.transactions import Transact
 from kvnode.protocol.types import STRONG
@@ -79,9 +81,22 @@ def _lists(ring: Ring, addresses: Iterable[str]) -> bool:
 class Routes:
     """The addresses of the cluster, and what this client knows of each."""
 
-    __slots__ = ("avoided", "greeted", "members", "owners", "reached", "shift")
+    __slots__ = (
+        "avoided",
+        "greeted",
+        "members",
+        "owners",
+        "rack",
+        "ranking",
+        "reached",
+        "shift",
+        "slow",
+    )
 
-    def __init__(self, endpoints: tuple[str, ...]) -> None:
+    def __init__(self, endpoints: tuple[str, ...], rack: str = "") -> None:
+        self.rack = rack
+        self.ranking: Ranking[str] = Ranking()
+        self.slow = self.ranking.slow
         self.members = endpoints
         """Every member's address. Until the ring is known these are the endpoints."""
         self.owners: list[tuple[str, ...]] = []
@@ -91,7 +106,7 @@ class Routes:
         self.avoided: dict[str, float] = {}
         """Address -> until when it is the last choice."""
         self.reached: set[str] = set()
-        """The addresses that have answered since their connection broke last."""
+        """The addresses that have answered since their connection broke last, or a hedge overtook them."""
         self.greeted: dict[str, float] = {}
         """Address -> when it was asked for a sign of life that it has not given yet."""
 
@@ -99,6 +114,11 @@ class Routes:
         """Route by this ring from now on."""
         self.members = tuple(member.address for member in ring.members)
         self.owners = [tuple(self.members[i] for i in owners) for owners in ring.owners]
+        if self.rack:
+            nearest: Ranking[str] = Ranking()
+            remote = frozenset(member.address for member in outside_rack(ring.members, self.rack))
+            nearest.remote = self.ranking.remote = remote
+            self.owners = [nearest.order(owners) for owners in self.owners]
         self.shift = shift_of(ring.q)
 
     def heard(self, address: str) -> None:
@@ -117,6 +137,26 @@ class Routes:
         """A node has not answered in time."""
         self.avoided[address] = now + SILENT_S
 
+    def overtaken(self, address: str, now: float) -> None:
+        """A node that was asked later has answered first."""
+        self.ranking.overtaken(address, now * 1000)
+        self.reached.discard(address)
+
+    def forgive(self, now: float) -> list[str]:
+        """Give slow nodes their share back in time. Returns those that stay slow for want of any answer."""
+        over = self.ranking.expire(now * 1000)
+        mute = [place for place in over if place not in self.reached and place in self.members]
+        for address in mute:
+            self.overtaken(address, now)
+        return mute
+
+    def owners_for(self, ask: Get | Put | Transact) -> tuple[str, ...]:
+        """The owners that may coordinate a request. For the quorum `local` there may be none."""
+        owners = self.owners[hash_slot(ask.key) >> self.shift]
+        if isinstance(ask, Transact) or not wants_local(ask):
+            return owners
+        return tuple(owner for owner in owners if owner not in self.ranking.remote)
+
     def open_to(self, call: Call, now: float) -> list[str]:
         """The addresses worth trying for this request, best first. Empty when none is left.
 
@@ -127,12 +167,12 @@ class Routes:
         ask = call.ask
         if not isinstance(ask, Get | Put | Transact):
             return self._untried(self.members, call, now)
-        owners = self._untried(self.owners[hash_slot(ask.key) >> self.shift], call, now)
+        owners = self._untried(self.owners_for(ask), call, now)
         if ask.mode == STRONG:
             return self._alive(owners, now) or self._alive(
                 self._untried(self.members, call, now), now
             )
-        if not owners and call.lost:
+        if not owners and call.lost and not self._stays_in_rack(ask):
             return self._untried(self.members, call, now)
         return owners
 
@@ -143,8 +183,8 @@ class Routes:
             return found[0]
         ask, places = call.ask, self.members
         if isinstance(ask, Get | Put | Transact):
-            places = self.owners[hash_slot(ask.key) >> self.shift]
-            if call.lost or ask.mode == STRONG:
+            places = self.owners_for(ask)
+            if (call.lost or ask.mode == STRONG) and not self._stays_in_rack(ask):
                 places = (*places, *self.members)
         return next((place for place in places if place not in call.tried), places[0])
 
@@ -152,8 +192,13 @@ class Routes:
         """The addresses of the members against which nothing is known."""
         return [place for place in self.members if self.avoided.get(place, 0.0) <= now]
 
+    def _stays_in_rack(self, ask: Get | Put | Transact) -> bool:
+        return not isinstance(ask, Transact) and wants_local(ask)
+
     def _untried(self, places: tuple[str, ...], call: Call, now: float) -> list[str]:
         tried, avoided = call.tried, self.avoided
+        if self.slow or self.rack:
+            places = self.ranking.order(places)
         return [p for p in places if p not in tried and avoided.get(p, 0.0) <= now]
 
     def _alive(self, places: list[str], now: float) -> list[str]:

@@ -17,14 +17,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import chain
+from math import inf
 from random import Random
 
 import msgspec
 
 from kvctl.client import naming, retries
-from kvctl.client.call import Call, Outcome
+from kvctl.client.call import Attempt, Call, Outcome
 from kvctl.client.clocks import UNKNOWN, Clocks, monotonic
-from kvctl.client.errors import Indeterminate, KvError, Overloaded, Unavailable, error_of
+from kvctl.client.errors import Indeterminate, KvError, Overloaded, Refused, Unavailable, error_of
+from kvctl.client.hedging import VERDICTS, Hedges
 from kvctl.client.retries import Paused
 from kvctl.client.routes import Routes
 from kvctl.client.throttle import Throttle, Throttles
@@ -42,8 +44,11 @@ from kvnode.protocol.requests import (
     Got,
     Hello,
     Put,
+    Scanned,
     Welcome,
     Written,
+    no_local_owner,
+    second_round,
 )
 from kvnode.protocol.ring import Ring, hash_slot
 from kvnode.protocol.transactions import Transact
@@ -54,6 +59,8 @@ PATIENCE_S_MIN = 0.05
 """The shortest time that a session waits for one node before it asks the next one."""
 RING_S = 0.5
 """How long the session waits for a new ring before it asks another node for it."""
+REREAD_S = 1.0
+"""How often second rounds make the session read a node's clock again."""
 BURST = 256
 """With this many requests in flight, more leave only as nodes answer. A request that a node has no
 time for is better kept here than sent."""
@@ -82,8 +89,11 @@ class Session:
         first_rid: int,
         author: Author,
         clock: Callable[[], float] = monotonic,
+        rack: str = "",
     ) -> None:
-        """`author` is who this client is to the replicas: it gives each write its name."""
+        """`author` is who this client is to the replicas: it gives each write its name. Nodes in its
+        `rack` are asked first.
+        """
         self.author = author
         self.db = 0
         """The database of the requests that are made now."""
@@ -98,13 +108,14 @@ class Session:
         self._rid = first_rid
         self._rng = Random(first_rid)
         self._endpoints = endpoints
-        self._routes = Routes(endpoints)
+        self._routes = Routes(endpoints, rack)
+        self.hedges = Hedges()
         self._clocks = Clocks()
         self._pending: dict[int, Call] = {}
         """Request id -> a request that waits for its node."""
         self._earlier: dict[int, Call] = {}
         """The id of an earlier attempt -> its request, which went on to another node because the
-        first one was silent. An answer to any attempt ends the request."""
+        first one was late. An answer to any attempt ends the request."""
         self._undated: dict[int, Call] = {}
         """Those of `_pending` that have not left yet, because their node has not told its time."""
         self._unnamed: list[Call] = []
@@ -171,11 +182,14 @@ class Session:
             address = call.pinned
         elif type(ask) is Get or type(ask) is Put:
             address = routes.owners[hash_slot(ask.key) >> routes.shift][0]
-            if ask.mode == STRONG and (call.tried or address not in routes.reached):
+            if routes.rack and not routes.owners_for(ask):
+                self._end(call, Refused(no_local_owner(routes.rack), "kvctl status"))
+                return
+            if ask.mode == STRONG and (call.tried or routes.slow or address not in routes.reached):
                 address = self._await_sign_of_life(call)
                 if not address:
                     return
-            elif routes.avoided or call.tried:
+            elif routes.avoided or routes.slow or call.tried:
                 address = routes.best(call, self.now)
         else:
             address = routes.best(call, self.now)
@@ -188,6 +202,11 @@ class Session:
         call.address = address
         call.sent_at = now
         self._pending[ask.rid] = call
+        hedges = self.hedges
+        if not call.pinned and (delay := hedges.delays.get(type(ask))):
+            call.hedge_at = now + delay.ms / 1000
+            if call.hedge_at < hedges.due_at:
+                hedges.due_at = call.hedge_at
         if type(ask) in NEED_TIME:
             ahead_ms, renew_at, expires_at = self._clocks.nodes.get(address, UNKNOWN)
             if now >= renew_at:
@@ -195,8 +214,12 @@ class Session:
             if call.began >= expires_at:
                 self._undated[ask.rid] = call
                 return
-            if type(ask) is not Transact:
-                until = int(call.deadline * 1000 + ahead_ms)
+            until = int(call.deadline * 1000 + ahead_ms)
+            if type(ask) is Put and not call.pinned:
+                late_at = int(call.hedge_at * 1000 + ahead_ms) - config.HEDGE_DRIFT_MS
+                late_at *= address in hedges.take_puts
+                call.ask = ask = msgspec.structs.replace(call.ask, deadline=until, hedge_at=late_at)
+            elif type(ask) is not Transact:
                 call.ask = ask = msgspec.structs.replace(call.ask, deadline=until)
         box = self._out.get(address)
         if box is None:
@@ -214,8 +237,11 @@ class Session:
         routes = self._routes
         places = routes.open_to(call, self.now)
         for place in places:
-            if place not in routes.reached and place not in routes.greeted:
+            unknown = place not in routes.reached and place not in routes.greeted
+            if unknown and (place not in routes.slow or place == places[0]):
                 self._knock(place)
+        # A node that has failed is not waited for while another one answers.
+        places.sort(key=lambda place: place in routes.avoided and place not in routes.reached)
         if not places and call.refused is not None:
             self._end(call, call.refused)
         elif places and places[0] not in routes.reached:
@@ -262,6 +288,7 @@ class Session:
         clocks, now = self._clocks, self.now
         self._routes.heard(address)
         clocks.learn(address, welcome, heard_at)
+        (self.hedges.take_puts.add if welcome.hedges else self.hedges.take_puts.discard)(address)
         self._learn(welcome)
         unnamed, self._unnamed = self._unnamed, []
         for call in unnamed:
@@ -303,10 +330,15 @@ class Session:
             routes.heard(address)
         else:
             routes.reached.add(address)
+        if messages:
+            self.hedges.on_answers(len(messages), self._pending.get(messages[0].rid), self.clock())
         for message in messages:
             kind = type(message)
             if kind is Got or kind is Written:
                 self._settle(address, message)  # type: ignore[arg-type]
+            elif kind is Scanned:
+                if call := self._answered(message.rid):
+                    self._end(call, message)
             elif kind is Welcome:
                 self.welcomed(address, message, self.now)  # type: ignore[arg-type]
             elif kind is Failed:
@@ -319,17 +351,41 @@ class Session:
             self._release()
 
     def _settle(self, address: str, reply: Got | Written) -> None:
-        call = self._pending.pop(reply.rid, None)
-        if call is None and self._earlier:
-            call = self._earlier.pop(reply.rid, None)
-            if call is not None:
-                self._forget_attempt(call.ask.rid)
+        call = self._answered(reply.rid) if self._earlier else self._pending.pop(reply.rid, None)
         if self.ring is not None and reply.epoch > self.ring.epoch:
             self._follow(address)
-        if call is not None and call.outcome is None:
-            call.outcome = reply
-            if call.notify is not None:
-                call.notify(call)
+        if call is None or call.outcome is not None:
+            return
+        if type(reply) is Written and reply.unreplaced:
+            if self._clocks.age(address, self.now) > REREAD_S:
+                self.ask_time(address)  # after a slow reading, all puts look late
+            self._begin_second_round(call, reply.unreplaced)
+            return
+        call.outcome = reply
+        if call.notify is not None:
+            call.notify(call)
+
+    def _answered(self, rid: int) -> Call | None:
+        """The request of an attempt that has succeeded. No other attempt at it is waited for."""
+        call = self._pending.pop(rid, None)
+        if call is None:
+            call = self._earlier.pop(rid, None)
+            if call is not None and self._forget_attempt(call.ask.rid):
+                self.hedges.delays[type(call.ask)].in_vain(self.now * 1000)
+        elif call.rival is not None and not call.rival.refused:
+            self._routes.overtaken(call.rival.address, self.now)
+        return call
+
+    def _begin_second_round(self, call: Call, unreplaced: bytes) -> None:
+        """Only the client knows that these versions were there before its write was acknowledged."""
+        assert type(call.ask) is Put
+        self._earlier = {rid: other for rid, other in self._earlier.items() if other is not call}
+        call.ask = second_round(call.ask, unreplaced)
+        call.rival = None
+        call.tried = ()
+        waiting = chain(self._paused.calls, *(each.held for each in self._throttles.values()))
+        if call not in waiting:
+            self._send_again(call, released=True)
 
     def _end(self, call: Call, outcome: Outcome) -> None:
         if call.outcome is not None:
@@ -351,10 +407,16 @@ class Session:
         if self.ring is not None and failed.epoch > self.ring.epoch:
             self._follow(address)
         if call is None:
-            return
+            return self._earlier_failed(address, failed)
         if failed.error == Error.REFUSED and self._clocks.knows(address, call.began):
             # The node's clock may have jumped, so that the deadline of the request made no sense.
             self._clocks.forget(address)
+        if call.rival is not None:
+            return self._hedge_failed(address, call, failed)
+        return self._retry_or_fail(address, call, failed)
+
+    def _retry_or_fail(self, address: str, call: Call, failed: Failed) -> None:
+        """The only open attempt at a request has failed."""
         in_time = self.now < call.deadline
         if failed.error == Error.OVERLOADED and in_time:
             # This attempt left no trace. The one before it may have left one, and then the nodes
@@ -373,14 +435,20 @@ class Session:
                 call, maybe_applied=False
             ):
                 return
-            if failed.message == AFTER_DEADLINE or (failed.message == STOPPING and not call.pinned):
+            passing = failed.message == STOPPING or failed.starting
+            if failed.starting and not call.pinned:
+                passing = call.deadline - self.now > 2 * call.pause
+                call.refused = None
+            if failed.message == AFTER_DEADLINE or (passing and not call.pinned):
                 # A clock has jumped, and is read again; or the node may be back in a moment.
                 call.tried = ()
                 self._paused.back_off(call, self.now, self._rng)
                 return
-        if retries.may_have_been_applied(call.ask) and not retries.judges_every_attempt(
-            call.ask, failed
-        ):
+        elsewhere = retries.may_succeed_elsewhere(call.ask, failed, call.deadline - self.now)
+        if elsewhere and self._try_next(call, maybe_applied=True):
+            return
+        judged = call.judged_all and retries.judges_every_attempt(call.ask, failed)
+        if retries.may_have_been_applied(call.ask) and not judged:
             failed = msgspec.structs.replace(failed, maybe_applied=True)
         self._end(call, error_of(failed))
 
@@ -430,6 +498,9 @@ class Session:
         self._send_elsewhere(address)
         never = {getattr(message, "rid", 0) for message in (*unsent, *self._out.pop(address, ()))}
         never.update(self._undated)
+        for call in self._earlier.values():
+            if call.rival is not None and call.rival.address == address:
+                call.rival = None
         for rid, call in list(self._pending.items()):
             if call.address == address:
                 self._forget_attempt(rid)
@@ -451,6 +522,8 @@ class Session:
             # A greeting is lost where nobody listens yet, and that node may be starting.
             for address in self._routes.avoided.keys() - self._routes.greeted.keys():
                 self._knock(address)
+        for address in self._routes.forgive(now) if self._routes.slow else ():
+            self._knock(address)
         if self._paused:
             for call in self._paused.take_due(now):
                 self._send_again(call)
@@ -488,12 +561,14 @@ class Session:
             return
         self._routes.silent(call.address, self.now)
         self._send_elsewhere(call.address)
-        if self._try_next(call, maybe_applied=sent):
-            self._forget_attempt(rid)
-            self._earlier[rid] = call
+        self._ask_another(call, sent=sent)
 
     def _retry_or_end(self, call: Call, why: str, *, maybe_applied: bool) -> None:
         """A request got no answer from its node, and no other one will come from there."""
+        if call.rival is not None and not call.rival.refused:
+            self._return_to_rival(call, maybe_applied=maybe_applied, hedge_at=self.now)
+            return
+        call.rival = None
         repeated = retries.may_have_been_applied(call.ask)
         if self.now < call.deadline and retries.may_repeat(call.ask, maybe_applied=maybe_applied):
             if self._try_next(call, maybe_applied=maybe_applied):
@@ -532,6 +607,82 @@ class Session:
         self._throttles.clear()
         for call in calls:
             self._end_unanswered(call, why)
+
+    # ---- two nodes at once -----------------------------------------------------------------
+
+    def hedge(self) -> None:
+        """Ask a second node where the first is late. To be called at `hedges.due_at`, after the answers
+        that have arrived were received.
+        """
+        now, hedges = self.now, self.hedges
+        for rid, call in list(self._pending.items()):
+            if call.hedge_at > now or rid not in self._pending:
+                continue
+            sent = rid not in self._undated
+            delay_s = hedges.delays[type(call.ask)].ms / 1000
+            if not self._may_hedge(call, sent=sent):
+                call.hedge_at = inf
+            elif now < call.sent_at + delay_s:
+                call.hedge_at = call.sent_at + delay_s
+            elif hedges.grants(call, now):
+                self._ask_another(call, sent=sent)
+            else:
+                call.hedge_at = now + delay_s
+        hedges.due_at = min([call.hedge_at for call in self._pending.values()], default=inf)
+
+    def _may_hedge(self, call: Call, *, sent: bool) -> bool:
+        others = [each for each in self._routes.open_to(call, self.now) if each != call.address]
+        if not others or call.rival or self.now >= call.deadline:
+            return False
+        return not sent or self.hedges.is_safe(call, others[0], met=self.knows_time(others[0]))
+
+    def _ask_another(self, call: Call, *, sent: bool) -> None:
+        """Send a request to the next node, and go on listening for the present one."""
+        attempt = Attempt(call.ask, call.address)
+        if not self._try_next(call, maybe_applied=sent):
+            return
+        self._forget_attempt(attempt.ask.rid)
+        if sent:
+            call.rival = attempt
+            self._earlier[attempt.ask.rid] = call
+        else:
+            self._routes.overtaken(attempt.address, self.now)
+
+    def _earlier_failed(self, address: str, failed: Failed) -> None:
+        call = self._earlier.pop(failed.rid, None)
+        if call is not None and call.rival is not None and call.rival.ask.rid == failed.rid:
+            traceless = self.hedges.left_no_trace(address, failed)
+            call.rival = call.rival._replace(refused=True) if traceless else None
+
+    def _hedge_failed(self, address: str, call: Call, failed: Failed) -> None:
+        rival = call.rival
+        assert rival is not None
+        traceless = self.hedges.left_no_trace(address, failed)
+        verdict = failed.error in VERDICTS
+        if verdict and not rival.refused:
+            self._routes.overtaken(rival.address, self.now)
+        if not rival.refused and not (verdict and not failed.maybe_applied):
+            hedge_at = inf if verdict or failed.error == Error.OVERLOADED else self.now
+            return self._return_to_rival(call, maybe_applied=not traceless, hedge_at=hedge_at)
+        if rival.refused and traceless and not retries.may_have_been_applied(rival.ask):
+            call.ask = rival.ask
+            failed = msgspec.structs.replace(failed, maybe_applied=False)
+        call.rival = None
+        return self._retry_or_fail(address, call, failed)
+
+    def _return_to_rival(self, call: Call, *, maybe_applied: bool, hedge_at: float) -> None:
+        """The later of two attempts is over: wait for the earlier one, as if it were the only one."""
+        assert call.rival is not None
+        call.tried = (*call.tried, call.address)
+        call.ask, call.address, _ = call.rival
+        call.rival = None
+        if maybe_applied and type(call.ask) is Put:
+            call.ask = msgspec.structs.replace(call.ask, retry=True)
+            call.judged_all = False
+        self._earlier.pop(call.ask.rid, None)
+        self._pending[call.ask.rid] = call
+        call.hedge_at = hedge_at
+        self.hedges.due_at = min(self.hedges.due_at, hedge_at)
 
     # ---- trying again ----------------------------------------------------------------------
 

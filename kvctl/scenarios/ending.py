@@ -66,7 +66,7 @@ def _unquiet(client: Client) -> str:
 def look(ground: LiveGround, keys: Collection[bytes], broken: list[Violation]) -> Ending:
     """Read what every owner holds of every key, and then what a read of all owners returns."""
     raw = {ground.key_of(key) for key in keys} | {
-        item.key for item in ground.client.scan(ground.key_of(b""))
+        item.key for item in ground.client.scan(ground.key_of(b""), thorough=True)
     }
     final: dict[bytes, Replicas] = {}
     left = sorted(raw)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from random import Random
 
 from msgspec.structs import replace
@@ -64,7 +65,9 @@ class SimPump:
     up = True
     boot = 0
 
-    def __init__(self, world: World, author: Author, rng: Random, idle_ms: int) -> None:
+    def __init__(
+        self, world: World, author: Author, rng: Random, idle_ms: int, rack: str = ""
+    ) -> None:
         self._world = world
         self._rng = rng
         self._address = b"session%d" % world.clients.next_number()
@@ -76,12 +79,15 @@ class SimPump:
         self._queued: list[tuple[wire.Call, float]] = []
         """Calls that wait for the first ring, each with its timeout in seconds."""
         self._ticking = False
+        self._hedge_planned = inf
         self._idle_ms = idle_ms
         self._ahead_s = 0.0
         members = [member.address for member in world.ring.members]
         serving = [member.address for member in world.ring.members if world.serves(member.id)]
         endpoints = [rng.choice(serving)] if serving and rng.randrange(2) else members
-        self.session = Session(tuple(endpoints), rng.getrandbits(31) << 32, author, self._clock)
+        self.session = Session(
+            tuple(endpoints), rng.getrandbits(31) << 32, author, self._clock, rack
+        )
         self._connect_by = self._clock() + CONNECT_S
         self._present_from: int | None = None
         """The first request id after the idle time; None while the client connects."""
@@ -154,7 +160,21 @@ class SimPump:
                 self._world.trace.line(f"{address} > {self._address!r}: {read.messages}")
             self.session.receive(address, [self._aged(message) for message in read.messages])
         self._start_queued()
+        hedges = self.session.hedges
+        if hedges.due_at <= self._clock():
+            sent = hedges.sent
+            self.session.hedge()
+            self._world.happened["hedges of clients"] += hedges.sent - sent
         self._send()
+        if hedges.due_at < self._hedge_planned:
+            self._hedge_planned = hedges.due_at
+            wait = 1 + max(0, tenths(1000 * (hedges.due_at - self._clock())))
+            self._world.timeline.after(wait, self._on_hedge_due)
+
+    def _on_hedge_due(self) -> None:
+        self._hedge_planned = inf
+        if self.session.in_flight:
+            self._turn()
 
     def _aged(self, reply: ClientReply) -> ClientReply:
         """An answer with the time that it would have shown before the client's idle time."""

@@ -50,6 +50,9 @@ that beats each 250 ms is suspected after 1.65 s of silence."""
 SUSPICION_LAPSE_MS = 5_000
 """An observer that has not been heard of for so long has no opinion any more."""
 
+STARTING_SETTLE_MS, STARTING_MS_MAX = 1_000, 300_000
+"""A restarted node says that it is starting until this long after it has met a majority, and at most."""
+
 STALL_MS = 1_000
 """A node that itself stood still for longer forgives its peers the silence of that time."""
 

@@ -23,6 +23,12 @@ GRANT_PERIODS = 20
 RECHECK_PERIODS = 8
 """How often waiters and watches read again while a lease is lost."""
 
+COVERED_RECHECK_PERIODS = 120
+"""The same while the other leases cover a majority of each partition."""
+
+RETURN_MS = 2_000
+"""For so long after a restart, a first message waits for the interests of the other members."""
+
 LINGER_PERIODS = 20
 """An interest in a key outlives its last client by so long, and leases their last interest."""
 

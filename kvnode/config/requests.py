@@ -22,8 +22,35 @@ PATIENCE_MS = 600
 """How long a node waits, of a long time, before it passes a request on to another owner. A write that
 comes later than that may be the first of two attempts."""
 
-HEDGE_MS = 15
-"""A read asks R owners first. If they have not answered after this time it asks the others too."""
+HEDGE_MS, COORDINATOR_HEDGE_MS = 15, 25
+"""The shortest wait for a replica, and for a coordinator, before another one is asked too."""
+
+FIRST_HEDGE_MS, HEDGE_MS_MAX = 200, 600
+"""The wait of a new client, until answers have shown what is usual; and the longest wait."""
+
+HEDGE_MEMORY = 500
+"""A longer wait than that shrinks by one part in so many with each quick answer."""
+
+HEDGE_DRIFT_MS = 10
+"""A write counts as late this long before its hedge may leave, because clocks drift."""
+
+HEDGE_SHARE, HEDGES_PER_S, HEDGES_SAVED = 0.05, 20, 256
+"""The hedges that each answer and each second earn, and how many can be saved."""
+
+SLOW_FOR_MS = 2_000
+"""How long a node is asked last after a hedge has overtaken it."""
+
+NAMED_WITHIN_MS = 350
+"""By how much the name of a write may be behind the time at which it began."""
+
+OWNERS_FIRST_MS = 200
+"""How long a write waits for enough owners before it counts the hint of a fallback."""
+
+FORWARDED_GRACE_MS = 20
+"""How long after its deadline a forwarded request waits for the owner to say what became of it."""
+
+FORWARD_CONTENDED_MS = 2_000
+"""How long a node forwards the strong writes of a key that it does not own, once it has met other writers."""
 
 LAST_CALL_MS = 200
 """A read that cannot do without a silent owner asks it after all. It is refused after this time."""

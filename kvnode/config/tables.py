@@ -69,6 +69,9 @@ BATCH_REPLY_BYTES, ITEM_GETS_AT_ONCE = 4 * 1024 * 1024, 16
 TABLE_LEASE_MS, TABLES_KEPT = 100, 2_500
 """How long a node uses what it has read of a table, and for how many tables it keeps that."""
 
+TABLE_RENEW_MS = 40
+"""A request that finds a table's lease this old has it renewed in the background."""
+
 TABLE_HEDGE_MS = 500
 """How long a read waits for an owner's page before it asks again, and a read of one copy for its table."""
 

@@ -6,6 +6,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
 
     node.py        the door: `begin`, `receive` once a message, `end`. Start reading here
     driver.py      runs one turn after another, on real and on simulated disks and wires
+    mechanisms.py  the register of mechanisms: their timers, lost peers and invariants
     judge.py       drops messages that cannot be true, before any mechanism sees them
     databases.py   gives the requests of clients their stored keys
     reception.py   hands each get and put to the mechanism that serves it
@@ -14,6 +15,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     losses.py      what follows when the store reports that it has lost rows
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
+    starting.py    which failures of a node that has just started will pass
     stopping.py    which requests a node refuses once it was told to stop
 
 The mechanisms stand in wings. No wing imports another one. What it needs of another is handed

@@ -84,12 +84,21 @@ class Driver:
         return bool(self.lost) or self._outbox.ready
 
     def stop(self, door_prefix: bytes) -> None:
-        """Begin a clean stop, right after a turn. Turns go on until `drained`, within `STOP_S_MAX`.
+        """Begin a clean stop, right after a turn. Turns go on until `finish`, within `STOP_S_MAX`.
 
         door_prefix: what the names of the clients of protocol ports begin with.
         """
         self.node.stopping = Stopping(self.node.local, door_prefix)
+        self.node.membership.announce_stop()
         self._submitted_at_stop = self._submitted
+
+    def finish(self) -> bool:
+        """Once no client of a port is left: whether a stopping node may exit. Its last words to the members
+        take one more turn.
+        """
+        if self.drained:
+            self.node.end_notices()
+        return self.drained
 
     @property
     def drained(self) -> bool:

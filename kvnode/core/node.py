@@ -28,6 +28,7 @@ from kvnode.core.liveness.membership import Membership
 from kvnode.core.liveness.recovery import WHOLE, Recovery
 from kvnode.core.liveness.tenures import Tenures
 from kvnode.core.losses import Losses
+from kvnode.core.mechanisms import Mechanisms
 from kvnode.core.notifications.wiring import Notifications
 from kvnode.core.operations.backups import backup_rows
 from kvnode.core.operations.explain import held_of_key, state_of
@@ -39,6 +40,7 @@ from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.wiring import Requesting
 from kvnode.core.rerouting import Rerouting
 from kvnode.core.shaping import Shaping
+from kvnode.core.starting import Starting
 from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import Handler, from_client, from_node, table
@@ -115,20 +117,8 @@ class Node:
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
         self._wire_operations(vitals, breakable)
-        quick = self._reader, self._writer, self._forwarder, self._scanner, self._proposer
-        slow = (
-            *(self._healer, self._write_back, self._observer, self.hints, self.exchanges),
-            *(self.transfers, self.rounds, self._registering.repair, self.shaping),
-        )
-        self._ticking = (self._glances, *quick, *slow, self._scrubber)
-        self._at_tick = local.peers, self._admission, self._glances, *quick
-        """Whose timers clients wait for."""
-        self._at_slow_tick = (
-            *(self._reception.transactions, self.snapshots, self._notifications),
-            *(self.membership, self._tenures, self._recovery, self._registering, *slow),
-            *(self._roots, self._scrubber, self._reaper, self._registering.reaper),
-            tasks,
-        )
+        self._starting = Starting(local, self.membership.beat_at)
+        self._mechanisms = self._register()
         self._from_client = self._client_table()
         self._from_node = self._served = self._judge.over(self._node_table())
 
@@ -137,6 +127,23 @@ class Node:
     # A mechanism gets what it needs of others when it is made. Where two need each other, the first
     # one gets a function that looks the second one up when it is called.
 
+    def _register(self) -> Mechanisms:
+        """All mechanisms, in the order of their ticks."""
+        local, registering = self._local, self._registering
+        every = Mechanisms()
+        every.add(local.peers, self._admission, self._glances, self._reader, quick=True)
+        every.add(self._writer, self._forwarder, local.members, self._proposer, quick=True)
+        every.add(local, local.activity, self._reception.transactions, self.snapshots)
+        every.add(self._notifications, self.membership, self._tenures, self._recovery)
+        every.add(registering.rejoin, registering.holes, registering, self._healer)
+        every.add(self._write_back, self._observer, self.hints, self.differing, self.exchanges)
+        every.add(self._answering, self.transfers, self.rounds, registering.repair, self.shaping)
+        every.add(self._roots, self._scrubber, self._reaper, registering.reaper)
+        every.add(
+            self._reception, self._proposer.remote, self._starting, self._tasks, *self.services
+        )
+        return every
+
     def _wire_requests(self) -> None:
         self._requesting = requesting = Requesting(
             self._local,
@@ -144,6 +151,7 @@ class Node:
             settled=lambda partition: self._reaper.settled(partition),
             settle_rows=lambda *page: self._reception.transactions.send_settled(*page),
             to_strong=lambda *request: self._reception.keyspace.to_strong(*request),
+            again=lambda client, ask: self._rerouting.again(client, ask),
         )
         self._reader, self._writer = requesting.reader, requesting.writer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
@@ -197,6 +205,7 @@ class Node:
             oldest_hint=self.membership.oldest_hint_anywhere,
             settle=lambda key, intent: self._reception.transactions.settle(key, intent),
             to_eventual=lambda *request: self._reception.keyspace.to_eventual(*request),
+            forward=self._forwarder.on_request,
         )
         self._proposer = self._registering.proposer
         self._reception: Reception = Reception(
@@ -302,7 +311,7 @@ class Node:
 
     def _node_table(self) -> dict[type, Handler]:
         """What a member may say, and who acts on it."""
-        questions = self._local.questions
+        questions, members = self._local.questions, self._local.members
         return table(
             from_node(m.Get, self._reception.on_get),
             from_node(m.Put, self._reception.on_put),
@@ -320,11 +329,11 @@ class Node:
             from_node(m.Written, self._reception.on_answer),
             from_node(m.Failed, self._reception.on_answer),
             from_node(m.ScanReplica, self._replica.on_scan_replica),
-            from_node(m.ReplicaScanned, self._scanner.on_replica_scanned),
+            from_node(m.ReplicaScanned, members.on_answer),
             from_node(m.Report, self._observer.on_report),
-            from_node(m.Reported, self._observer.on_reported),
+            from_node(m.Reported, members.on_answer),
             from_node(m.ExplainReplica, self._observer.on_explain_replica),
-            from_node(m.ReplicaExplained, self._observer.on_replica_explained),
+            from_node(m.ReplicaExplained, members.on_answer),
             from_node(m.Beat, self.membership.on_beat),
             from_node(m.Gossip, self.membership.on_gossip),
             from_node(m.AskDisk, self._tenures.on_ask_disk),
@@ -482,10 +491,8 @@ class Node:
         local = self._local
         if local.peers.avoid(peer, local.now, cut_off=True):
             local.event("avoided", f"{peer} cannot be reached")
-        for mechanism in self._ticking:
-            mechanism.on_peer_lost(peer)
-        for service in self.services:
-            service.on_peer_lost(peer)
+        for on_peer_lost in self._mechanisms.at_lost_peer:
+            on_peer_lost(peer)
 
     def end(self) -> Turn:
         """The turn ends: serve the timers that are due, hand out what is owed."""
@@ -500,6 +507,8 @@ class Node:
             self._whole_values.hold_back(turn.sends)
         if turn.acks:
             self._whole_values.hold_back(turn.acks)
+        if local.standing.starting:
+            self._starting.mark_failures(turn)
         if turn.aside:
             if not local.paged_keys.stored:
                 local.paged_keys.on_written(turn.aside.registers)
@@ -510,15 +519,13 @@ class Node:
 
     def _tick(self, now: Millis) -> None:
         self.next_tick = now + config.TICK_MS
-        for mechanism in self._at_tick:
-            mechanism.on_tick(now)
+        for on_tick in self._mechanisms.at_tick:
+            on_tick(now)
         if now >= self._next_slow:
             self._next_slow = now + config.SLOW_TICK_MS
             self._local.budget.on_tick(now, self._local.requests.total)
-            for slow in self._at_slow_tick:
-                slow.on_tick(now)
-            for service in self.services:
-                service.on_tick(now)
+            for on_tick in self._mechanisms.at_slow_tick:
+                on_tick(now)
 
     @property
     def busy(self) -> bool:
@@ -528,7 +535,11 @@ class Node:
         if self._whole_values.waiting:
             return True
         serving = any(service.busy for service in self.services)
-        return serving or any(mechanism.busy for mechanism in self._ticking)
+        return serving or any(mechanism.busy for mechanism in self._mechanisms.working)
+
+    def end_notices(self) -> None:
+        """A stopping node has answered all its clients: tell the members that it publishes no more."""
+        self._notifications.publisher.stop()
 
     @property
     def halt(self) -> str:
@@ -560,7 +571,7 @@ class Node:
         return min(
             self._local.peers.wake_at,
             self._tasks.wake_at,
-            *[each.wake_at for each in self._ticking],
+            *[each.wake_at for each in self._mechanisms.working],
         )
 
     @property
@@ -577,15 +588,8 @@ class Node:
 
         The simulator and the tests ask; a real node does not.
         """
-        for mechanism in (
-            *(self._local, self._requesting, self._reception, self._registering, self.hints),
-            *(self.differing, self._healing, self.membership, self._tenures, self._recovery),
-            *(self.shaping, self._observer, self.snapshots, self._local.activity),
-            self._notifications,
-        ):
-            mechanism.check_invariants()
-        for service in self.services:
-            service.check_invariants()
+        for check in self._mechanisms.invariants:
+            check()
 
     # ---- where mechanisms know what another one needs --------------------------------------
 

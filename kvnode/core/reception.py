@@ -4,7 +4,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
     too much to do          `requests/admission.py` refuses it
     no room on disk         `diskfull.py` says whether another owner gets it, or why it is refused
-    a key of other owners   `requests/forwarder.py`
+    a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
     a register, otherwise   `keyspace.py`
@@ -51,6 +51,7 @@ class Reception:
         self._reader, self._writer = requesting.reader, requesting.writer
         self._forwarder = requesting.forwarder
         self._intake = registering.intake
+        self._remote = registering.proposer.remote
         self.keyspace = Keyspace(local, self._on_request)
         self.glances = Glances(local, self._after_glance)
         self.tasks = Tasks(local, self._on_own)
@@ -131,8 +132,10 @@ class Reception:
         local, routes = self._local, self._local.routes
         partition = hash_slot(ask.key) >> routes.shift
         peers = routes.asked[partition]
-        if peers is None or (local.store.fullness and has_other_owner(local, ask)):
-            self._forwarder.on_request(sender, ask)
+        if peers is None and self._remote.proposes(ask, partition):
+            self._intake.on_request(sender, ask, partition)
+        elif peers is None or (local.store.fullness and has_other_owner(local, ask)):
+            self._forwarder.on_request(sender, ask, self._remote.quick_owners(ask.key))
         elif (local.store.fullness or local.peers.full) and (why := disk_problem(local, ask)):
             refuse(local, sender, ask, Error.REFUSED, why, "kvctl check")
         elif ask.mode == STRONG:
@@ -150,9 +153,9 @@ class Reception:
         kinds = set(map(type, requests))
         if Get in kinds:
             requests = self._take_gets(client, requests)
-        may_forward = requests and self._local.routes.sole_peers is None and kinds <= {Get, Put}
-        if may_forward and not self.admission.pressed and are_stored_keys(requests):
-            requests = self._forwarder.takes(client, requests)
+            may_forward = requests and self._local.routes.sole_peers is None and kinds <= {Get, Put}
+            if may_forward and not self.admission.pressed and are_stored_keys(requests):
+                requests = self._forwarder.takes(client, requests)
         if Put in kinds and self._outbox.any_records:
             keys = [ask.key for ask in requests if type(ask) is Put and ask.mode != STRONG]
             self._local.store.prefetch(keys)
@@ -184,7 +187,4 @@ class Reception:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        self.glances.check_invariants()
-        self.transactions.check_invariants()
-        self.admission.check_invariants()
-        self.tasks.check_invariants()
+        assert not any(self._filling), "what a turn has gathered has not left"

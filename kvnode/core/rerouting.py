@@ -53,9 +53,7 @@ class Rerouting:
         self._hints = hints
         self._exchanges, self._reaper = healing.exchanges, healing.reaper
         self._reader, self._writer = requesting.reader, requesting.writer
-        self._healer = requesting.healer
         self._write_back, self._forwarder = requesting.write_back, requesting.forwarder
-        self._scanner = requesting.scanner
 
     def on_ring(self, before: Routes, changed: frozenset[int]) -> None:
         """This node has another ring. changed: partitions with other owners or moves."""
@@ -73,10 +71,11 @@ class Rerouting:
         self._reaper.on_ring(changed)
         self._hints.on_ring(changed)
         self._writer.on_ring(changed)
-        again = [*self._reader.on_ring(changed), *self._healer.on_ring(changed)]
-        again += self._write_back.on_ring(changed)
-        for client, ask in [*again, *self._forwarder.on_ring(changed), *self._scanner.on_ring()]:
-            self._again(client, ask)
+        again = [*self._reader.on_ring(changed), *self._write_back.on_ring(changed)]
+        again += self._forwarder.on_ring(changed)
+        self._local.members.on_ring(changed)
+        for client, ask in again:
+            self.again(client, ask)
 
     def _is_thinned(self, partition: int, before: Routes) -> bool:
         """Whether owners of a partition were removed by force, and a majority of the rest may lack
@@ -104,7 +103,7 @@ class Rerouting:
             routes.owners[partition]
         )
 
-    def _again(self, client: Address, ask: m.Get | m.Put | m.Scan) -> None:
+    def again(self, client: Address, ask: m.Get | m.Put | m.Scan) -> None:
         """Begin a request again, in what is left of its time. A forwarded one is not forwarded a
         second time: its sender is told that the owners have changed.
         """
@@ -135,5 +134,5 @@ class Rerouting:
         if self._local.routes.since[partition] < stale.epoch:
             return self._shaping.topology.want(sender)
         for client, ask in self._forwarder.on_ring({partition}):
-            self._again(client, ask)
+            self.again(client, ask)
         return None

@@ -280,7 +280,6 @@ class Shaping:
         self.voter.check_invariants()
         self.decree.check_invariants()
         self.steward.check_invariants()
-        self._transfers.check_invariants()
         self.taking.check_invariants()
         self.leftovers.check_invariants()
 

@@ -19,6 +19,7 @@ rules.py         what each message declares: role, epoch rule, validation
 codec.py         frames: messages to bytes and back
 context.py       the token that hands a client's knowledge back with its next write
 authors.py       names of writes, by which several attempts are one write
+ranking.py       which node to ask first, and when to ask a second one
 histogram.py     latencies in a fixed number of buckets
 counts.py        the count of client requests, by protocol and command
 limits.py        values and new members that clients and nodes refuse in the same words

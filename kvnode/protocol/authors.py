@@ -142,6 +142,8 @@ class Author:
         """A later number for a blind write that has waited and left no trace. It keeps the old one
         if this author has named a later write of that key, because that one is to stand.
         """
+        if not self._ordered:
+            return max(name.number, wall_ms << 16)
         group = zlib.crc32(key) % GROUPS
         with self._lock:
             if (

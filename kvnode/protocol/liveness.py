@@ -52,6 +52,7 @@ class Alive(Struct, frozen=True, array_like=True, gc=False):
     redis: DoorAddress = ""
     """Where it lets in clients of Redis; empty if nowhere."""
     disk_full: bool = False
+    stopping: bool = False
 
 
 class Beat(Wire, frozen=True, tag=50):

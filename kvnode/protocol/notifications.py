@@ -111,6 +111,10 @@ class Notices(Wire, frozen=True, tag=221):
     """The sender had never published anything when it got the interests of this lease."""
     closed: bool = False
     """The sender is about to leave the cluster, and publishes no more."""
+    stopped: Count = 0
+    """The boot of a sender that stops, and publishes no more in it. Every member is told, lease or not."""
+    fresh_boot: Count = 0
+    """The sender's boot, if it had published nothing in it when it got the interests of this lease."""
 
     @property
     def size(self) -> int:

@@ -167,6 +167,8 @@ class BatchAnswer(Wire, frozen=True, tag=106):
     skipped: Places
     reasons: Annotated[list[Text], COLUMN] = field(default_factory=list)
     """Why each of those was skipped."""
+    beyond: Annotated[dict[Count, Blob], COLUMN] | None = None
+    """Place -> the versions that are held here beside its record, without their values."""
 
 
 class ScanReplica(Wire, frozen=True, tag=46):

@@ -11,6 +11,7 @@ from enum import IntEnum
 from typing import Annotated, TypeAlias, final
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.protocol.activity import ActivityReport, AskActivity, AskHotKeys
@@ -24,7 +25,7 @@ from kvnode.protocol.reports import ExchangeTrace, NodeReport
 from kvnode.protocol.ring import Member, Ring
 from kvnode.protocol.rules import EpochRule, Role, Rules
 from kvnode.protocol.transactions import Transact
-from kvnode.protocol.types import Actor, Ballot, NodeId, Past, Time, Value, WireKey
+from kvnode.protocol.types import EVENTUAL, LOCAL, Actor, Ballot, NodeId, Past, Time, Value, WireKey
 from kvnode.protocol.wire import Blob, Condition, Count, Error, Rid, Text, Token, Wire
 
 AFTER_DEADLINE = "it came after its deadline, by this node's clock"
@@ -33,6 +34,8 @@ EVENTUAL_KEY = "the key has mode eventual, and this needs mode strong"
 """The message of the refusal that `kvctl convert` ends."""
 STOPPING = "the node is stopping: ask another one"
 """The message of the refusal after which a forwarder asks the next owner."""
+HEDGING_PROTOCOL = 5
+"""The member protocol that knows hedged writes, second rounds, announced stops and the quorum `local`."""
 
 # ---- client -> node ------------------------------------------------------------------------
 
@@ -114,6 +117,11 @@ class Put(Wire, frozen=True, tag=3):
     """These three are as in `Get`."""
     after: Time = 0
     """In mode `strong`: the write is dated later than this, the time that its script has seen."""
+    hedge_at: Count = 0
+    """By the clock of `deadline`: from when on the sender may make another attempt. 0 if it only does
+    so after `config.PATIENCE`."""
+    replaces: Token = b""
+    """In the second round of a blind write: the `unreplaced` of the first."""
 
     def expiry(self, wall: int) -> int:
         """When the value expires if it is written at this wall time; 0 for never."""
@@ -141,6 +149,8 @@ class Scan(Wire, frozen=True, tag=4):
     """Whether deleted keys may be left out, so that they do not count toward `limit`."""
     describe: bool = False
     """Whether a collection that cannot be one value may come as a description. If not, the scan fails."""
+    quick: bool = False
+    """Whether `r` owners are enough at once. Otherwise a slow member is waited for, half of the time."""
 
 
 class Explain(Wire, frozen=True, tag=5):
@@ -399,6 +409,8 @@ class Welcome(Wire, frozen=True, tag=20):
     """Whether it knows `WatchKeys`. A node that does not would not answer one."""
     has_pages: bool = False
     """Whether it has ever stored a large collection or a stream."""
+    hedges: bool = False
+    """Whether a put that it is sent may be hedged."""
 
 
 class Answer(Struct, frozen=True, array_like=True, gc=False):
@@ -472,6 +484,9 @@ class Written(Wire, frozen=True, tag=22):
     """What a function answered, packed."""
     register: bool = False
     """Whether the write was made in mode `strong`."""
+    unreplaced: Token = b""
+    """Of a blind write with a name: versions that it may have to replace. A sender that still waits
+    begins a `second_round`."""
 
 
 class Failed(Wire, frozen=True, tag=23):
@@ -488,6 +503,8 @@ class Failed(Wire, frozen=True, tag=23):
     acked: int = 0
     need: int = 0
     story: Story | None = None
+    starting: bool = False
+    """Whether the node has just restarted, and still waits for its peers."""
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -703,3 +720,18 @@ def safe_to_retry(ask: Get | Put) -> bool:
     written since the first (docs/internals/requests.md "Retries").
     """
     return isinstance(ask, Get) or ask.author != 0
+
+
+def second_round(put: Put, unreplaced: bytes) -> Put:
+    """A blind write that has been made in mode `eventual`, and is to replace these versions as well."""
+    return replace(put, mode=EVENTUAL, replaces=unreplaced, retry=True, follow=True, force=True)
+
+
+def wants_local(ask: Get | Put) -> bool:
+    """Whether a request names the quorum `local`."""
+    return (ask.w if isinstance(ask, Put) else ask.r) == LOCAL
+
+
+def no_local_owner(rack: str) -> str:
+    """Why the quorum `local` is refused."""
+    return f"the quorum local cannot be met: no owner of this key is in rack {rack!r}"

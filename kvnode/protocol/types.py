@@ -71,8 +71,9 @@ EVENTUAL, QUORUM, STRONG = 0, 1, 2
 MODES = {"eventual": EVENTUAL, "quorum": QUORUM, "strong": STRONG}
 """The consistency modes of a request, by name and by their number on the wire."""
 
-DEFAULT, MAJORITY, ALL = 0, -1, -2
+DEFAULT, MAJORITY, ALL, LOCAL = 0, -1, -2, -3
 """Stand-ins for a number of replicas. The coordinator replaces them by one that fits the owners."""
+COUNT_WORDS = {"one": 1, "local": LOCAL, "quorum": MAJORITY, "all": ALL}
 
 
 class Intent(Struct, frozen=True, array_like=True, gc=False):

@@ -125,7 +125,7 @@ class Loop:
                     # Whoever left as it was asked to has come to a good end.
                     self.failure = "" if self.left else self._node.halt
                     return
-                if self._stop_by and (self._drained or local.now >= self._stop_by):
+                if self._stop_by and (self._finish() or local.now >= self._stop_by):
                     return
         except StoreFailed as failed:
             self.failure = str(failed)
@@ -309,9 +309,8 @@ class Loop:
         if self._monitor is not None:
             self._monitor.phase = "it stops"
 
-    @property
-    def _drained(self) -> bool:
+    def _finish(self) -> bool:
         """Whether all that was begun is answered, and no client is still reading a long reply."""
         if self._doors is not None and not self._doors.drained:
             return False
-        return self._driver.drained and not self._transport.unread.timed
+        return self._driver.finish() and not self._transport.unread.timed

@@ -169,6 +169,7 @@ def test_a_lost_owner_is_replaced_by_the_next_and_the_put_then_says_that_it_is_a
 
 def test_a_put_is_passed_on_only_once_a_silent_owner_would_take_it_for_late():
     hand, key, owners = stranger()
+    hand.local.protocol = 4
     named = put(key, author=AUTHOR_BIT | 5, number=WALL << 16)
     patience = patience_ms(onward(hand.hear(CLIENT, named), owners[0]).timeout_ms)
     passed = []
@@ -267,6 +268,7 @@ def test_a_strong_write_without_a_name_whose_owner_was_lost_is_not_sent_to_anoth
     """
     hand = Hand(FIVE)
     key, owners = foreign(hand)
+    hand.local.peers.full.add(owners[2])  # so that it is forwarded
     onward(hand.hear(CLIENT, put(key, mode=STRONG)), owners[0])
     assert not hand.lose(owners[0])
     sent = hand.wait(hand.local.settings.deadline_ms + 100)
@@ -278,6 +280,7 @@ def test_a_strong_write_without_a_name_whose_owner_was_lost_is_not_sent_to_anoth
 def test_a_step_of_a_transaction_whose_owner_was_lost_is_in_doubt_at_once():
     hand = Hand(FIVE)
     key, owners = foreign(hand)
+    hand.local.peers.full.add(owners[2])  # so that it is forwarded
     onward(hand.hear(CLIENT, put(key, None, mode=STRONG, function=HOLD)), owners[0])
     sent = hand.lose(owners[0])
     assert [type(message) for _, message in sent] == [m.Failed]

@@ -51,7 +51,7 @@ def convert(
     client = ctl.writer()
     wanted = [key_bytes(key) for key in keys or ()]
     if prefix is not None:
-        found = client.scan(ctl.prefix(prefix))
+        found = client.scan(ctl.prefix(prefix), thorough=True)
         wanted = [item.key for item in found if not item.register or len(item.record) > 1]
     done: list[Converted] = []
     errors: list[KvError] = []

@@ -14,7 +14,7 @@ W = Annotated[
     typer.Option(
         "-w",
         metavar="N",
-        help="Replicas that must store the write: a number, one, quorum or all. In mode "
+        help="Replicas that must store the write: a number, one, local, quorum or all. In mode "
         "eventual, a hint for an unreachable replica counts too.",
         show_default="quorum",
     ),
@@ -24,7 +24,7 @@ R = Annotated[
     typer.Option(
         "-r",
         metavar="N",
-        help="Replicas that must answer: a number, one, quorum or all.",
+        help="Replicas that must answer: a number, one, local, quorum or all.",
         show_default="quorum",
     ),
 ]

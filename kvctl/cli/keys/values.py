@@ -238,7 +238,7 @@ def delete_prefix(ctl: Ctl, prefix: str, w: str | None, *, yes: bool, dry_run: b
     """Delete every key that begins with the prefix, each in the mode in which it was written."""
     from kvctl.output import Table, View, show, tally
 
-    found = [item.key for item in ctl.client().scan(ctl.prefix(prefix))]
+    found = [item.key for item in ctl.client().scan(ctl.prefix(prefix), thorough=True)]
     verb = "begins" if len(found) == 1 else "begin"
     what = f"delete {tally(len(found), 'key')} that {verb} with '{show(prefix)}'"
     if dry_run:

@@ -105,10 +105,10 @@ def count(text: str | None, letter: str) -> str | None:
 
     Raises `Usage` if it is neither, and `Invalid` for a number below 1.
     """
-    if text is None or text in ("one", "quorum", "all"):
+    if text is None or text in ("one", "local", "quorum", "all"):
         return text
     if not re.fullmatch(r"-?\d{1,9}", text):
-        raise Usage(f"-{letter} must be a number or one, quorum, all; not {text!r}")
+        raise Usage(f"-{letter} must be a number or one, local, quorum, all; not {text!r}")
     if int(text) < 1:
         raise Invalid(f"{letter} must be at least 1, not {text}")
     return text

@@ -25,7 +25,7 @@ from before the deletion. See docs/internals/healing.md "Tombstones".
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from itertools import takewhile
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -33,6 +33,7 @@ from msgspec.structs import replace
 from kvnode import config
 from kvnode.core.healing.agreement import Agreement
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import Inquiry
 from kvnode.core.state.sweep import NOT_DUE, Sweep
 from kvnode.core.values.echoes import echoes
 from kvnode.core.values.store import Unreadable
@@ -53,17 +54,6 @@ class Sample(Struct, gc=False):
     """What had been found half a grace earlier."""
 
 
-class Burial(Struct, gc=False):
-    """A record whose owners are being asked."""
-
-    key: bytes
-    digest: bytes
-    waiting: set[NodeId]
-    """Owners that have not answered. Invariant: not empty between turns, and all are owners now."""
-    due: Millis
-    """When it is given up. Invariant: that is to come."""
-
-
 class Reaper:
     """Reaps the partitions that this node is the first owner of."""
 
@@ -81,9 +71,6 @@ class Reaper:
         self._local = local
         self._outbox = local.outbox
         self._agreement = agreement
-        self._rids = local.questions.asker()
-        self._burials: dict[int, Burial] = {}
-        """Request id -> its burial, the oldest first. The pace of the sweep bounds their number."""
         self._samples: dict[int, Sample] = {}
         self._next_sample: Millis = 0.0
         self._unsettled = unsettled
@@ -193,28 +180,23 @@ class Reaper:
             return None
         if self.why(key, held):
             return None
-        rid = self._rids.next()
-        self._burials[rid] = Burial(key, held.digest, peers, local.now + config.EXCHANGE_STEP_MS)
-        if not peers:
-            return self._bury(rid)
-        self._tell(rid, key, held.digest, drop=False)
-        return None
+        inquiry = Inquiry(
+            nodes=local.routes.other_owners(partition),
+            question=partial(self._order, key, held.digest, drop=False),
+            kind=ReapAnswer,
+            then=partial(self._bury, key, held.digest),
+            deadline=local.now + config.EXCHANGE_STEP_MS,
+            partition=partition,
+            # The others must not drop what may not be on this node's own disk yet.
+            send=self._outbox.ack,
+            background=True,
+        )
+        return local.members.ask(inquiry)
 
-    def _tell(self, rid: int, key: bytes, digest: bytes, *, drop: bool) -> None:
+    def _order(self, key: bytes, digest: bytes, rid: int, peer: NodeId, *, drop: bool) -> Reap:
         local = self._local
-        for peer in local.routes.peers[local.routes.partition(key)] or ():
-            # An ack: the others must not drop what may not be on this node's own disk yet.
-            self._outbox.ack(
-                peer,
-                Reap(
-                    rid=rid,
-                    epoch=local.routes.epoch_of(key),
-                    key=key,
-                    digest=digest,
-                    deadline=local.until(peer),
-                    drop=drop,
-                ),
-            )
+        epoch, until = local.routes.epoch_of(key), local.until(peer)
+        return Reap(rid=rid, epoch=epoch, key=key, digest=digest, deadline=until, drop=drop)
 
     def on_reap(self, sender: NodeId, ask: Reap) -> None:
         """Say whether this node holds exactly that record, or drop it."""
@@ -237,29 +219,19 @@ class Reaper:
             self._outbox.ack(sender, ReapAnswer(ask.rid, same))
         return None
 
-    def on_reap_answer(self, sender: NodeId, told: ReapAnswer) -> None:
-        """An owner says whether it holds exactly that record."""
-        burial = self._burials.get(told.rid)
-        if burial is None or sender not in burial.waiting:
-            return self._local.ignore("reap_answer")
-        if not told.same:
-            del self._burials[told.rid]
-            return None
-        burial.waiting.discard(sender)
-        return self._bury(told.rid) if not burial.waiting else None
-
-    def _bury(self, rid: int) -> None:
-        burial = self._burials.pop(rid)
-        assert not burial.waiting  # an owner that did not agree may have the deleted value
+    def _bury(self, key: bytes, digest: bytes, inquiry: Inquiry[ReapAnswer]) -> None:
+        if inquiry.missing or not all(answer.same for answer in inquiry.answers.values()):
+            return  # an owner that did not agree may have the deleted value
         try:
-            held = self._outbox.read(burial.key)
+            held = self._outbox.read(key)
         except Unreadable:
             return
-        if held is None or held.digest != burial.digest or self.why(burial.key, held):
+        if held is None or held.digest != digest or self.why(key, held):
             return
         if died_at(held.record(), self._local.wall) is not None:  # the clock may have been set back
-            self._tell(rid, burial.key, burial.digest, drop=True)
-            self._erase(burial.key, held)
+            for peer in inquiry.nodes:
+                self._outbox.ack(peer, self._order(key, digest, inquiry.rid, peer, drop=True))
+            self._erase(key, held)
 
     def _erase(self, key: bytes, held: Held) -> None:
         assert died_at(held.record(), self._local.wall) is not None, f"{key!r} has a live value"
@@ -267,35 +239,16 @@ class Reaper:
         self._local.counters["reaped"] += 1
 
     def on_ring(self, changed: Collection[int]) -> None:
-        """Some partitions have other owners now: those that were asked may not be all."""
-        partition = self._local.routes.partition
-        for rid in [
-            rid for rid, burial in self._burials.items() if partition(burial.key) in changed
-        ]:
-            del self._burials[rid]
-        moving = self._local.routes.pending
-        assert not any(partition(one.key) in moving for one in self._burials.values()), (
-            "a tombstone would be dropped while its partition moves"
-        )
+        """Some partitions have other owners now, who may not hold what had settled."""
         for p in changed:
             self._samples.pop(p, None)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
         self._sweep.check_invariants()
-        routes = self._local.routes
-        for burial in self._burials.values():
-            assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"
-            strangers = burial.waiting.difference(routes.peers[routes.partition(burial.key)] or ())
-            assert not strangers, f"{strangers} are asked of {burial.key!r}, and do not own it"
-            assert self._local.now < burial.due + config.SLOW_TICK_MS, (
-                f"{burial.key!r} is not given up"
-            )
 
     def on_tick(self, now: Millis) -> None:
-        """Give up records whose owners do not answer, and go on with the sweep."""
-        for rid in list(takewhile(lambda rid: self._burials[rid].due <= now, self._burials)):
-            del self._burials[rid]
+        """Go on with the sweep."""
         if now >= self._next_sample:
             self._take_samples(now)
         for held in self._outbox.new_records.values():

@@ -79,17 +79,8 @@ class Healing:
             from_node(m.ExchangeDone, self.answering.on_exchange_done),
             from_node(m.RootsTold, self.roots.on_roots_told),
             from_node(m.Reap, self.reaper.on_reap),
-            from_node(m.ReapAnswer, self.reaper.on_reap_answer),
+            from_node(m.ReapAnswer, self._local.members.on_answer),
         )
-
-    def check_invariants(self) -> None:
-        """What must hold between turns, of every mechanism here that remembers anything."""
-        self.exchanges.check_invariants()
-        self.answering.check_invariants()
-        self.rounds.check_invariants()
-        self.roots.check_invariants()
-        self.reaper.check_invariants()
-        self.scrubber.check_invariants()
 
     def _on_exchanged(self, pair: Pair, since: Millis, alike: bool) -> None:
         self.rounds.on_exchanged(pair, since, alike=alike)

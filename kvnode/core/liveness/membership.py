@@ -39,6 +39,7 @@ from kvnode.core.liveness.lately import Lately
 from kvnode.core.state.local import Local
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.messages import Alive, Beat, Gossip, PeerView, Suspicion
+from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import Millis, NodeId, WallMillis
 
@@ -98,6 +99,7 @@ class Membership:
         self._next_beat: Millis = 0.0
         """When the next heartbeat is due. Invariant: at most `GOSSIP_MS` from now."""
         self._next_gossip: Millis = 0.0
+        self._stopping = False
         self._ticked: Millis | None = None
         self._kept = Lately(2 * local.settings.write_deadline_ms, config.UNKNOWN_AGE)
         """The oldest hint that anyone has told of lately. One that was delivered since may have
@@ -267,6 +269,7 @@ class Membership:
         seen.alive = alive
         seen.at = local.now
         (local.peers.full.add if alive.disk_full else local.peers.full.discard)(node)
+        (local.peers.stopping.add if alive.stopping else local.peers.stopping.discard)(node)
         if alive.epoch > local.routes.epoch:
             self._on_epoch(node)
         if not relayed:  # a relayed entry is as old as its way was long
@@ -339,6 +342,11 @@ class Membership:
             self._next_gossip = now + config.GOSSIP_MS
             self._gossip()
 
+    def announce_stop(self) -> None:
+        """Tell all members at the next tick that this node stops."""
+        self._stopping = True
+        self._next_beat = 0.0
+
     def _forgive(self, passed: Millis) -> None:
         """If this node was not listening, nobody is suspected for the silence."""
         stalled = passed > config.STALL_MS
@@ -379,6 +387,7 @@ class Membership:
             del self._seen[node]
             self._local.peers.clear(node)
             self._local.peers.full.discard(node)
+            self._local.peers.stopping.discard(node)
             self._local.ahead.pop(node, None)
             self._against.pop(node, None)
             for accused in list(self._against):
@@ -416,10 +425,11 @@ class Membership:
             epoch=local.routes.epoch,
             redis=self.redis,
             disk_full=full,
+            stopping=self._stopping and local.protocol >= HEDGING_PROTOCOL,
         )
         for node in [n for n, seen in self._seen.items() if seen.state != UP or n in self._against]:
             self._judge(node, self._seen[node])
-        if self._small:
+        if self._small or self._stopping:
             beat = Beat(self._me)
             for node in self._seen:
                 local.outbox.tell(node, beat)

@@ -22,6 +22,7 @@ from kvnode.protocol.notifications import (
     Topic,
     TopicKind,
 )
+from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NodeId
 
 
@@ -35,6 +36,7 @@ class Grant(Struct, kw_only=True, eq=False):
     """The lease before this one, whose late frames must not end it."""
     version: int = 0
     complete: bool = False
+    """Whether its interests came before the first message of this boot."""
     topics: dict[Topic, None] = {}
     silent_periods: int = 0
     number: int = 0
@@ -62,7 +64,10 @@ class Grants:
         self._on_key_topics = on_key_topics
         self.given: dict[NodeId, Grant] = {}
         self.index: TopicIndex[Grant] = TopicIndex()
-        self.never_published = not local.routes.is_member
+        self.never_published = True
+        """In this boot."""
+        self.stopped = False
+        self.newcomer = not local.routes.is_member
         """A node that starts as a member may have published before its restart."""
         self._closed = False
         self._due: dict[Grant, None] = {}
@@ -70,6 +75,8 @@ class Grants:
     def on_lease(self, holder: NodeId, renewal: RenewLease) -> None:
         """Open or renew a grant."""
         local, grant = self._local, self.given.get(holder)
+        if self.stopped:
+            return None
         if grant is None or grant.lease != renewal.lease:
             if renewal.version or (grant is not None and grant.replaced == renewal.lease):
                 return self._send(holder, Notices(renewal.lease, 0))
@@ -153,6 +160,20 @@ class Grants:
             for grant in self.given.values():
                 self._flush_soon(grant)
 
+    def stop(self) -> None:
+        """Tell all members, in the next turn, that nothing follows in this boot."""
+        if not self.stopped and self._local.protocol >= HEDGING_PROTOCOL:
+            self.stopped = True
+            self._local.outbox.soon(self._send_last, None)
+
+    def _send_last(self, _: None) -> None:
+        for member in self._local.routes.others:
+            if member in self.given:
+                self._due[self.given[member]] = None
+            else:
+                self._send(member, Notices(0, 0, stopped=self._local.boot))
+        self.flush()
+
     @property
     def congested(self) -> bool:
         """Whether a holder that still renews is so far behind that publishers must wait."""
@@ -169,6 +190,7 @@ class Grants:
     def flush(self, _: None = None) -> None:
         """Send one `Notices` to each holder for which there is something."""
         due, self._due = self._due, {}
+        boot = self._local.boot if self._local.protocol >= HEDGING_PROTOCOL else 0
         for grant in due:
             if self.given.get(grant.holder) is not grant:
                 continue
@@ -182,8 +204,10 @@ class Grants:
                 keys=tuple(grant.keys),
                 all_keys=grant.all_keys,
                 renewed=grant.renewed,
-                complete=grant.complete,
+                complete=grant.complete and self.newcomer,
                 closed=self._closed,
+                stopped=boot if self.stopped else 0,
+                fresh_boot=boot if grant.complete else 0,
             )
             grant.kept.append(notices)
             grant.kept_bytes += notices.size - sum(message.size for message in grant.messages)

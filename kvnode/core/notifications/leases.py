@@ -47,6 +47,8 @@ class HeldLease(Struct, kw_only=True):
     """Confirmations do not wait for it."""
     newcomer: bool = False
     """Interests were confirmed before its member was in this node's ring."""
+    stopped: int = 0
+    """The boot that its member has ended in good order, with nothing missed. 0 once it has all interests."""
     grant: int = 0
     confirmed: int = 0
     """The version that the member has; 0 until it has all interests."""
@@ -76,6 +78,8 @@ class Leases:
         self._receiver = receiver
         self.held: dict[NodeId, HeldLease] = {}
         """Invariant: one for each member and this node; none only without interests."""
+        self._stopped: dict[NodeId, int] = {}
+        """Member -> the boot at whose end it last said that it publishes no more."""
         self._clients: dict[Topic, int] = {}
         self._lingering: dict[Topic, int] = {}
         """Keys and prefixes without clients -> the period in which they go."""
@@ -180,13 +184,18 @@ class Leases:
         if not self.held:
             for member in (self._local.me, *self._local.routes.others):
                 lost = member in self._local.peers.suspected or not self._may_call(member)
-                self._begin(member, lost=lost)
+                stopped = self._stopped.get(member, 0) * (member in self._local.peers.stopping)
+                self._begin(member, lost=lost or bool(stopped), stopped=stopped)
 
     def _may_call(self, member: NodeId) -> bool:
         return member == self._local.me or unavailable(self._local) is None
 
-    def _begin(self, member: NodeId, *, lost: bool, newcomer: bool = False) -> None:
-        lease = HeldLease(id=self._local.rng.getrandbits(62), lost=lost, newcomer=newcomer)
+    def _begin(
+        self, member: NodeId, *, lost: bool, newcomer: bool = False, stopped: int = 0
+    ) -> None:
+        lease = HeldLease(
+            id=self._local.rng.getrandbits(62), lost=lost, newcomer=newcomer, stopped=stopped
+        )
         self.held[member] = lease
         self._renew(member, lease)
 
@@ -217,20 +226,35 @@ class Leases:
     def on_notices(self, member: NodeId, notices: Notices) -> None:
         """Act on notices, and on those that have waited for them."""
         lease = self.held.get(member)
+        if notices.stopped:
+            self._stopped[member] = notices.stopped
+            if lease and not (lease.confirmed or lease.lost or lease.newcomer or lease.stopped):
+                return self._await_return(member, notices.stopped)  # nothing was promised yet
         if lease is None or lease.id != notices.lease:
             return self._local.ignore("notices")
         if not notices.grant or lease.grant not in (0, notices.grant):
             return self._restart(member, f"{member} has restarted or dropped its lease", lost=False)
         lease.grant = notices.grant
+        if lease.stopped and lease.lost:
+            # It publishes once it has the interests, so later ones have to wait for it from now on.
+            lease.lost = False
+            lease.silent_periods = 0
         if notices.number > lease.received:
             lease.early[notices.number] = notices
         while lease.received + 1 in lease.early:
             lease.received += 1
-            self._accept(member, lease, lease.early.pop(lease.received))
+            following = lease.early.pop(lease.received)
+            self._accept(member, lease, following)
+            if following.stopped and lease.confirmed and not following.closed:
+                return self._await_return(member, following.stopped)
         self._send_changes(member, lease)
         if lease.unacknowledged_bytes >= config.NOTICES_ACK_BYTES:
             self._renew(member, lease)
         return self._confirm()
+
+    def _await_return(self, member: NodeId, stopped: int) -> None:
+        self._begin(member, lost=True, stopped=stopped)
+        self._confirm()
 
     def _accept(self, member: NodeId, lease: HeldLease, notices: Notices) -> None:
         lease.unacknowledged_bytes += notices.size
@@ -239,23 +263,26 @@ class Leases:
             lease.silent_periods = 0
         if lease.confirmed < lease.sent == notices.version:
             if not lease.confirmed:
-                self._established(member, lease, complete=notices.complete)
+                self._established(member, lease, notices)
             lease.confirmed = lease.sent
             lease.in_flight = []
         self._receiver.deliver(notices)
 
-    def _established(self, member: NodeId, lease: HeldLease, *, complete: bool) -> None:
+    def _established(self, member: NodeId, lease: HeldLease, notices: Notices) -> None:
         """A member has all interests. What it has published or committed so far went unreported."""
-        if lease.lost:
+        if lease.stopped and notices.fresh_boot == lease.stopped + 1:
+            self._receiver.recheck()
+        elif lease.lost or lease.stopped:
             self._receiver.on_gap(f"{member} is in reach again")
-        elif lease.newcomer and not complete:
+        elif lease.newcomer and not notices.complete:
             self._receiver.on_gap(f"{member} has joined, and may have published already")
         lease.lost = lease.newcomer = False
+        lease.stopped = 0
 
     def _restart(self, member: NodeId, why: str, *, lost: bool) -> None:
         old = self.held[member]
         self._begin(member, lost=lost or old.lost)
-        if old.confirmed or old.newcomer:
+        if old.confirmed or old.newcomer or old.stopped:
             self._receiver.on_gap(why)
             self.when_confirmed(self._receiver.recheck)
 
@@ -294,9 +321,20 @@ class Leases:
             elif lease.renewal_due:
                 self._renew(member, lease, resend=bool(lease.early))
         self._confirm()
-        any_lost = any(lease.lost for lease in self.held.values())
-        if any_lost and self._period % config.RECHECK_PERIODS == 0:
+        if self._period % config.RECHECK_PERIODS == 0 and self._may_miss_changes():
             self._receiver.recheck()
+
+    def _may_miss_changes(self) -> bool:
+        """Whether keys are to be read again for the sake of lost leases."""
+        if not any(lease.lost for lease in self.held.values()):
+            return False
+        if self._period % config.COVERED_RECHECK_PERIODS == 0:
+            return True
+        reporting = {member for member, lease in self.held.items() if lease.confirmed}
+        return any(
+            2 * len(reporting.intersection(owners)) <= len(owners)
+            for owners in set(self._local.routes.owners)
+        )
 
     @property
     def interests(self) -> int:

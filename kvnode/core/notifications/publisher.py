@@ -25,6 +25,7 @@ from kvnode.protocol.notifications import (
     Publish,
 )
 from kvnode.protocol.redis.patterns import compiled
+from kvnode.protocol.requests import STOPPING
 from kvnode.protocol.types import Address, NodeId
 
 
@@ -44,6 +45,8 @@ class Publisher:
     def refusal(self) -> Refusal | None:
         """Why this node accepts no message now; None if it does."""
         me, limit = self._local.me, config.PUBLISH_QUEUE_BYTES_MAX
+        if self._grants.stopped:
+            return Error.REFUSED, STOPPING
         if self._drained:
             return Error.REFUSED, f"{me} is leaving the cluster: publish at another node"
         if self._queued_bytes > limit:
@@ -54,6 +57,11 @@ class Publisher:
     def _drained(self) -> bool:
         routes = self._local.routes
         return self._local.me in routes.leaving and not routes.held
+
+    def stop(self) -> None:
+        """The node stops, and has nothing under way."""
+        if not (self.queue or self.staged):
+            self._grants.stop()
 
     def receivers(self, message: Publication) -> int:
         """How many subscriptions a message would reach."""
@@ -93,9 +101,12 @@ class Publisher:
         self._grants.set_closed(closed=self._drained and not (self.queue or self.staged))
 
     def _awaited(self) -> list[NodeId]:
-        """The members whose interests a new member needs before its first message."""
+        """The members whose interests a new or restarted member needs before its first message."""
         local, given = self._local, self._grants.given
         if not self._grants.never_published or self._asked_periods > config.LEASE_PERIODS:
+            return []
+        just_back = local.boot > 1 and local.now - local.started < config.RETURN_MS
+        if not (self._grants.newcomer or just_back):
             return []
         in_reach = [each for each in local.routes.others if each not in local.peers.suspected]
         return [each for each in in_reach if each not in given or not given[each].version]

@@ -43,6 +43,9 @@ class Subscribers:
         """Add subscriptions."""
         local, own = self._local, self._topics.get(client, {})
         new = [topic for topic in dict.fromkeys(request.topics) if topic not in own]
+        if local.standing.starting and local.routes.is_member and unavailable(local):
+            # Libraries subscribe again after a broken connection, but not after an error.
+            return to_door(local, client, Gap())
         if refusal := unavailable(local) or self._no_room(len(new)) or self._leases.no_room(new):
             return refuse(local, client, request.rid, refusal)
         self._topics[client] = own

@@ -8,15 +8,14 @@ Reported, ReplicaExplained, ReplicaRefused, lost peers, ticks.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol, assert_never
+from functools import partial
+from typing import Protocol
 
 import msgspec
-from msgspec import Struct
 
 from kvnode import __version__, config
-from kvnode.core.state.deadlines import NO_TIMER, Deadlines
-from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import NO_ANSWER, Inquiry
 from kvnode.core.values.consensus import EMPTY, decode_register
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import digest_of
@@ -43,7 +42,8 @@ from kvnode.protocol.messages import (
     Welcome,
 )
 from kvnode.protocol.redis.pages import without_heads
-from kvnode.protocol.replication import UNREADABLE, ReplicaRefused
+from kvnode.protocol.replication import UNREADABLE
+from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.ring import Member, hash_slot
 from kvnode.protocol.types import NO_BALLOT, Address, Millis, NodeId, decode_record
 
@@ -61,19 +61,6 @@ class Conclude(Protocol):
     def __call__(self, report: NodeReport, *, roots: bool) -> NodeReport:
         """The report, completed."""
         ...
-
-
-class Gathering(Struct, gc=False):
-    """A question that members are answering."""
-
-    client: Address
-    ask: Status | Explain
-    waiting: set[NodeId]
-    """Invariant: not empty between turns. The question is answered when nobody is waited for."""
-    reports: dict[NodeId, NodeReport]
-    states: dict[NodeId, ReplicaState]
-    outside: tuple[Member, ...] = ()
-    """Outsiders that are asked, too."""
 
 
 class Observer:
@@ -96,10 +83,7 @@ class Observer:
         self._vitals = vitals
         self._conclude = conclude
         self._own_state = own_state
-        self._rids = local.questions.asker(from_node(ReplicaRefused, self._on_refused))
-        self._gatherings: dict[int, Gathering] = {}
-        """Request id -> question. Invariant: each has a deadline to come."""
-        self._deadlines = Deadlines()
+        self._inquiries = 0
         self._counted = (Histogram(), Histogram())
         """The latencies counted until the last two looks, the older first: what is older than these
         does not show in the percentiles."""
@@ -126,6 +110,7 @@ class Observer:
             databases=config.DATABASES + 1,
             watches=True,
             has_pages=local.paged_keys.stored,
+            hedges=local.protocol >= HEDGING_PROTOCOL,
         )
         local.outbox.send(client, welcome)
 
@@ -133,32 +118,40 @@ class Observer:
 
     def on_status(self, client: Address, ask: Status) -> None:
         """Ask every member to tell of itself."""
-        if len(self._gatherings) >= config.PENDING_MAX:
-            return self._overloaded(client, ask.rid)
+        if not self._admits(client, ask.rid):
+            return
         local = self._local
         outside = tuple(member for member in self._outside() if member.id != local.me)
-        waiting = {*local.routes.others, *(member.id for member in outside)}
-        own = {local.me: self.report(roots=ask.roots)}
-        gathering = Gathering(
-            client=client, ask=ask, waiting=waiting, reports=own, states={}, outside=outside
+        inquiry = Inquiry(
+            nodes=sorted({*local.routes.others, *(member.id for member in outside)}),
+            question=lambda rid, _: Report(rid, ask.roots),
+            kind=Reported,
+            about=lambda told: told.report.id,
+            then=partial(self._tell_status, client, ask, outside),
+            deadline=self._deadline(ask.timeout_ms),
+            send=local.outbox.tell,
+            answers={local.me: Reported(0, self.report(roots=ask.roots))},
         )
-        rid = self._begin(gathering, ask.timeout_ms)
-        for peer in sorted(waiting):
-            local.outbox.tell(peer, Report(rid, ask.roots))
-        return self._step(rid, gathering)
+        local.members.ask(inquiry)
+
+    def _tell_status(
+        self, client: Address, ask: Status, outside: tuple[Member, ...], inquiry: Inquiry[Reported]
+    ) -> None:
+        local = self._local
+        self._inquiries -= 1
+        told = {node: each.report for node, each in inquiry.answers.items()}
+        reply = ClusterReport(
+            rid=ask.rid,
+            ring=local.routes.ring,
+            reports=tuple(told.get(member) for member in local.routes.members),
+            asked=local.me,
+            outside=tuple(Outsider(one, told.get(one.id)) for one in outside),
+        )
+        local.outbox.send(client, reply)
 
     def on_report(self, sender: NodeId, ask: Report) -> None:
         """Tell of ourselves."""
         self._local.outbox.tell(sender, Reported(ask.rid, self.report(roots=ask.roots)))
-
-    def on_reported(self, sender: NodeId, told: Reported) -> None:
-        """A member's report."""
-        gathering = self._gatherings.get(told.rid)
-        if gathering is None or sender not in gathering.waiting or told.report.id != sender:
-            return self._local.ignore("reported")
-        gathering.reports[sender] = told.report
-        gathering.waiting.discard(sender)
-        return self._step(told.rid, gathering)
 
     def report(self, *, roots: bool = False) -> NodeReport:
         """This node's own report."""
@@ -190,20 +183,42 @@ class Observer:
 
     def on_explain(self, client: Address, ask: Explain) -> None:
         """Ask every member what it holds of a key: owners their copy, others their hints."""
-        if len(self._gatherings) >= config.PENDING_MAX:
-            return self._overloaded(client, ask.rid)
-        local = self._local
-        gathering = Gathering(
-            client=client,
-            ask=ask,
-            waiting=set(local.routes.others),
-            reports={},
-            states={local.me: self._state(ask.key)},
+        if not self._admits(client, ask.rid):
+            return
+        inquiry = Inquiry(
+            nodes=self._local.routes.others,
+            question=lambda rid, _: ExplainReplica(rid, ask.key),
+            kind=ReplicaExplained,
+            about=lambda told: told.state.node,
+            then=partial(self._tell_states, client, ask, self._state(ask.key)),
+            deadline=self._deadline(ask.timeout_ms),
         )
-        rid = self._begin(gathering, ask.timeout_ms)
-        for peer in local.routes.others:
-            local.outbox.send(peer, ExplainReplica(rid, ask.key))
-        return self._step(rid, gathering)
+        self._local.members.ask(inquiry)
+
+    def _tell_states(
+        self, client: Address, ask: Explain, own: ReplicaState, inquiry: Inquiry[ReplicaExplained]
+    ) -> None:
+        local, routes = self._local, self._local.routes
+        self._inquiries -= 1
+        # Who became a member since was not asked.
+        states = {
+            node: ReplicaState(node, inquiry.missing.get(node, NO_ANSWER), b"", b"")
+            for node in routes.members
+        }
+        states |= {node: _checked(node, told.state) for node, told in inquiry.answers.items()}
+        states[local.me] = own
+        partition = routes.partition(ask.key)
+        reply = Explained(
+            rid=ask.rid,
+            epoch=routes.epoch,
+            slot=hash_slot(ask.key),
+            partition=partition,
+            owners=routes.owners[partition],
+            replicas=tuple(states[owner] for owner in routes.owners[partition]),
+            fallbacks=routes.fallbacks(partition),
+            hints=tuple(states[node] for node in routes.members if states[node].hints),
+        )
+        local.outbox.ack(client, reply)
 
     def on_explain_replica(self, sender: NodeId, ask: ExplainReplica) -> None:
         """Tell what we hold of a key. It may not be durable yet: told when it is."""
@@ -227,23 +242,6 @@ class Observer:
             grave=state.grave or self._why_register(key),
         )
 
-    def on_replica_explained(self, sender: NodeId, told: ReplicaExplained) -> None:
-        """What a member holds of a key."""
-        gathering = self._gatherings.get(told.rid)
-        if gathering is None or sender not in gathering.waiting or told.state.node != sender:
-            return self._local.ignore("replica_explained")
-        state = told.state
-        try:
-            digest = digest_of(decode_record(state.record)) if state.record else b""
-            if state.register is not None and state.register.record:
-                decode_record(state.register.record)
-            state = msgspec.structs.replace(state, digest=digest)
-        except msgspec.MsgspecError:
-            state = ReplicaState(sender, "malformed", b"", b"")
-        gathering.states[sender] = state
-        gathering.waiting.discard(sender)
-        return self._step(told.rid, gathering)
-
     # ---- events ----------------------------------------------------------------------------
 
     def on_activity(self, client: Address, ask: AskHotKeys | AskActivity) -> None:
@@ -259,111 +257,37 @@ class Observer:
             traces = log.traces_of(ask.traces_of)
         self._local.outbox.send(client, EventList(ask.rid, log.after(ask.after), traces))
 
-    # ---- silence ---------------------------------------------------------------------------
-
-    def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
-        """A member would not tell."""
-        self._miss(sender, refused.rid, refused.reason)
-
-    def _miss(self, member: NodeId, rid: int, why: str) -> None:
-        """Go on without a member."""
-        gathering = self._gatherings.get(rid)
-        if gathering is not None and member in gathering.waiting:
-            gathering.waiting.discard(member)
-            gathering.states[member] = ReplicaState(member, why, b"", b"")
-            self._step(rid, gathering)
-
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """Do not wait for a member that cannot be reached."""
-        for rid in list(self._gatherings):
-            self._miss(peer, rid, "unreachable")
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        if not self._gatherings:
-            return
-        for one in self._gatherings.values():
-            assert one.waiting, f"{one.ask} waits for nobody, and its client for an answer"
-            twice = one.waiting & (one.reports.keys() | one.states.keys())
-            assert not twice, f"{twice} have answered {one.ask}, and are waited for"
-        endless = self._deadlines.lacking(self._gatherings)
-        assert not endless, f"nothing ends the questions {endless}"
-
-    @property
-    def busy(self) -> bool:
-        """Whether a client still waits for an answer."""
-        return bool(self._gatherings)
-
-    @property
-    def wake_at(self) -> Millis:
-        """When the next deadline here passes."""
-        return self._deadlines.first if self._gatherings else NO_TIMER
-
     def on_tick(self, now: Millis) -> None:
-        """Make do with those who answered in time. Let old latencies go."""
+        """Let old latencies go."""
         if now >= self._look_at:
             self._look_at = now + config.LATELY_MS
             self._counted = (self._counted[1], self._local.latency.copy())
             self._turns = (self._turns[1], self._local.turns.copy())
-        for rid in self._deadlines.due(now):
-            gathering = self._gatherings.get(rid)
-            if gathering is not None:
-                for node in gathering.waiting:
-                    gathering.states[node] = ReplicaState(node, "no answer", b"", b"")
-                gathering.waiting.clear()
-                self._step(rid, gathering)
 
-    def _overloaded(self, client: Address, rid: int) -> None:
+    def _admits(self, client: Address, rid: int) -> bool:
+        """Count one more inquiry, or tell its client that there are too many."""
+        if self._inquiries < config.PENDING_MAX:
+            self._inquiries += 1
+            return True
         text = f"{config.PENDING_MAX} questions about the cluster are being answered here"
         self._local.outbox.send(
             client, Failed(rid, self._local.routes.epoch, Error.OVERLOADED, text)
         )
+        return False
 
-    def _begin(self, gathering: Gathering, timeout_ms: int) -> int:
+    def _deadline(self, timeout_ms: int) -> Millis:
         local = self._local
-        rid = self._rids.next()
-        self._gatherings[rid] = gathering
-        timeout = min(timeout_ms or local.settings.deadline_ms, config.WRITE_DEADLINE_MAX_MS)
-        self._deadlines.add(rid, local.now + timeout)
-        return rid
+        return local.now + min(
+            timeout_ms or local.settings.deadline_ms, config.WRITE_DEADLINE_MAX_MS
+        )
 
-    def _step(self, rid: int, gathering: Gathering) -> None:
-        if gathering.waiting:
-            return
-        del self._gatherings[rid]
-        local = self._local
-        heard = gathering.reports or gathering.states
-        assert local.me in heard, f"{local.me} was asked, and does not tell of itself"
-        match gathering.ask:
-            case Status(rid=theirs):
-                reports = tuple(gathering.reports.get(m) for m in local.routes.members)
-                outside = tuple(
-                    Outsider(one, gathering.reports.get(one.id)) for one in gathering.outside
-                )
-                reply = ClusterReport(
-                    rid=theirs,
-                    ring=local.routes.ring,
-                    reports=reports,
-                    asked=local.me,
-                    outside=outside,
-                )
-                local.outbox.send(gathering.client, reply)
-            case Explain(rid=theirs, key=key):
-                partition = local.routes.partition(key)
-                owners = local.routes.owners[partition]
-                # Who became a member since was not asked.
-                missing = {m: ReplicaState(m, "no answer", b"", b"") for m in local.routes.members}
-                states = missing | gathering.states
-                told = Explained(
-                    rid=theirs,
-                    epoch=local.routes.epoch,
-                    slot=hash_slot(key),
-                    partition=partition,
-                    owners=owners,
-                    replicas=tuple(states[o] for o in owners),
-                    fallbacks=local.routes.fallbacks(partition),
-                    hints=tuple(states[m] for m in local.routes.members if states[m].hints),
-                )
-                local.outbox.ack(gathering.client, told)
-            case _:
-                assert_never(gathering.ask)
+
+def _checked(node: NodeId, state: ReplicaState) -> ReplicaState:
+    """What a member has told of its copy, with the digest of its record."""
+    try:
+        digest = digest_of(decode_record(state.record)) if state.record else b""
+        if state.register is not None and state.register.record:
+            decode_record(state.register.record)
+    except msgspec.MsgspecError:
+        return ReplicaState(node, "malformed", b"", b"")
+    return msgspec.structs.replace(state, digest=digest)

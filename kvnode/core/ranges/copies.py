@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from kvnode import config
 from kvnode.core.ranges.majority import Ranges, ValuePage, own_page, own_register, value_in
+from kvnode.core.state.members import Wait
 from kvnode.core.state.outbox import Turn
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
 from kvnode.core.tasks.scheduler import Coroutine
@@ -38,7 +39,7 @@ class Stamping(NamedTuple):
 
 
 class SingleCopies:
-    """This node's reads of one copy: of its own if it has one, else of the first owner's in reach."""
+    """This node's reads of one copy: of its own if it has one, else of the best owner's."""
 
     def __init__(self, core: CoreApi, ranges: Ranges, stamping: Stamping) -> None:
         self._items, self._entries, self._stamp_of = stamping
@@ -87,11 +88,14 @@ class SingleCopies:
         local, ranges = self._local, self._ranges
         if page := (yield from self._own(span, partition, limit, deadline)):
             return page
-        for owner in local.routes.other_owners(partition) if partition != EVERY_PARTITION else ():
+        if partition != EVERY_PARTITION:
+            owners = local.routes.other_owners(partition)
             request = ranges.question(span, partition, limit, alone=True)
-            told = yield from ranges.poll([owner], request, bool, config.TABLE_HEDGE_MS)
-            if told and not told[owner].problem:
-                return ValuePage(told[owner].rows, told[owner].end)
+            told = yield from ranges.poll(
+                owners, request, _first_copy, config.TABLE_HEDGE_MS, Wait.ONE_BY_ONE
+            )
+            if copy := _first_copy(told):
+                return ValuePage(copy.rows, copy.end)
         page = yield from ranges.read(span, partition, limit, deadline)
         for key in self._replaced.keys() & page.values.keys():
             if (old := self._lagging(key)) is not None:
@@ -241,6 +245,10 @@ class SingleCopies:
         """What must hold between turns. Raises AssertionError."""
         kept = sum(map(len, self._replaced.values()))
         assert kept == len(self._replacements), "an old version would be shown for ever"
+
+
+def _first_copy(pages: dict[NodeId, RangeRead]) -> RangeRead | None:
+    return next((page for page in pages.values() if not page.problem), None)
 
 
 def _memory(key: bytes, value: bytes) -> int:

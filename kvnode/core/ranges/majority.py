@@ -2,7 +2,7 @@
 
 Promises: each value is chosen, and no older than the request; no key with such a value is missing.
 Never: gives a snapshot, or counts a member of another epoch or without its votes.
-Input: ReadRange, RangeRead, lost peers.
+Input: ReadRange.
 
 A value that a majority has accepted under one ballot is chosen. A later one that was acknowledged before
 would be with a member of that majority. Where the owners differ, or the key is locked, a strong get decides.
@@ -17,9 +17,11 @@ from operator import contains, itemgetter
 from typing import TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import Inquiry, Wait
 from kvnode.core.state.routes import Routes
 from kvnode.core.state.spans import LIVE_PROTOCOL, TABLE_TOMBSTONES, SpanPage, read_span
 from kvnode.core.tasks.api import CoreApi, gather, unless_failed
@@ -45,15 +47,6 @@ class ValuePage(Struct, gc=False):
     """The last key that was looked at; empty if the span has no more."""
     disputed: Collection[bytes] = ()
     """The keys in which the owners that answered differ."""
-
-
-class RangePoll(Struct):
-    """One question to several members."""
-
-    waiting: set[NodeId]
-    enough: Callable[[Pages], bool]
-    over: Future
-    pages: Pages = {}
 
 
 def span_under(prefix: bytes) -> KeySpan:
@@ -97,7 +90,6 @@ class Ranges:
 
     def __init__(self, core: CoreApi) -> None:
         self._core, self._local = core, core.local
-        self._polls: dict[int, RangePoll] = {}
 
     def question(
         self, span: KeySpan, partition: int, limit: int, *, alone: bool, live: bool = True
@@ -105,24 +97,32 @@ class Ranges:
         """The message that asks for a page."""
         epoch = epoch_of(self._local.routes, partition)
         live = live and self._local.protocol >= LIVE_PROTOCOL
-        return ReadRange(self._core.rids.next(), epoch, partition, *span, limit, alone, live)
+        return ReadRange(0, epoch, partition, *span, limit, alone, live)
 
     def poll(
         self,
         members: Iterable[NodeId],
         request: ReadRange,
-        enough: Callable[[Pages], bool],
+        enough: Callable[[Pages], object],
         ms: Millis,
+        wait: Wait = Wait.NO_LONGER,
     ) -> Coroutine[Pages]:
         """The answers of members, once they are enough, or all that come in this time."""
         local = self._local
-        asked = [member for member in members if member not in local.peers.avoided]
-        poll = self._polls[request.rid] = RangePoll(set(asked), enough, self._core.sleep(ms))
-        for member in asked:
-            local.outbox.send(member, request)
-        if asked:
-            yield poll.over
-        return self._polls.pop(request.rid).pages
+        over = Future()
+        inquiry = Inquiry(
+            nodes=members,
+            question=lambda rid, _: replace(request, rid=rid),
+            kind=RangeRead,
+            then=over.resolve,
+            deadline=local.now + ms,
+            enough=lambda asked: enough(asked.answers),
+            wait=wait,
+            skip=local.peers.avoided,
+        )
+        local.members.ask(inquiry)
+        yield over
+        return inquiry.answers
 
     def read(
         self,
@@ -208,24 +208,6 @@ class Ranges:
             dead = dict(zip(page.dead_registers, ballots, strict=True))
         reply = RangeRead(request.rid, page.registers, page.end, lost, dead=dead)
         return local.outbox.ack(sender, reply)
-
-    def on_range_read(self, sender: NodeId, page: RangeRead) -> None:
-        """A member's page."""
-        poll = self._polls.get(page.rid)
-        if poll is None or sender not in poll.waiting:
-            return self._local.ignore("range_read")
-        poll.waiting.remove(sender)
-        poll.pages[sender] = page
-        return poll.over.resolve() if not poll.waiting or poll.enough(poll.pages) else None
-
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """Do not wait for a member that cannot be reached."""
-        for rid in [rid for rid, poll in self._polls.items() if peer in poll.waiting]:
-            self.on_range_read(peer, RangeRead(rid, {}, problem="it cannot be reached"))
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        assert all(poll.waiting for poll in self._polls.values()), "a range waits for nobody"
 
 
 def _shortage(routes: Routes, members: Iterable[NodeId], pages: Pages) -> str:

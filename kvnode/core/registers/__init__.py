@@ -14,6 +14,7 @@ round.py        one operation under way
 outcomes.py     how it ends once its proposal is chosen
 safety.py       the rules of consensus that every node asserts
 onetrip.py      which writes need no Prepare
+remote.py       writes of keys that this node does not own
 lanes.py        lets this node write one key only once at a time
 waiting.py      rounds that wait for a transaction, or for another node
 rules.py        what is wrong with a `strong` request, or with its condition

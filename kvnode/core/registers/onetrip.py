@@ -81,7 +81,7 @@ class OneTripWrites:
     def _is_healthy(self, peer: NodeId) -> bool:
         """If a peer may not vote, a Prepare is better: unanswered, it has left no trace."""
         peers = self._local.peers
-        if peer in peers.avoided or peer in peers.full:
+        if peer in peers.avoided or peer in peers.full or peer in peers.stopping:
             return False
         return peer in self._voters and not self._silent(peer)
 

@@ -55,7 +55,16 @@ from kvnode.core.registers.outcomes import (
 )
 from kvnode.core.registers.proposal import Refusal, meets_eventual_key, proposal_for
 from kvnode.core.registers.reads import RegisterReads
-from kvnode.core.registers.round import ITSELF, Round, Silent, no_majority, own_read, refuse
+from kvnode.core.registers.remote import Forward, RemoteWrites
+from kvnode.core.registers.round import (
+    ITSELF,
+    Round,
+    Silent,
+    no_majority,
+    own_read,
+    refuse,
+    repeated,
+)
 from kvnode.core.registers.stragglers import Missed, Stragglers
 from kvnode.core.registers.waiting import OpenPrepares, Settle, Waiters, rank_of
 from kvnode.core.state.ballots import Ballots
@@ -64,10 +73,12 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.modes import eventual_here, is_eventual, vacant
 from kvnode.core.state.ports import Redirect
 from kvnode.core.values.consensus import (
+    ACCEPT,
     ACCEPTED,
     HEAD_BYTES,
     LOCKED,
     NO_REGISTER,
+    NOT_ACCEPTED,
     VALUED,
     pack_ballot,
     unpack_ballot,
@@ -101,6 +112,7 @@ class Proposer:
         missed: Missed,
         settle: Settle,
         to_eventual: Redirect,
+        forward: Forward,
         repair_later: Callable[[bytes, Ballot], None],
     ) -> None:
         """`silent`: whether a member has missed heartbeats. `missed` is explained by `Stragglers`.
@@ -118,6 +130,7 @@ class Proposer:
         self._gathered: list[Round] = []
         """Rounds that wait for more, or for the ceiling: until the next tick at most."""
         self.waiters = Waiters()
+        self.remote = RemoteWrites(local, forward)
         self.open_prepares = OpenPrepares(local)
         self.stragglers = Stragglers(local, missed)
         """Owners that may lack a value. Registers have no hints, so repair must find them."""
@@ -164,6 +177,13 @@ class Proposer:
         """The same for a round that has not got through. A repair leaves the key to its writer."""
         if one.thorough:
             return self._repair_later(one.ask.key, unpack_ballot(one.highest))
+        # A first Prepare may be outbid merely because this node knows no ballot of the key.
+        if (
+            one.poll.outbid
+            and (one.tries > 1 or one.phase == ACCEPT)
+            and self.remote.is_remote(one)
+        ):
+            self.remote.note_contention(one)
         return self.prepare(one)
 
     def seal(self) -> None:
@@ -194,6 +214,10 @@ class Proposer:
     def _start(self, rounds: list[Round]) -> None:
         """Take the first step of a ballot for each of these."""
         local = self._local
+        if local.routes.sole_peers is None:
+            rounds = self._start_remote(rounds)
+            if not rounds:
+                return
         keys = [one.ask.key for one in rounds]
         found = self._outbox.registers_of(keys)
         kept = [register or NO_REGISTER for register in found]
@@ -219,6 +243,22 @@ class Proposer:
         for one in others:
             self.batches.prepare(one)
 
+    def _start_remote(self, rounds: list[Round]) -> list[Round]:
+        """Send a Prepare for the keys of other nodes. Returns the rounds of this node's own."""
+        local = self._local
+        held = local.routes.held
+        own = []
+        for one in rounds:
+            if one.partition in held or one.deadline <= local.now:
+                own.append(one)
+                continue
+            one.accepted = NOT_ACCEPTED
+            one.record = ()
+            if one.after:
+                local.clock.mint({}, above=one.after)
+            self.batches.prepare(one)
+        return own
+
     def _holds_back(self, one: Round) -> bool:
         """End a round that is overdue, or park one that must wait for others. False if it goes on."""
         intent = one.record[0].intent if one.record else None
@@ -230,7 +270,7 @@ class Proposer:
             self.fail(one, *one.overdue(self._local))
         elif intent and not one.needs_prepare and blocks(intent, one.writes[0]):
             self._wait(one, intent)
-        elif self.open_prepares.older(one.ask.key, one.began) and one.yields < config.YIELDS_MAX:
+        elif self.open_prepares.older(one.ask.key, one.began) and _may_yield(one):
             self.open_prepares.park(one)
         else:
             return False
@@ -360,6 +400,12 @@ class Proposer:
         local, key = self._local, one.ask.key
         local.counters["intents_met"] += 1
         one.maybe_applied, one.proposals = False, {}  # the intent was chosen over them
+        if self.remote.is_remote(one):
+            if not intent.committed:
+                self.remote.note_contention(one)
+            self.remote.hand_over(one)
+            self._over(one)
+            return
         for each in (one, *one.riders):
             self.waiters.park(each, intent, local.now, local.cluster_wall)
         self._over(one)
@@ -403,6 +449,9 @@ class Proposer:
         if one.ask.follow and not one.maybe_applied and eventual_here(self._local, one.ask.key):
             return self._redirect(one)
         poll = one.poll
+        if self.remote.is_remote(one) and poll.agreed and not one.maybe_applied:
+            self.remote.hand_over(one)
+            return self._over(one)
         out = [node for node in poll.members if node in poll.lost]
         return self.fail(one, Error.UNAVAILABLE, no_majority(poll.need, poll.members, out))
 
@@ -498,6 +547,11 @@ class Proposer:
         self.lanes.check_invariants([one for one in self.rounds if not isinstance(one.ask, Get)])
         self.reads.check_invariants()
         self.open_prepares.check_invariants()
+
+
+def _may_yield(one: Round) -> bool:
+    """Whether a round still waits for other nodes. A hedge would mostly wait for its own first attempt."""
+    return one.yields < (1 if repeated(one.ask) else config.YIELDS_MAX)
 
 
 def _has_not_swapped(one: Round) -> bool:

@@ -30,8 +30,9 @@ See Rystsov, "CASPaxos" (2018) §3.1, and docs/internals/healing.md "Tombstones"
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from enum import Enum, auto
+from functools import partial
 from itertools import islice
 
 from msgspec import Struct
@@ -40,6 +41,7 @@ from kvnode import config
 from kvnode.core.state.duesoon import DueSoon
 from kvnode.core.state.floors import note_reaped, raise_floor
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import Inquiry
 from kvnode.core.state.modes import has_stray
 from kvnode.core.state.sweep import NOT_DUE, Sweep
 from kvnode.core.values.consensus import (
@@ -109,9 +111,7 @@ class RegisterBurial(Struct, gc=False):
     key: bytes
     ballot: Ballot
     due: Millis
-    """When its owners are asked; after that, when they must have answered."""
-    waiting: set[NodeId] | None = None
-    """The owners that were asked and have not answered."""
+    """When its owners are asked."""
 
 
 class RegisterReaper:
@@ -138,7 +138,6 @@ class RegisterReaper:
         self._local = local
         self._unsettled = unsettled
         self._outbox = local.outbox
-        self._rids = local.questions.asker()
         self._sweep = Sweep(
             local, registers=True, read=local.store.register, size=len, visit=self._pass
         )
@@ -154,18 +153,6 @@ class RegisterReaper:
         self._burials: OrderedDict[bytes, RegisterBurial] = OrderedDict()
         """Tombstones that wait for earlier ballots to die, the oldest first. The pace of the sweep
         bounds their number."""
-        self._asked: OrderedDict[int, RegisterBurial] = OrderedDict()
-        """Request id -> a burial whose owners are being asked, the oldest first. Invariant: some
-        owner is waited for."""
-
-    def on_ring(self, changed: Collection[int]) -> None:
-        """Some partitions have other owners now: those that were asked may not be all."""
-        partition = self._local.routes.partition
-        for rid in [rid for rid, burial in self._asked.items() if partition(burial.key) in changed]:
-            del self._asked[rid]
-        assert not any(
-            partition(b.key) in self._local.routes.pending for b in self._asked.values()
-        ), "a register would be dropped while its partition moves"
 
     def why(self, key: bytes) -> str:
         """Why this register is still here; empty if it is not deleted, or may be reaped."""
@@ -280,16 +267,12 @@ class RegisterReaper:
         return 2 * len(up) > len(owners) and up[0] == local.me and local.standing.votes(partition)
 
     def on_tick(self, now: Millis) -> None:
-        """Go on with the sweep, ask about tombstones that have waited, and give up those whose
-        owners do not answer.
-        """
+        """Go on with the sweep, and ask about tombstones that have waited."""
         if self._expiring:
             self._end_expiries(now)
         noted = self._note_commits(now)
         self._visit_due(config.DUE_SOON_ROWS + config.SWEEP_ROWS_PER_WRITE * noted)
         self._sweep.on_tick(now)
-        while self._asked and next(iter(self._asked.values())).due <= now:
-            self._asked.popitem(last=False)
         while self._burials and next(iter(self._burials.values())).due <= now:
             self._ask(self._burials.popitem(last=False)[1])
 
@@ -331,8 +314,6 @@ class RegisterReaper:
         self._sweep.check_invariants()
         self._soon.check_invariants()
         assert self._counted == sum(count for _, count in self._unnoted), "a write is never noted"
-        for burial in self._asked.values():
-            assert burial.waiting, f"all owners agree, and {burial.key!r} is not dropped"
 
     # ---- the first owner's side ------------------------------------------------------------
 
@@ -372,46 +353,38 @@ class RegisterReaper:
             burial.key, self._own(burial.key), burial.ballot
         ):
             return None
-        burial.waiting = set(local.routes.peers[local.routes.partition(burial.key)] or ())
-        burial.due = local.now + config.EXCHANGE_STEP_MS
-        rid = self._rids.next()
-        self._asked[rid] = burial
-        self._tell(rid, burial, drop=False)
-        return None if burial.waiting else self._all_agree(rid, burial)
+        partition = local.routes.partition(burial.key)
+        inquiry = Inquiry(
+            nodes=local.routes.other_owners(partition),
+            question=partial(self._order, burial, drop=False),
+            kind=RegisterReapAnswer,
+            then=partial(self._on_answers, burial),
+            deadline=local.now + config.EXCHANGE_STEP_MS,
+            partition=partition,
+            # The others must not drop what may not be on this node's own disk yet.
+            send=self._outbox.ack,
+            background=True,
+        )
+        return local.members.ask(inquiry)
 
-    def _tell(self, rid: int, burial: RegisterBurial, *, drop: bool) -> None:
-        local = self._local
-        for peer in local.routes.peers[local.routes.partition(burial.key)] or ():
-            until = local.until(peer, config.BALLOT_LIFE_MS)
-            epoch = local.routes.epoch_of(burial.key)
-            order = ReapRegister(
-                rid=rid,
-                epoch=epoch,
-                key=burial.key,
-                ballot=burial.ballot,
-                deadline=until,
-                drop=drop,
-            )
-            # An ack: the others must not drop what may not be on this node's own disk yet.
-            self._outbox.ack(peer, order)
+    def _order(self, burial: RegisterBurial, rid: int, peer: NodeId, *, drop: bool) -> ReapRegister:
+        return ReapRegister(
+            rid=rid,
+            epoch=self._local.routes.epoch_of(burial.key),
+            key=burial.key,
+            ballot=burial.ballot,
+            deadline=self._local.until(peer, config.BALLOT_LIFE_MS),
+            drop=drop,
+        )
 
-    def on_register_reap_answer(self, sender: NodeId, told: RegisterReapAnswer) -> None:
-        """An owner says whether it holds exactly that tombstone."""
-        burial = self._asked.get(told.rid)
-        if burial is None or not burial.waiting or sender not in burial.waiting:
-            return self._local.ignore("register_reap_answer")
-        if not told.same:
-            del self._asked[told.rid]
-            return None
-        burial.waiting.discard(sender)
-        return None if burial.waiting else self._all_agree(told.rid, burial)
-
-    def _all_agree(self, rid: int, burial: RegisterBurial) -> None:
-        """All other owners hold exactly it. If this one still does, all drop it."""
-        del self._asked[rid]
+    def _on_answers(self, burial: RegisterBurial, inquiry: Inquiry[RegisterReapAnswer]) -> None:
+        """If all other owners hold exactly this tombstone, and this one still does, all drop it."""
+        if inquiry.missing or not all(answer.same for answer in inquiry.answers.values()):
+            return
         own = self._own(burial.key)
         if self._may_go(burial.key, own, burial.ballot) and not self._left_over():
-            self._tell(rid, burial, drop=True)
+            for peer in inquiry.nodes:
+                self._outbox.ack(peer, self._order(burial, inquiry.rid, peer, drop=True))
             self._drop(burial.key, own)
 
     # ---- the other owners' side ------------------------------------------------------------

@@ -21,7 +21,7 @@ def young(ask: Put, steady: int) -> bool:
     """
     waited = steady + ask.timeout_ms - ask.deadline
     fresh = abs(waited) <= min(config.YOUNG_MS, config.PATIENCE * ask.timeout_ms)
-    return fresh and not (ask.retry or ask.forwarded)
+    return fresh and not (ask.retry or ask.forwarded or 0 < ask.hedge_at < steady)
 
 
 def name_problem(ask: Get | Put, wall: WallMillis, oldest_ms: int) -> str:

@@ -153,8 +153,8 @@ class OpenPrepares:
 
     def older(self, key: bytes, began: Time) -> bool:
         """Whether a round of this key is under way whose request began earlier."""
-        for rounds in self._rounds.values():
-            if key in rounds:
+        for node, rounds in self._rounds.items():
+            if key in rounds and node not in self._local.peers.avoided:
                 theirs, asked = rounds[key]
                 if theirs < began and asked > self._local.now - config.YIELD_MS:
                     return True

@@ -13,6 +13,7 @@ from kvnode.core.registers.proposer import Proposer
 from kvnode.core.registers.reaper import RegisterReaper
 from kvnode.core.registers.recovery.holes import Holes
 from kvnode.core.registers.recovery.rejoin import Rejoin
+from kvnode.core.registers.remote import Forward
 from kvnode.core.registers.repair import RegisterRepair
 from kvnode.core.registers.waiting import Settle
 from kvnode.core.state.ballots import Ballots
@@ -42,6 +43,7 @@ class Registering:
         oldest_hint: Callable[[], WallMillis],
         settle: Settle,
         to_eventual: Redirect,
+        forward: Forward,
     ) -> None:
         """What these do is told where they are used: by `Rejoin`, `Proposer` and `RegisterReaper`."""
         self._local = local
@@ -61,6 +63,7 @@ class Registering:
             missed=missed,
             settle=settle,
             to_eventual=to_eventual,
+            forward=forward,
             repair_later=lambda key, above: self.repair.want(key, above),
         )
         proposer = self.proposer
@@ -87,7 +90,7 @@ class Registering:
             from_node(m.ReadRegister, self.acceptor.on_read_register),
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),
             from_node(m.ReapRegister, self.reaper.on_reap_register),
-            from_node(m.RegisterReapAnswer, self.reaper.on_register_reap_answer),
+            from_node(m.RegisterReapAnswer, self._local.members.on_answer),
         )
 
     def _on_prepare(self, sender: NodeId, request: m.PrepareRegisters) -> None:
@@ -107,22 +110,10 @@ class Registering:
     def on_ring(self, changed: frozenset[int], unproven: set[int], thinned: set[int]) -> None:
         """Some partitions have other owners now. `Rejoin.on_ring` explains the last two sets."""
         self.rejoin.on_ring(unproven, thinned)
-        self.holes.on_ring(changed)
-        self.reaper.on_ring(changed)
         self._local.promises.on_ring(changed, self._local.routes)
         self.proposer.on_ring(changed)
 
-    def check_invariants(self) -> None:
-        """What must hold between turns, of every mechanism here that remembers anything."""
-        self.proposer.check_invariants()
-        self.reaper.check_invariants()
-        self.repair.check_invariants()
-        self.rejoin.check_invariants()
-        self.holes.check_invariants()
-
     def on_tick(self, now: Millis) -> None:
         """Let the mechanisms that no client waits for take their next steps."""
-        self.rejoin.on_tick(now)
-        self.holes.on_tick(now)
         self._local.promises.on_tick(self._local.wall, self._local.routes)
         self.proposer.open_prepares.on_tick(now)

@@ -19,6 +19,7 @@ does not own.
     healer.py       replaces a damaged copy by the merge of what all other owners hold
     standins.py     finds a node that keeps a record for an owner out of reach
     contexts.py     what a put's context says that its writer had seen
+    replacing.py    what a blind write has left for a second round to replace
     replica.py      the owner's side of both
     quorum.py       who was asked, who answered, whether that is enough
     ledger.py       all quorums in flight, and every way a request can fail

@@ -9,8 +9,9 @@ Input: minted puts, BatchAnswer, the end of a turn, lost peers, ticks.
 
 A lone put is a batch of one. A batch stands for so many `PutQuorum`s, all in the same state, with
 consecutive request ids. To *split* it is to make those quorums, which `writer.py` sees through: where a
-partition moves, an owner is out or has refused a key, or a client wants the story. An answer that comes
-after that counts for each of them. The batches of a turn share one message to each peer (`combining.py`).
+partition moves, an owner is out or has refused a key, a blind put has siblings, or a client wants
+the story. An answer that comes after that counts for each of them. The batches of a turn share
+one message to each peer (`combining.py`).
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.values.versions import Mint
 from kvnode.protocol.messages import BatchAnswer, Put, WriteBatch, Written
 from kvnode.protocol.replication import STALE_EPOCH
-from kvnode.protocol.types import Address, Millis, NodeId
+from kvnode.protocol.types import LOCAL, Address, Millis, NodeId
 
 Minted = tuple[Address, Put, Mint, bool]
 """Client, request, what was minted, and whether an owner that has the key in mode `strong` refuses it."""
@@ -41,8 +42,8 @@ class QuorumKeeper(Protocol):
     def on_split(self, rid: int, quorum: PutQuorum, put: Minted, batch: PutBatch) -> None:
         """A put has its own quorum from its start."""
 
-    def on_vote(self, owner: NodeId, rid: int, refusal: str) -> None:
-        """An owner holds a version durably, or says why not."""
+    def on_vote(self, owner: NodeId, rid: int, refusal: str, beyond: bytes) -> None:
+        """An owner holds a version durably, and these `beyond` it; or says why not."""
 
 
 class PutBatch(Struct, gc=False):
@@ -87,6 +88,8 @@ class PutBatches:
         """Replicate a version that was just minted."""
         routes, ask = self._local.routes, put[1]
         apart = ask.story or bool(routes.pending and routes.partition(ask.key) in routes.pending)
+        if ask.w == LOCAL or (put[2].siblings > 1 and not ask.context):
+            apart = True
         self.puts += 1
         if not owned:  # the next put of its key is minted over the hint, which the split keeps
             return self._send([PutBatch(peers, w, started, owned=False, apart=True, puts=[put])])
@@ -173,7 +176,7 @@ class PutBatches:
 
     def _count(self, owner: NodeId, answer: BatchAnswer) -> None:
         batch = self._sent.get(answer.rid)
-        if batch is None or answer.skipped:
+        if batch is None or answer.skipped or answer.beyond:
             return self._count_each(owner, answer)
         if owner in batch.answered or (owner != ME and owner not in batch.peers):
             return self._local.ignore("batch_answer")
@@ -198,6 +201,7 @@ class PutBatches:
     def _count_each(self, owner: NodeId, answer: BatchAnswer) -> None:
         """Count an answer in the quorum of each put."""
         refusals = dict(zip(answer.skipped, answer.reasons, strict=False))
+        beyond = answer.beyond or {}
         if answer.rid in self._sent:
             self._split(answer.rid)
         elif answer.rid not in self._ledger.quorums:
@@ -205,7 +209,7 @@ class PutBatches:
         for place, rid in enumerate(self._ledger.rids.taken(answer.rid, answer.count)):
             refusal = refusals.get(place, "") or "refused" * (place in answer.skipped)
             if rid in self._ledger.quorums and refusal != STALE_EPOCH:  # the next ring sends it
-                self._writer.on_vote(owner, rid, refusal)
+                self._writer.on_vote(owner, rid, refusal, beyond.get(place, b""))
 
     # ---- trouble ---------------------------------------------------------------------------
 

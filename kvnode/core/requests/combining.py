@@ -86,7 +86,10 @@ class Combiner:
         reasons = dict(zip(answer.skipped, answer.reasons, strict=False))
         answers = []
         for rid, span in self._take(peer, answer.rid):
-            part = BatchAnswer(rid, len(span), _within(span, answer.skipped))
+            beyond = answer.beyond and {
+                place - span.start: told for place, told in answer.beyond.items() if place in span
+            }
+            part = BatchAnswer(rid, len(span), _within(span, answer.skipped), [], beyond or None)
             for place in part.skipped:
                 part.reasons.append(reasons.get(span[place], ""))
             answers.append(part)

@@ -17,7 +17,7 @@ from kvnode.protocol.types import AUTHOR_BIT, Actor, Past, Time
 def past_named(local: Local, ask: Put) -> tuple[Past | None, str]:
     """The past that a put's context names, or what is wrong with the context."""
     try:
-        past = decode_context(context_key(ask.key), ask.context)
+        past = decode_context(context_key(ask.key), ask.context or ask.replaces)
     except BadContext as error:
         return None, str(error)
     ahead = {actor: time for actor, time in past.items() if _beyond(local, actor, time)}

@@ -1,7 +1,8 @@
 """Forwarding: a request that reached a node which does not own its key goes on to one that does. So
 does a write that reached a full disk (`core/diskfull.py`).
 
-Once no owner can be reached, an `eventual` request is coordinated here, by a fallback.
+If that owner is late, a second one is asked. Once no owner can be reached, an `eventual` request is
+coordinated here, by a fallback. See docs/internals/hedging.md.
 
 Promises: one hop; the client hears from us whatever becomes of the owner. Never: sends a write
 again that has no name. One that nobody named is named here before its first hop, but in mode
@@ -12,38 +13,49 @@ elsewhere, Got, Written and Failed from owners, lost peers, ticks.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from typing import Any
 
-import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.requests.rules import anew, late, overdue, patience_ms
-from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER, Deadlines
+from kvnode.core.requests.replacing import is_blind
+from kvnode.core.requests.rules import anew, overdue, patience_ms
+from kvnode.core.state.deadlines import AT_ONCE, NO_TIMER
 from kvnode.core.state.local import Local
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Written, safe_to_retry
-from kvnode.protocol.requests import AFTER_DEADLINE, STOPPING
+from kvnode.protocol.ranking import HedgeDelay
+from kvnode.protocol.requests import (
+    AFTER_DEADLINE,
+    HEDGING_PROTOCOL,
+    STOPPING,
+    no_local_owner,
+    second_round,
+    wants_local,
+)
 from kvnode.protocol.transactions import INTENT_WRITES
-from kvnode.protocol.types import EVENTUAL, STRONG, Address, Millis, NodeId
+from kvnode.protocol.types import EVENTUAL, LOCAL, STRONG, Address, Millis, NodeId
 
 
-class Forwarded(Struct, gc=False):
+class Forwarded(Struct, gc=False, eq=False):
     """A request on its one hop."""
 
     client: Address
     ask: Get | Put
-    owner: NodeId
-    tried: tuple[NodeId, ...]
-    """The owners that it was sent to, `owner` the last one. Invariant: none of them twice."""
-    sent: Millis
     deadline: Millis
-    patient_until: Millis
-    """Only then may another node be asked: who gets the first attempt later knows that it is late.
-    """
+    attempts: dict[int, NodeId] = {}
+    """Request id -> the owner whose answer is open, the oldest first. Invariant: not empty between turns."""
+    tried: tuple[NodeId, ...] = ()
+    """The owners that it was sent to. Invariant: none of them twice."""
+    sent: Millis = 0
+    """When the latest attempt left."""
+    hedge_at: Millis = 0
+    wanted_hedge: bool = False
+    maybe_applied: bool = False
+    """Whether an attempt that has ended may have left a trace."""
     stale: bool = False
     """Refused, for want of the latest ring."""
-    stopping: tuple[NodeId, ...] = ()
-    """Owners that have refused it because they stop. They made no attempt, and are not in `tried`."""
 
 
 StandIn = Callable[[Address, Get | Put, tuple[NodeId, ...]], None]
@@ -58,214 +70,318 @@ class Forwarder:
         self._stand_in = stand_in
         self._rids = local.questions.asker()
         self._pending: dict[int, Forwarded] = {}
-        self._deadlines = Deadlines()
-        self._author = Author(local.rng, ordered=False)
+        """The id of each open attempt -> its request."""
+        self._author = Author(local.rng)
+        self._delays = {kind: HedgeDelay(config.COORDINATOR_HEDGE_MS) for kind in (Get, Put)}
+        self._timed_at: Millis = 0
+        """The last turn in which the time of an answer was noted. One is enough for a turn."""
 
-    def takes(self, client: Address, requests: Sequence[Get | Put]) -> Sequence[Get | Put]:
-        """Forward those of a client's requests that others own, and return the rest.
+    # ---- asking ----------------------------------------------------------------------------
 
-        It takes none if any needs more than the way to its first owner, so that writes keep their order.
-        """
+    def takes(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
+        """Forward those of a client's gets that only need the way to their best owner. Returns the rest."""
         local = self._local
         routes, peers = local.routes, local.peers
-        trouble = peers.avoided or peers.silent or peers.full or not routes.is_member
-        if trouble or len(self._pending) + len(requests) > config.PENDING_MAX:
+        crowded = len(self._pending) + len(requests) > config.PENDING_MAX
+        if peers.avoided or peers.silent or crowded or not routes.is_member:
             return requests
-        timeout = requests[0].timeout_ms
-        own = []
-        routed = []
-        for ask, partition in zip(
-            requests, routes.partitions([ask.key for ask in requests]), strict=True
-        ):
-            if routes.peers[partition] is not None:
-                own.append(ask)
+        now, timeout = local.now, requests[0].timeout_ms
+        lasts = local.settings.lasts(timeout)
+        hedge_at = now + self._delays[Get].ms
+        all_equal = peers.all_equal
+        rest = []
+        partitions = routes.partitions([ask.key for ask in requests])
+        for ask, partition in zip(requests, partitions, strict=True):
+            elsewhere = routes.peers[partition] is None and type(ask) is Get
+            if not elsewhere or ask.forwarded or ask.timeout_ms != timeout or ask.r == LOCAL:
+                rest.append(ask)
                 continue
-            is_dated = type(ask) is Put and (ask.mode != STRONG or ask.author or ask.deadline)
-            if is_dated or ask.forwarded or ask.timeout_ms != timeout:
-                return requests
-            routed.append((ask, routes.owners[partition][0]))
-        if routed:
-            self._pass_on(client, routed, (), local.now + local.settings.lasts(timeout))
-        return own
+            owners = routes.owners[partition]
+            owner = owners[0] if all_equal else peers.ranked(owners)[0]
+            rid, epoch = self._rids.next(), routes.since[partition]
+            request = Forwarded(client, ask, now + lasts, {rid: owner}, (owner,), now, hedge_at)
+            self._pending[rid] = request
+            onward = replace(ask, rid=rid, forwarded=True, timeout_ms=lasts, epoch=epoch)
+            local.outbox.send(owner, onward)
+        local.counters["forwarded"] += len(requests) - len(rest)
+        return rest
 
-    def on_request(self, client: Address, ask: Get | Put) -> None:
-        """Send a client's request on to an owner of its key."""
+    def on_request(self, client: Address, ask: Get | Put, alive: Collection[NodeId] = ()) -> None:
+        """Send a client's request on to an owner of its key. alive: owners that have just answered."""
         local = self._local
+        request = Forwarded(client, ask, local.now + local.settings.lasts(ask.timeout_ms))
+        if refusal := self._refusal(ask):
+            return self._fail(request, *refusal)
         if type(ask) is Put:
-            if overdue(ask, local.steady, local.wall, local.settings.write_deadline_ms):
-                text = AFTER_DEADLINE
-                return local.outbox.send(client, self._failed(ask, Error.REFUSED, text))
-            if late(ask, local.steady, local.wall):
-                # The owner is given a new deadline, and could not tell.
-                ask = msgspec.structs.replace(ask, retry=True)
-        if not local.routes.is_member:
-            text = f"{local.me} is no member of this cluster: ask one that is"
-            return local.outbox.send(client, self._failed(ask, Error.REFUSED, text))
-        if ask.forwarded:
-            text = f"{local.me} does not own this key at epoch {local.routes.epoch}"
-            return local.outbox.send(client, self._failed(ask, Error.REFUSED, text))
-        if len(self._pending) >= config.PENDING_MAX:
-            text = f"{config.PENDING_MAX} requests are being forwarded here"
-            return local.outbox.send(client, self._failed(ask, Error.OVERLOADED, text))
-        if ask.mode != STRONG and isinstance(ask, Put) and not ask.author:
-            name = self._author.name(ask.key, local.wall)
-            ask = msgspec.structs.replace(ask, author=name.author, number=name.number)
-        timeout = local.settings.lasts(ask.timeout_ms)
-        return self._send(client, ask, (), local.now + timeout)
+            if ask.hedge_at and local.protocol < HEDGING_PROTOCOL:
+                # An older owner could not tell that it is late.
+                request.ask = ask = replace(ask, retry=True)
+            if ask.mode != STRONG and not ask.author:
+                name = self._author.name(ask.key, local.wall, alone=ask.retry or not is_blind(ask))
+                request.ask = replace(ask, author=name.author, number=name.number)
+        for owner in self._untried(request) if alive else ():
+            if owner in alive and not local.peers.lags(owner):
+                return self._attempt(request, owner)
+        return self._go_on(request)
 
-    def _send(
-        self,
-        client: Address,
-        ask: Get | Put,
-        tried: tuple[NodeId, ...],
-        deadline: Millis,
-        stopping: tuple[NodeId, ...] = (),
-    ) -> None:
+    def _refusal(self, ask: Get | Put) -> tuple[Error, str] | None:
         local = self._local
-        owner = self._choose(ask.key, tried + stopping)
-        stands_in = ask.mode == EVENTUAL and local.me not in local.routes.leaving
-        if local.store.fullness and local.routes.holds(local.routes.partition(ask.key)):
+        routes = local.routes
+        longest = local.settings.write_deadline_ms
+        if type(ask) is Put and overdue(ask, local.steady, local.wall, longest):
+            return Error.REFUSED, AFTER_DEADLINE
+        if not routes.is_member:
+            return Error.REFUSED, f"{local.me} is no member of this cluster: ask one that is"
+        if ask.forwarded:
+            return Error.REFUSED, f"{local.me} does not own this key at epoch {routes.epoch}"
+        if len(self._pending) >= config.PENDING_MAX:
+            return Error.OVERLOADED, f"{config.PENDING_MAX} requests are being forwarded here"
+        if wants_local(ask) and not routes.in_rack(routes.owners[routes.partition(ask.key)]):
+            return Error.REFUSED, no_local_owner(routes.rack)
+        return None
+
+    def _untried(self, request: Forwarded) -> list[NodeId]:
+        """The owners that may still be asked, the best first."""
+        local = self._local
+        owners = local.routes.owners[local.routes.partition(request.ask.key)]
+        if wants_local(request.ask):
+            owners = local.routes.in_rack(owners)
+        return [o for o in local.peers.ranked(owners) if o not in request.tried and o != local.me]
+
+    def _spare_owner(self, request: Forwarded) -> NodeId | None:
+        """The best owner that was not asked, if it seems to be up."""
+        out = self._local.peers.out(EVENTUAL)
+        return next((owner for owner in self._untried(request) if owner not in out), None)
+
+    def _go_on(self, request: Forwarded) -> None:
+        """Make the next attempt at a request that has no open one, stand in for the owners, or give up."""
+        local, ask = self._local, request.ask
+        routes = local.routes
+        owner = next(iter(self._untried(request)), None)
+        if owner is not None and not local.peers.avoided and not local.peers.silent:
+            return self._attempt(request, owner)
+        partition = routes.partition(ask.key)
+        stands_in = ask.mode == EVENTUAL and local.me not in routes.leaving and not wants_local(ask)
+        if local.store.fullness and routes.holds(partition):
             stands_in = False  # it has passed the write on for its own disk
         if stands_in and (owner is None or owner in local.peers.out(EVENTUAL)):
-            remaining = max(1, int(deadline - local.now))
-            ask = msgspec.structs.replace(ask, timeout_ms=remaining)
-            if isinstance(ask, Put):
-                ask = msgspec.structs.replace(ask, retry=ask.retry or bool(tried))
-            return self._stand_in(client, ask, local.routes.owners[local.routes.partition(ask.key)])
+            return self._stand_in(request.client, self._anew(request), routes.owners[partition])
         if owner is None or (ask.mode == STRONG and owner in local.peers.avoided):
-            maybe = bool(tried) and isinstance(ask, Put)
-            error = Error.INDETERMINATE if maybe else Error.UNAVAILABLE
-            return local.outbox.send(
-                client, self._failed(ask, error, "no owner of this key can be reached")
-            )
-        return self._pass_on(client, [(ask, owner)], tried, deadline, stopping)
+            unsure = request.maybe_applied and type(ask) is Put
+            error = Error.INDETERMINATE if unsure else Error.UNAVAILABLE
+            return self._fail(request, error, "no owner of this key can be reached")
+        return self._attempt(request, owner)
 
-    def _pass_on(
-        self,
-        client: Address,
-        routed: list[tuple[Get | Put, NodeId]],
-        tried: tuple[NodeId, ...],
-        deadline: Millis,
-        stopping: tuple[NodeId, ...] = (),
-    ) -> None:
-        """Send each request to its owner. Those of one turn and owner travel in one frame."""
+    def _anew(self, request: Forwarded) -> Get | Put:
+        """The request as its next attempt has to see it."""
+        local, ask = self._local, request.ask
+        if type(ask) is Put and (request.maybe_applied or request.attempts):
+            ask = replace(ask, retry=True)
+        return anew(ask, max(1, request.deadline - local.now), local.steady, local.wall)
+
+    def _attempt(self, request: Forwarded, owner: NodeId) -> None:
         local = self._local
-        remaining = int(deadline - local.now) if deadline > local.now + 1 else 1
-        patient = local.now + patience_ms(remaining) + config.TICK_MS
-        for ask, owner in routed:
-            assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
-            rid = self._rids.next()
-            epoch = local.routes.epoch_of(ask.key)
-            onward: Get | Put = msgspec.structs.replace(
-                ask, rid=rid, forwarded=True, timeout_ms=remaining, epoch=epoch
-            )
-            if type(onward) is Put:
-                retry = onward.retry or bool(tried)
-                until = local.until(owner, remaining)
-                onward = msgspec.structs.replace(onward, retry=retry, deadline=until)
-            self._pending[rid] = Forwarded(
-                client, ask, owner, (*tried, owner), local.now, deadline, patient, stopping=stopping
-            )
-            self._deadlines.add(rid, deadline)
-            local.outbox.send(owner, onward)
-        local.counters["forwarded"] += len(routed)
+        ask, rid = self._anew(request), self._rids.next()
+        assert not ask.forwarded, f"{ask.key!r} would go on a second hop"
+        delay = self._delays[type(ask)].ms
+        onward = replace(ask, rid=rid, forwarded=True, epoch=local.routes.epoch_of(ask.key))
+        if type(onward) is Put:
+            hedge_at = 0
+            if local.protocol < HEDGING_PROTOCOL:
+                delay = patience_ms(onward.timeout_ms) + config.TICK_MS
+            elif onward.author:
+                on_time_ms = delay - config.HEDGE_DRIFT_MS
+                if onward.hedge_at:
+                    on_time_ms = min(on_time_ms, onward.hedge_at - local.steady)
+                hedge_at = max(1, local.until(owner, on_time_ms))
+                if owner not in local.ahead:
+                    hedge_at = 1  # its clock is not known
+            deadline = local.until(owner, onward.timeout_ms)
+            onward = replace(onward, deadline=deadline, hedge_at=hedge_at)
+        request.attempts[rid] = owner
+        request.tried += (owner,)
+        request.sent = local.now
+        request.hedge_at = local.now + delay
+        self._pending[rid] = request
+        local.outbox.send(owner, onward)
+        local.counters["forwarded"] += 1
 
-    def _choose(self, key: bytes, tried: tuple[NodeId, ...]) -> NodeId | None:
-        """The first owner not tried yet, those worth waiting for before the others."""
-        routes, peers = self._local.routes, self._local.peers
-        owners = [*routes.owners[routes.partition(key)]]
-        owners = [o for o in owners if o not in tried] if tried else owners
-        if self._local.store.fullness and self._local.me in owners:
-            owners.remove(self._local.me)
-        if peers.avoided or peers.silent or peers.full:
-            owners.sort(key=lambda o: (o in peers.avoided, o in peers.silent, o in peers.full))
-        return owners[0] if owners else None
+    # ---- answers ---------------------------------------------------------------------------
 
     def on_reply(self, sender: NodeId, reply: Got | Written | Failed) -> None:
-        """The owner's answer, passed on under the client's own request id."""
-        forwarded = self._pending.get(reply.rid)
-        if forwarded is None or forwarded.owner != sender:
-            return self._local.ignore("forwarded_reply")
-        if type(reply) is (Written if type(forwarded.ask) is Get else Got):
-            return self._local.ignore("forwarded_reply")  # it answers another kind of request
-        del self._pending[reply.rid]
-        self._local.peers.served[sender] = forwarded.sent
-        assert forwarded.tried[-1] == sender, f"{sender} answers, and was not the last one asked"
-        stops = type(reply) is Failed and reply.message == STOPPING
-        if stops and self._local.now < forwarded.deadline:
-            return self._ask_next_owner(forwarded)
-        passed = msgspec.structs.replace(reply, rid=forwarded.ask.rid)
-        if type(passed) is Failed and isinstance(forwarded.ask, Put) and len(forwarded.tried) > 1:
-            # This owner left no trace, but the one before it may have.
-            passed = msgspec.structs.replace(passed, maybe_applied=True)
-        return self._local.outbox.send(forwarded.client, passed)
-
-    def _ask_next_owner(self, forwarded: Forwarded) -> None:
-        """The owner stops, and has not begun. So even a write without a name may go to another one."""
+        """An owner's answer, passed on under the client's own request id."""
         local = self._local
-        ask = anew(forwarded.ask, forwarded.deadline - local.now, local.steady, local.wall)
-        stopping = (*forwarded.stopping, forwarded.owner)
-        self._send(forwarded.client, ask, forwarded.tried[:-1], forwarded.deadline, stopping)
+        request = self._pending.get(reply.rid)
+        if request is None or request.attempts[reply.rid] != sender:
+            return local.ignore("forwarded_reply")
+        kind = type(request.ask)
+        if type(reply) is (Written if kind is Get else Got):
+            return local.ignore("forwarded_reply")  # it answers another kind of request
+        del self._pending[reply.rid], request.attempts[reply.rid]
+        peers = local.peers
+        peers.served[sender] = request.sent
+        if type(reply) is Failed:
+            return self._on_failure(request, reply)
+        peers.hedges.answers += 1
+        if request.attempts:
+            self._on_race_won(request, reply.rid)
+        elif self._timed_at != local.now:
+            self._timed_at = local.now
+            self._delays[kind].note(sender, local.now - request.sent, local.now)
+        if type(reply) is Written and reply.unreplaced and self._is_only_sender(request):
+            assert type(request.ask) is Put
+            request.ask = second_round(request.ask, reply.unreplaced)
+            request.tried = ()
+            return self._attempt(request, sender)
+        return local.outbox.send(request.client, replace(reply, rid=request.ask.rid))
+
+    def _on_race_won(self, request: Forwarded, winner: int) -> None:
+        local = self._local
+        overtaken = [owner for rid, owner in request.attempts.items() if rid < winner]
+        for owner in overtaken:
+            local.peers.ranking.overtaken(owner, local.now)
+        if not overtaken:
+            self._delays[type(request.ask)].in_vain(local.now)
+        self._close(request)
+
+    def _is_only_sender(self, request: Forwarded) -> bool:
+        """Whether the client of a write cannot have had its answer from another node."""
+        local, ask = self._local, request.ask
+        assert type(ask) is Put
+        in_time = local.now < request.deadline and not ask.replaces
+        return in_time and ask.author == self._author.id
+
+    def _on_failure(self, request: Forwarded, failed: Failed) -> None:
+        local = self._local
+        stops = failed.message == STOPPING
+        by_others = request.maybe_applied
+        request.maybe_applied |= failed.maybe_applied and not stops
+        if request.attempts:
+            return None
+        if stops and local.now < request.deadline:
+            return self._go_on(request)
+        refused = failed.error in (Error.REFUSED, Error.UNAVAILABLE) and not failed.maybe_applied
+        has_time = request.deadline - local.now > config.BLAME_AFTER_MS
+        if refused and has_time and not by_others and (owner := self._spare_owner(request)):
+            return self._attempt(request, owner)
+        if by_others and type(request.ask) is Put:
+            # To a client a conflict means that its attempt at this node has left no trace.
+            error = Error.INDETERMINATE if failed.error == Error.CONFLICT else failed.error
+            failed = replace(failed, error=error, maybe_applied=True)
+        return local.outbox.send(request.client, replace(failed, rid=request.ask.rid))
+
+    def _close(self, request: Forwarded) -> None:
+        """Wait no longer for the open attempts, which may still be carried out."""
+        request.maybe_applied |= bool(request.attempts)
+        for rid in request.attempts:
+            del self._pending[rid]
+        request.attempts.clear()
+
+    def _fail(self, request: Forwarded, error: Error, why: str) -> None:
+        local, ask = self._local, request.ask
+        self._close(request)
+        maybe = type(ask) is Put and (error == Error.INDETERMINATE or ask.retry)
+        failed = Failed(ask.rid, local.routes.epoch, error, why, "kvctl status", maybe)
+        local.outbox.send(request.client, failed)
+
+    # ---- what goes wrong -------------------------------------------------------------------
+
+    @property
+    def _requests(self) -> list[Forwarded]:
+        return list(dict.fromkeys(self._pending.values()))
 
     def on_stale(self, sender: NodeId, rid: int) -> bytes | None:
         """An owner knows a later epoch, and has not begun: the request, whose key is told, is to go
         out again.
         """
-        forwarded = self._pending.get(rid)
-        if forwarded is None or forwarded.owner != sender:
+        request = self._pending.get(rid)
+        if request is None or request.attempts[rid] != sender:
             return None
-        forwarded.stale = True
-        return forwarded.ask.key
+        request.stale = True
+        request.maybe_applied |= len(request.attempts) > 1
+        return request.ask.key
 
     def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
         """Some partitions have other owners, or are to: what was refused for that is to be asked
         anew.
         """
+        local = self._local
         again: list[tuple[Address, Get | Put]] = []
-        for rid, forwarded in list(self._pending.items()):
-            if forwarded.stale and self._local.routes.partition(forwarded.ask.key) in changed:
-                del self._pending[rid]
-                assert forwarded.tried[-1] == forwarded.owner, "an attempt would be forgotten"
-                left = forwarded.deadline - self._local.now
-                ask = anew(forwarded.ask, left, self._local.steady, self._local.wall)
-                if isinstance(ask, Put) and forwarded.tried[:-1]:
-                    # This owner has not begun, but one before it may have.
-                    ask = msgspec.structs.replace(ask, retry=True)
-                again.append((forwarded.client, ask))
+        for request in self._requests:
+            if request.stale and local.routes.partition(request.ask.key) in changed:
+                ask = anew(request.ask, request.deadline - local.now, local.steady, local.wall)
+                if type(ask) is Put and (request.maybe_applied or len(request.attempts) > 1):
+                    ask = replace(ask, retry=True)
+                self._close(request)
+                again.append((request.client, ask))
         return again
 
     def on_peer_lost(self, peer: NodeId) -> None:
         """An owner cannot be reached: try the next where that is safe, else say that we do not
         know.
         """
-        for rid, forwarded in list(self._pending.items()):
-            if forwarded.owner != peer:
+        for rid, request in list(self._pending.items()):
+            if request.attempts.get(rid) != peer:
                 continue
-            ask = forwarded.ask
-            if isinstance(ask, Put) and not ask.author and ask.function not in INTENT_WRITES:
-                # The owner may live and go on until the deadline. A client that was answered earlier
-                # would send its next write, and this one could undo that.
-                continue
-            del self._pending[rid]
+            ask = request.ask
             if safe_to_retry(ask):
-                self._send(forwarded.client, ask, forwarded.tried, forwarded.deadline)
-            else:
-                self._give_up(forwarded, f"{peer} was lost while it coordinated the write")
+                del self._pending[rid], request.attempts[rid]
+                request.maybe_applied = True
+                if not request.attempts:
+                    self._go_on(request)
+            elif type(ask) is Put and ask.function in INTENT_WRITES:
+                # Any other write waits: the owner may live and go on until the deadline. A client
+                # that was answered earlier would send its next write, and this one could undo that.
+                why = f"{peer} was lost while it coordinated the write"
+                self._fail(request, Error.INDETERMINATE, why)
+
+    def on_tick(self, now: Millis) -> None:
+        """Ask a second owner where the first is late, and end what is overdue."""
+        due = [r for r in self._pending.values() if r.hedge_at <= now or r.deadline <= now]
+        for request in dict.fromkeys(due):
+            if now >= request.deadline + config.FORWARDED_GRACE_MS:
+                self._expire(request, now)
+            elif not safe_to_retry(request.ask):
+                if now >= request.sent + config.GLANCE_MS:  # the next ones try another owner
+                    self._local.peers.ranking.overtaken(request.tried[-1], now)
+            elif now < request.deadline and not request.stale:
+                self._hedge(request, now)
+
+    def _expire(self, request: Forwarded, now: Millis) -> None:
+        owners = list(request.attempts.values())
+        for owner in owners:
+            if self._local.peers.timed_out(owner, request.sent, now):
+                self._local.event("avoided", f"{owner} did not answer a forwarded request")
+        self._fail(request, Error.INDETERMINATE, f"{', '.join(owners)} did not answer in time")
+
+    def _hedge(self, request: Forwarded, now: Millis) -> None:
+        """Ask a second owner within the budget. Silent owners are replaced whatever that costs."""
+        local, ask = self._local, request.ask
+        owner = self._spare_owner(request)
+        silent = local.peers.silent.issuperset(request.attempts.values())
+        if owner is None:
+            if silent and ask.mode == EVENTUAL and not wants_local(ask):
+                self._close(request)
+                self._go_on(request)
+        elif silent:
+            self._attempt(request, owner)
+        elif len(request.attempts) == 1 and (type(ask) is Get or _is_plain(ask)):
+            again, request.wanted_hedge = request.wanted_hedge, True
+            if local.may_hedge(1, again=again):
+                self._attempt(request, owner)
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        if not self._pending:
-            return
-        for one in self._pending.values():
-            assert not one.ask.forwarded, f"{one.ask.key!r} is on a second hop"
-            assert one.tried[-1] == one.owner and len(set(one.tried)) == len(one.tried), one.tried
-        endless = self._deadlines.lacking(self._pending)
-        assert not endless, f"nothing ends the requests {endless}"
+        for rid, request in self._pending.items():
+            assert not request.ask.forwarded, f"{request.ask.key!r} is on a second hop"
+            assert rid in request.attempts, "an attempt is waited for that has ended"
+            assert len(set(request.tried)) == len(request.tried), request.tried
+            assert len(request.attempts) == 1 or safe_to_retry(request.ask), "it may be made twice"
 
     @property
     def clients(self) -> list[Address]:
         """Those that wait for an answer, once for each request."""
-        return [forwarded.client for forwarded in self._pending.values()]
+        return [request.client for request in self._requests]
 
     @property
     def busy(self) -> bool:
@@ -274,49 +390,10 @@ class Forwarder:
 
     @property
     def wake_at(self) -> Millis:
-        """When the next deadline here passes; at once while an owner may have to be passed by."""
-        if not self._pending:
-            return NO_TIMER
-        return AT_ONCE if self._local.peers.silent else self._deadlines.first
+        """At once while an owner may turn out to be late."""
+        return AT_ONCE if self._pending else NO_TIMER
 
-    def on_tick(self, now: Millis) -> None:
-        """Answer the requests whose owner did not, and wait for none that seems to be away."""
-        if self._pending and self._local.peers.silent:
-            self._pass_by(now)
-        for rid in self._deadlines.due(now):
-            forwarded = self._pending.pop(rid, None)
-            if forwarded is not None:
-                if self._local.peers.timed_out(forwarded.owner, forwarded.sent, now):
-                    self._local.event(
-                        "avoided", f"{forwarded.owner} did not answer a forwarded request"
-                    )
-                self._give_up(forwarded, f"{forwarded.owner} did not answer in time")
 
-    def _pass_by(self, now: Millis) -> None:
-        """Ask others in place of silent owners, or stand in for them, where that is safe."""
-        silent = self._local.peers.silent
-        for rid, forwarded in list(self._pending.items()):
-            ask = forwarded.ask
-            if (
-                forwarded.owner in silent
-                and now >= forwarded.patient_until
-                and safe_to_retry(ask)
-                and (ask.mode == EVENTUAL or self._choose(ask.key, forwarded.tried) not in silent)
-            ):
-                del self._pending[rid]
-                self._send(forwarded.client, ask, forwarded.tried, forwarded.deadline)
-
-    def _give_up(self, forwarded: Forwarded, why: str) -> None:
-        failed = self._failed(forwarded.ask, Error.INDETERMINATE, why)
-        self._local.outbox.send(forwarded.client, failed)
-
-    def _failed(self, ask: Get | Put, error: Error, why: str) -> Failed:
-        maybe = isinstance(ask, Put) and (error == Error.INDETERMINATE or ask.retry)
-        return Failed(
-            rid=ask.rid,
-            epoch=self._local.routes.epoch,
-            error=error,
-            message=why,
-            hint="kvctl status",
-            maybe_applied=maybe,
-        )
+def _is_plain(ask: Get | Put) -> bool:
+    """Whether a second attempt at a write tells as much as the first."""
+    return type(ask) is Put and not ask.function and not ask.condition

@@ -47,7 +47,7 @@ from kvnode.core.state.routes import Routes
 from kvnode.core.values.consensus import poll_of, reads_in_one_trip
 from kvnode.protocol.messages import Error, Failed, Get, Glance, Glanced, Got
 from kvnode.protocol.ring import majority
-from kvnode.protocol.types import DEFAULT, MAJORITY, QUORUM, STRONG, Address, Millis, NodeId
+from kvnode.protocol.types import DEFAULT, LOCAL, MAJORITY, QUORUM, STRONG, Address, Millis, NodeId
 
 ReadInFull = Callable[[Address, Get], None]
 Group = tuple[tuple[NodeId, ...], int, int]
@@ -86,6 +86,8 @@ class DigestRead(Struct, gc=False):
     """Owners that were asked and have not answered."""
     spare: list[NodeId] = []
     """Owners that are asked if those are slow."""
+    late: tuple[NodeId, ...] = ()
+    """Owners that had not answered when a hedge was due."""
 
     @property
     def size(self) -> int:
@@ -209,6 +211,7 @@ class Glances:
     def _choose(self, read: DigestRead, *, everyone: bool) -> bool:
         """Choose the owners to ask. False, with nothing changed, if no digest read can be made."""
         local, (peers, mode, r) = self._local, read.group
+        peers = local.peers.ranked(local.routes.in_rack(peers) if r == LOCAL else peers)
         owners = len(peers) + 1
         copies = _confirming(owners, everyone) if mode == STRONG else needed_r(r, mode, owners)[0]
         need = copies - 1
@@ -303,6 +306,11 @@ class Glances:
         if told.differing:
             self._hand_on(read, told.differing)
         if not read.need or len(read.over) == len(read.records):
+            if read.late:
+                local.peers.on_race(read.late, read.asked, local.now)
+            elif read.spare:
+                local.peers.read_delay.note(sender, local.now - read.started, local.now)
+            local.peers.hedges.answers += len(read.records)
             self._answer(self._under_way.pop(told.rid), read.question)
         return None
 
@@ -387,12 +395,18 @@ class Glances:
             waited = now - read.started
             if waited >= config.GLANCE_MS or any(map(self._out, read.asked)):
                 self._give_up(rid)
-            elif waited >= config.HEDGE_MS and read.spare and read.question is not None:
-                self._local.counters["hedged"] += len(read.records) - len(read.over)
-                self._queue(read.spare, read.question)
-                read.asked, read.spare = read.asked + read.spare, []
+            elif waited >= self._local.peers.read_delay.ms and read.spare:
+                self._hedge(read)
         self._send_queued()
         self._combiner.on_tick(now)
+
+    def _hedge(self, read: DigestRead) -> None:
+        assert read.question is not None
+        denied_before = bool(read.late)
+        read.late = tuple(read.asked)
+        if self._local.may_hedge(len(read.records) - len(read.over), again=denied_before):
+            self._queue(read.spare, read.question)
+            read.asked, read.spare = read.asked + read.spare, []
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

@@ -3,7 +3,7 @@
 Promises: a damaged copy is overwritten only after *every* other owner has said what it holds, or by
 the version that the hash tree names. Until then it stays unreadable, and counts toward nothing.
 Never: serves a client, but the put that needs the
-copy before it can be made. Input: damaged copies, ReplicaRead, ReplicaRefused, lost peers, ticks.
+copy before it can be made. Input: damaged copies, ticks.
 
     damaged copy ─ ReadReplica ─► every other owner ─ all have answered ─► merge ─► write
 
@@ -15,20 +15,28 @@ See docs/internals/damage.md "Repairing a row".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
 from kvnode import config
-from kvnode.core.requests.ledger import ME, Ledger
+from kvnode.core.requests.ledger import ME
 from kvnode.core.requests.quorum import GetQuorum
 from kvnode.core.requests.rules import anew
-from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import Inquiry
 from kvnode.core.values.damage import LOST_LEAVES
 from kvnode.core.values.store import GONE, Unreadable
 from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
-from kvnode.protocol.messages import Error, Get, Put, ReadReplica, ReplicaRead, ReplicaRefused
+from kvnode.protocol.messages import (
+    Error,
+    Failed,
+    Get,
+    Put,
+    ReadReplica,
+    ReplicaRead,
+)
 from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.types import EVENTUAL, Address, Millis, NodeId
 
@@ -45,22 +53,16 @@ class Healer:
         *,
         then: Callable[[GetQuorum, Put], None],
         mend: Callable[[GetQuorum], None],
+        again: Callable[[Address, Get | Put], None],
     ) -> None:
         """`then` goes on with a put that needed the copy. `mend` brings owners up to date that were
-        found stale on the way.
+        found stale on the way. `again` begins a put anew after its owners have changed.
         """
         self._local = local
         self._outbox = local.outbox
         self._then = then
         self._mend = mend
-        self.ledger: Ledger[GetQuorum] = Ledger(
-            local,
-            "r",
-            local.questions.asker(
-                from_node(ReplicaRead, self._on_read), from_node(ReplicaRefused, self._on_refused)
-            ),
-        )
-        self._quorums = self.ledger.quorums
+        self._again = again
         self._waived: frozenset[NodeId] = frozenset()
         """Members that were down when an operator gave up what they alone hold."""
         self._stuck: set[bytes] = set()
@@ -68,8 +70,7 @@ class Healer:
         self._waived_keys: set[bytes] = set()
         """Those for which an operator has accepted whatever can still be read."""
         self._healing: set[bytes] = set()
-        """Keys that are being healed. Invariant: each has a quorum that is not done, or the key would
-        never be healed again."""
+        """Keys that are being healed."""
 
     # ---- beginning -------------------------------------------------------------------------
 
@@ -105,7 +106,7 @@ class Healer:
             self._wait_for_waiver(ask.key)
             missing = f"{out} cannot be reached" if out else "there is no other owner"
             text = f"this owner's copy of the key is damaged, and {missing}"
-            return self.ledger.refuse(client, ask, Error.UNAVAILABLE, text, "kvctl status")
+            return self._refuse(client, ask, text)
         return self._open(self._quorum(client, ask.rid, ask.key, peers, ask), ask.timeout_ms)
 
     def _quorum(
@@ -128,23 +129,23 @@ class Healer:
         return quorum
 
     def _open(self, quorum: GetQuorum, timeout_ms: int) -> None:
-        quorum.deadline = self.ledger.deadline(timeout_ms, self._local.now)
-        rid = self.ledger.open(quorum, quorum.deadline)
-        question = ReadReplica(
-            rid=rid,
-            epoch=self._local.routes.epoch_of(quorum.key),
-            key=quorum.key,
-            digest=NEVER,
-            strict=False,
+        local, key = self._local, quorum.key
+        epoch = local.routes.epoch_of(key)
+        inquiry = Inquiry(
+            nodes=[owner for owner in quorum.peers if owner not in self._given_up()],
+            question=lambda rid, _: ReadReplica(rid, epoch, key, NEVER),
+            kind=ReplicaRead,
+            then=partial(self._on_answers, quorum),
+            deadline=local.now + local.settings.lasts(timeout_ms),
+            partition=local.routes.partition(key),
         )
-        gone = self._given_up()
-        for owner in quorum.peers:
-            quorum.ask(owner)
-            if owner not in gone:
-                self._outbox.send(owner, question)
-        for owner in gone.intersection(quorum.peers):
-            quorum.count(owner)
-        self._step(rid, quorum)
+        local.members.ask(inquiry)
+
+    def _refuse(self, client: Address, ask: Put, text: str, hint: str = "kvctl status") -> None:
+        local = self._local
+        local.counters["refused_unavailable"] += 1
+        failed = Failed(ask.rid, local.routes.epoch, Error.UNAVAILABLE, text, hint, ask.retry)
+        local.outbox.send(client, failed)
 
     def waive(self, silent: frozenset[NodeId]) -> set[int]:
         """An operator gives up what only these members hold, which are down. Returns the partitions
@@ -168,42 +169,47 @@ class Healer:
 
     # ---- answers ---------------------------------------------------------------------------
 
-    def _on_read(self, sender: NodeId, read: ReplicaRead) -> None:
-        """An owner says what it holds."""
-        quorum = self._quorums.get(read.rid)
-        if quorum is None:
-            return self._local.ignore("replica_read")
-        try:
-            merged = merge_held(quorum.held, read.record) if read.record else quorum.held
-        except msgspec.MsgspecError:
-            self._local.counters["malformed_records"] += 1
-            return self._out(read.rid, quorum, sender, "malformed record")
-        if not quorum.count(sender):
-            return self._local.ignore("replica_read")
-        digest = merge_held(None, read.record).digest if read.record else ABSENT
-        quorum.seen = [*(quorum.seen or ()), (sender, digest)]
-        quorum.held = merged
-        if quorum.done:
-            self._restore(quorum)
-        return self._step(read.rid, quorum)
-
-    def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
-        """An owner would not say, or cannot read its own copy."""
-        quorum = self._quorums.get(refused.rid)
-        if quorum is None:
-            return self._local.ignore("replica_refused")
-        if refused.reason == UNREADABLE and quorum.count(sender):
-            return self._step(refused.rid, quorum)  # it has told all that it can
-        return self._out(refused.rid, quorum, sender, refused.reason)
-
-    def _out(self, rid: int, quorum: GetQuorum, owner: NodeId, why: str) -> None:
-        """Without one owner there is no healing now. It begins anew when the copy is met again."""
-        self.ledger.out(rid, quorum, owner, why)
-        if quorum.done:
-            self._give_up(quorum)
-
-    def _give_up(self, quorum: GetQuorum) -> None:
+    def _on_answers(self, quorum: GetQuorum, inquiry: Inquiry[ReplicaRead]) -> None:
+        local, put = self._local, quorum.then
         self._healing.discard(quorum.key)
+        if inquiry.moved:
+            if put is not None:
+                left = inquiry.deadline - local.now
+                self._again(quorum.client, anew(put, left, local.steady, local.wall))
+            return
+        quorum.done = True
+        if out := self._merge(quorum, inquiry):
+            self._give_up(quorum, f"this owner's copy of the key is damaged, and {out}")
+        elif not self._may_replace(quorum):
+            self._give_up(quorum, "most copies of the key are damaged")
+        else:
+            self._replace(quorum)
+            if put is not None:
+                self._then(quorum, put)
+        if quorum.seen is not None:
+            self._mend(quorum)
+
+    def _merge(self, quorum: GetQuorum, inquiry: Inquiry[ReplicaRead]) -> str:
+        """Merge what the owners hold. Returns which have not told all that they can, and why."""
+        out = {owner: why for owner, why in inquiry.missing.items() if why != UNREADABLE}
+        for owner in inquiry.missing.keys() - out.keys():
+            quorum.ask(owner)
+            quorum.count(owner)  # it is sent the merge, and so learns that others can read it
+        for owner, read in inquiry.answers.items():
+            try:
+                quorum.held = merge_held(quorum.held, read.record) if read.record else quorum.held
+            except msgspec.MsgspecError:
+                self._local.counters["malformed_records"] += 1
+                out[owner] = "malformed record"
+                continue
+            digest = merge_held(None, read.record).digest if read.record else ABSENT
+            quorum.seen = [*(quorum.seen or ()), (owner, digest)]
+        return ", ".join(f"{owner} has not told its own ({why})" for owner, why in out.items())
+
+    def _give_up(self, quorum: GetQuorum, why: str) -> None:
+        """There is no healing now. It begins anew when the copy is met again."""
+        if quorum.then is not None:
+            self._refuse(quorum.client, quorum.then, why, "kvctl check")
         if not self._restore(quorum):
             self._wait_for_waiver(quorum.key)
 
@@ -232,25 +238,8 @@ class Healer:
         if len(self._stuck) < config.HOLES_MAX:
             self._stuck.add(key)
 
-    def _step(self, rid: int, quorum: GetQuorum) -> None:
-        if not quorum.done and quorum.enough and not self._may_replace(quorum):
-            text = "most copies of the key are damaged"
-            self.ledger.fail(quorum, Error.UNAVAILABLE, text, "kvctl check")
-            self._give_up(quorum)
-        if not quorum.done and quorum.enough:
-            quorum.done = True
-            self._replace(quorum)
-            if quorum.then is not None:
-                self._then(quorum, quorum.then)
-        if quorum.finished:
-            del self._quorums[rid]
-            if quorum.seen is not None:
-                self._mend(quorum)
-
     def _replace(self, quorum: GetQuorum) -> None:
         """All other owners have answered: their merge is all there is."""
-        assert quorum.have == len(quorum.peers), f"not all owners have told of {quorum.key!r}"
-        self._healing.discard(quorum.key)
         self._stuck.discard(quorum.key)
         self._waived_keys.discard(quorum.key)
         if quorum.held is None:
@@ -283,48 +272,13 @@ class Healer:
         except Unreadable:
             return held
 
-    # ---- what goes wrong -------------------------------------------------------------------
-
-    def on_ring(self, changed: Collection[int]) -> list[tuple[Address, Get | Put]]:
-        """Some partitions have other owners now. Returns the puts to be begun anew."""
-        now, steady, wall = self._local.now, self._local.steady, self._local.wall
-        given_up = self.ledger.give_up(changed)
-        self._healing.difference_update(quorum.key for quorum in given_up)
-        return [
-            (quorum.client, anew(quorum.request, quorum.deadline - now, steady, wall))
-            for quorum in given_up
-            if quorum.request is not None
-        ]
-
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """An owner cannot be reached."""
-        for rid, quorum in list(self._quorums.items()):
-            self._out(rid, quorum, peer, "unreachable")
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        self.ledger.check_invariants()
-        if self._healing:
-            left = self._healing - {q.key for q in self._quorums.values() if not q.done}
-            assert not left, f"nobody heals {left}, and nobody will"
-
-    @property
-    def busy(self) -> bool:
-        """Whether a client still waits for an answer."""
-        return any(not quorum.done and quorum.client for quorum in self._quorums.values())
-
-    @property
-    def wake_at(self) -> Millis:
-        """When the next deadline here passes."""
-        return self.ledger.wake_at
-
     def on_tick(self, now: Millis) -> None:
-        """Give up copies whose owners did not all answer in time."""
+        """Count the copies that wait for an operator."""
         if self._local.counters["unhealed"] != len(self._stuck):
             self._local.counters["unhealed"] = len(self._stuck)  # tells `kvctl` whom to ask
         if self._waived:
             self._waived &= self._local.peers.suspected  # who is back is waited for the next time
-        for _, quorum in self.ledger.expire(now):
-            self._give_up(quorum)
-            if quorum.seen is not None:
-                self._mend(quorum)
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert self._local.members.busy or not self._healing, f"nobody heals {self._healing}"

@@ -21,7 +21,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.questions import Asker
 from kvnode.protocol.messages import Error, Failed, Get, Put, Story
 from kvnode.protocol.replication import RECOVERING
-from kvnode.protocol.requests import AFTER_DEADLINE
+from kvnode.protocol.requests import AFTER_DEADLINE, wants_local
 from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 
 ME = NodeId("")
@@ -153,7 +153,9 @@ class Ledger(Generic[Q]):
         if partition in local.routes.pending:  # two sets of owners: the worse counts
             sides = local.routes.sides(partition)
             can = 1 + min(local.peers.reachable(o for o in side if o in owners) for side in sides)
-        if ask.mode == EVENTUAL:
+        if wants_local(ask):
+            can = 1 + local.peers.reachable(local.routes.in_rack(owners))
+        elif ask.mode == EVENTUAL:
             fallbacks = local.routes.fallbacks(partition)
             can += local.peers.reachable(f for f in fallbacks if f != local.me)
         if can >= need:

@@ -38,7 +38,8 @@ from msgspec import Struct
 
 from kvnode.core.values.versions import Held, Mint
 from kvnode.protocol.messages import Answer, Condition, Get, Hinted, Put
-from kvnode.protocol.types import Address, Millis, NodeId, Version
+from kvnode.protocol.requests import wants_local
+from kvnode.protocol.types import EVENTUAL, Address, Millis, NodeId, Record, Version
 
 
 class Side(NamedTuple):
@@ -100,6 +101,18 @@ class Quorum(Struct, gc=False):
     def enough(self) -> bool:
         """Whether the client can be answered."""
         return self.have >= self.need
+
+    @property
+    def sloppy(self) -> bool:
+        """Whether a fallback may take the place of an owner."""
+        return self.mode == EVENTUAL and not (self.request and wants_local(self.request))
+
+    @property
+    def owners_may_suffice(self) -> bool:
+        """Whether enough owners have answered or may still do so."""
+        reach = self.answered | self.asked & ~self.lost
+        sides = self.sides or (Side(reach, self.need),)
+        return all((reach & side.owners).bit_count() >= side.need for side in sides)
 
     @property
     def unasked(self) -> tuple[NodeId, ...]:
@@ -305,6 +318,8 @@ class GetQuorum(Quorum, kw_only=True, gc=False):
     """Whether an owner has told that the key is strong."""
     passed: tuple[NodeId, ...] = ()
     """Owners that are lost only because they have missed heartbeats."""
+    late: tuple[NodeId, ...] = ()
+    """Owners that had not answered when a hedge was due."""
 
     def recall(self) -> tuple[NodeId, ...]:
         """The owners that were passed by may answer after all. Who they are."""
@@ -341,6 +356,10 @@ class PutQuorum(Quorum, kw_only=True, gc=False):
     record for each owner that did not confirm it."""
     follow: bool = False
     """Whether an owner that has the key in mode `strong` is to refuse the record."""
+    uncounted: tuple[NodeId, ...] = ()
+    """Fallbacks that keep their hints, and count only if the owners turn out to be too few."""
+    beside: Record = ()
+    """Versions that stand beside this one, here or at owners who have voted (`replacing.py`)."""
 
 
 def put_quorum(
@@ -361,4 +380,5 @@ def put_quorum(
         record=mint.held.blob,
         condition="best_effort" if ask.condition != Condition.NONE else "",
         request=ask,
+        beside=mint.held.record() if mint.siblings > 1 else (),
     )

@@ -7,7 +7,7 @@ Input: Get, reads for puts, ReplicaSame, ReplicaRead, ReplicaRefused, lost peers
 
     own copy ─ digest ─► R - 1 owners ─┬─ Same ───────────► enough: answer with our copy
                                        ├─ Read (record) ──► merge, then the same
-                                       ├─ silence 15 ms ──► ask the others too (hedge)
+                                       ├─ silence ────────► ask the others too (hedge)
                                        └─ out of reach ───► in `eventual`, ask fallbacks for their hints
 
 An owner that has missed heartbeats is passed by like one that is out of reach. But it may only be
@@ -33,7 +33,7 @@ import msgspec
 from kvnode import config
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum
-from kvnode.core.requests.rules import anew, needed_r
+from kvnode.core.requests.rules import anew, needed_r, patience_ms
 from kvnode.core.requests.sides import needed_by, needed_in_each, set_sides
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
@@ -55,6 +55,7 @@ from kvnode.protocol.messages import (
     ReplicaSame,
 )
 from kvnode.protocol.replication import RECOVERING
+from kvnode.protocol.requests import wants_local
 from kvnode.protocol.types import EVENTUAL, QUORUM, Address, Millis, NodeId
 
 
@@ -96,7 +97,7 @@ class Reader:
         )
         self._quorums = self.ledger.quorums
         self._hedges: deque[tuple[Millis, int]] = deque()
-        """Reads, and when their other owners are to be asked; in the order of time."""
+        """Reads, and since when they wait for a hedge; in the order of time."""
         self._last_calls: deque[tuple[Millis, int]] = deque()
         """Reads, and until when they wait for silent owners; in the order of time."""
 
@@ -172,7 +173,8 @@ class Reader:
     ) -> None:
         """Read a key from `need` owners, this one first."""
         local, outbox = self._local, self._outbox
-        quorum = self._quorum(client, ask, peers, need, then)
+        counted = local.routes.in_rack(peers) if wants_local(ask) else peers
+        quorum = self._quorum(client, ask, local.peers.ranked(counted), need, then)
         try:
             held = outbox.read(ask.key)
         except Unreadable:
@@ -192,7 +194,7 @@ class Reader:
                 if then is None and not local.standing.known:  # it may be deleted and reaped
                     quorum.held, quorum.digest = None, ABSENT
             else:
-                quorum.asked = quorum.answered = 1 << len(peers)
+                quorum.asked = quorum.answered = 1 << len(counted)
                 quorum.have = 1
                 if quorum.answers is not None:
                     quorum.tell(local.me, local.now, "value" if held is not None else "absent")
@@ -219,7 +221,7 @@ class Reader:
     def _open(self, quorum: GetQuorum, deadline: Millis) -> None:
         quorum.deadline = deadline
         rid = self.ledger.open(quorum, deadline)
-        self._hedges.append((self._local.now + config.HEDGE_MS, rid))
+        self._hedges.append((self._local.now, rid))
         missing = len(quorum.peers) if quorum.sides else quorum.need - quorum.have
         if not quorum.lost:
             return self._question(rid, quorum, quorum.ask_first(missing))
@@ -231,7 +233,7 @@ class Reader:
         """Ask so many more: owners, then fallbacks."""
         owners = quorum.unasked[:count]
         self._ask(rid, quorum, owners)
-        if len(owners) < count and quorum.mode == EVENTUAL:
+        if len(owners) < count and quorum.sloppy:
             local = self._local
             known = {local.me, *(quorum.called or ()), *local.peers.out(EVENTUAL)}
             for fallback in local.routes.fallbacks(local.routes.partition(quorum.key)):
@@ -272,7 +274,7 @@ class Reader:
         self._local.peers.served[sender] = quorum.started
         if quorum.answers is not None:
             quorum.tell(sender, self._local.now, "digest")
-        return self._step(same.rid, quorum)
+        return self._step(same.rid, quorum, sender)
 
     def _on_replica_read(self, sender: NodeId, read: ReplicaRead) -> None:
         """An owner holds something else, or a fallback tells of its hints."""
@@ -296,11 +298,17 @@ class Reader:
             return self._local.ignore("replica_read")
         quorum.held = merged
         quorum.register |= read.register
-        return self._step(read.rid, quorum)
+        return self._step(read.rid, quorum, sender)
 
-    def _step(self, rid: int, quorum: GetQuorum) -> None:
+    def _step(self, rid: int, quorum: GetQuorum, sender: NodeId) -> None:
         """After an answer: reply once there are enough, forget once all have come."""
         if not quorum.done and quorum.have >= quorum.need:
+            peers, now = self._local.peers, self._local.now
+            if quorum.late:
+                peers.on_race(quorum.late, quorum.waiting, now)
+            elif quorum.unasked:
+                peers.read_delay.note(sender, now - quorum.started, now)
+            peers.hedges.answers += 1
             self._enough(quorum)
         if quorum.passed:
             self._call_last(rid, quorum)
@@ -432,14 +440,22 @@ class Reader:
     def on_tick(self, now: Millis) -> None:
         """Hedge, and end what is overdue."""
         hedges = self._hedges
-        while hedges and hedges[0][0] <= now:
+        while hedges and hedges[0][0] + self._local.peers.read_delay.ms <= now:
             _, rid = hedges.popleft()
             quorum = self._quorums.get(rid)
-            if quorum is not None and not quorum.done:
-                self._local.counters["hedged"] += 1
-                self._ask(rid, quorum, quorum.unasked)
+            if quorum is not None and not quorum.done and quorum.unasked:
+                self._hedge(rid, quorum, now)
         while self._last_calls and self._last_calls[0][0] <= now:
             self._give_up_silent(self._last_calls.popleft()[1])
         for _, quorum in self.ledger.expire(now):
             if quorum.seen is not None:
                 self._mend(quorum)
+
+    def _hedge(self, rid: int, quorum: GetQuorum, now: Millis) -> None:
+        denied_before = bool(quorum.late)
+        quorum.late = quorum.waiting
+        impatient = now - quorum.started > patience_ms(int(quorum.deadline - quorum.started))
+        if self._local.may_hedge(1, again=denied_before) or impatient:
+            self._ask(rid, quorum, quorum.unasked)
+        else:
+            self._hedges.append((now, rid))

@@ -11,12 +11,14 @@ from collections.abc import Callable
 
 import msgspec
 
+from kvnode import config
 from kvnode.core.requests.pages import part_of
+from kvnode.core.requests.replacing import versions_beyond
 from kvnode.core.state.local import Local
 from kvnode.core.state.modes import strong_here
 from kvnode.core.state.room import DISK_FULL, record_fits
 from kvnode.core.values.store import Unreadable
-from kvnode.core.values.versions import ABSENT, NEVER, merge_held
+from kvnode.core.values.versions import ABSENT, NEVER, Held, merge_held
 from kvnode.protocol.messages import (
     BatchAnswer,
     ReadReplica,
@@ -27,7 +29,8 @@ from kvnode.protocol.messages import (
     WriteBatch,
     WriteReplica,
 )
-from kvnode.protocol.replication import RECOVERING, STALE_EPOCH, STRONG_KEY, UNREADABLE
+from kvnode.protocol.replication import BUSY, RECOVERING, STALE_EPOCH, STRONG_KEY, UNREADABLE
+from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NodeId
 
 
@@ -73,9 +76,9 @@ class Replica:
         """Merge the record of a repair or a hint; acknowledge when it is durable."""
         local = self._local
         partition = local.routes.partition(order.key)
-        why = self._late(order) or self._merge(order.key, partition, order.record, order.follow)
-        if why:
-            self._outbox.send(sender, ReplicaRefused(order.rid, why))
+        held = self._late(order) or self._merge(order.key, partition, order.record, order.follow)
+        if isinstance(held, str):
+            self._outbox.send(sender, ReplicaRefused(order.rid, held))
         elif order.rid:
             self._outbox.confirm(sender, order.rid)
 
@@ -87,14 +90,23 @@ class Replica:
         if len(keys) > 1:
             local.store.prefetch(keys)
         refusals, merge = {}, self._merge
+        beyond, room = {}, config.BATCHED_BYTES_MAX
         for place, partition in enumerate(partitions):
             if since[partition] != epochs[place]:
                 refusals[place] = STALE_EPOCH
-            elif why := late or merge(
-                keys[place], partition, order.records[place], place in follow
-            ):
-                refusals[place] = why
-        answer = BatchAnswer(order.rid, len(keys), list(refusals), list(refusals.values()))
+                continue
+            record = order.records[place]
+            held = late or merge(keys[place], partition, record, place in follow)
+            if isinstance(held, str):
+                refusals[place] = held
+            elif held.blob is not record and local.protocol >= HEDGING_PROTOCOL:
+                if room < 0:
+                    refusals[place] = BUSY
+                elif versions := versions_beyond(held, record):
+                    beyond[place] = versions
+                    room -= len(versions)
+        reasons = list(refusals.values())
+        answer = BatchAnswer(order.rid, len(keys), list(refusals), reasons, beyond or None)
         self._outbox.reply(sender, answer, volatile=len(refusals) < len(keys))
 
     def _late(self, order: WriteReplica | WriteBatch) -> str:
@@ -103,8 +115,8 @@ class Replica:
         self._local.counters["late_writes"] += 1
         return "its deadline has passed"
 
-    def _merge(self, key: bytes, partition: int, record: bytes, follow: bool) -> str:
-        """Merge a record into this node's copy. Returns why not; empty if it is held now."""
+    def _merge(self, key: bytes, partition: int, record: bytes, follow: bool) -> Held | str:
+        """Merge a record into this node's copy. Returns what is held now, or why it was refused."""
         local, outbox = self._local, self._outbox
         if partition not in local.routes.held:
             return f"not an owner at epoch {local.routes.epoch}"
@@ -129,7 +141,7 @@ class Replica:
             if strong and merged.live_bytes:
                 # Acknowledged somewhere that knew no better: kept, for other modes to read.
                 local.counters["versions_beside_registers"] += 1
-        return ""
+        return merged
 
     def _may_be_too_old(self) -> bool:
         """Whether this disk may be a copy with values that were deleted and reaped since."""

@@ -22,6 +22,7 @@ from kvnode.protocol.types import (
     CLIENT_DELETE,
     DEFAULT,
     EVENTUAL,
+    LOCAL,
     MAJORITY,
     QUORUM,
     TIME_MAX,
@@ -35,7 +36,7 @@ from kvnode.protocol.types import (
 @lru_cache(config.VOTES_KEPT)
 def needed_r(asked: int, mode: int, owners: int) -> tuple[int, str]:
     """How many replicas a get must hear, or what is wrong with its `r`."""
-    need, problem = _resolve(asked, owners, "r")
+    need, problem = _resolve(asked, mode, owners, "r")
     floor = owners - majority(owners) + 1
     if not problem and mode == QUORUM and need < floor:
         return (
@@ -48,14 +49,17 @@ def needed_r(asked: int, mode: int, owners: int) -> tuple[int, str]:
 @lru_cache(config.VOTES_KEPT)
 def needed_w(asked: int, mode: int, owners: int) -> tuple[int, str]:
     """How many replicas a put must reach, or what is wrong with its `w`."""
-    need, problem = _resolve(asked, owners, "w")
+    need, problem = _resolve(asked, mode, owners, "w")
     if not problem and mode == QUORUM and need < majority(owners):
         return 0, f"mode quorum needs w >= {majority(owners)} of {owners} owners, a majority"
     return need, problem
 
 
-def _resolve(asked: int, owners: int, letter: str) -> tuple[int, str]:
-    if asked in (DEFAULT, MAJORITY):
+def _resolve(asked: int, mode: int, owners: int, letter: str) -> tuple[int, str]:
+    """For the quorum `local`, `owners` are those in the rack."""
+    if asked == LOCAL and mode != EVENTUAL:
+        return 0, f"{letter}=local needs mode eventual"
+    if asked in (DEFAULT, MAJORITY, LOCAL):
         return majority(owners), ""
     if asked == ALL:
         return owners, ""
@@ -76,7 +80,7 @@ def reads_first(ask: Put) -> bool:
     """Whether a put must see R owners before it may mint."""
     if ask.condition != Condition.NONE:
         return True
-    if ask.context or ask.siblings:
+    if ask.context or ask.siblings or ask.replaces:
         return False
     return ask.mode == QUORUM or (ask.value is None and ask.mode == EVENTUAL)
 
@@ -117,9 +121,9 @@ def late(ask: Put, steady: WallMillis, wall: WallMillis) -> bool:
     """Whether this may be one of several attempts at a write: who sent it may wait elsewhere by
     now.
     """
-    return ask.retry or (
-        ask.author != 0 and age_ms(ask, steady, wall) > patience_ms(ask.timeout_ms)
-    )
+    if ask.retry or 0 < ask.hedge_at < steady:
+        return True
+    return ask.author != 0 and age_ms(ask, steady, wall) > patience_ms(ask.timeout_ms)
 
 
 def anew(ask: Get | Put, left_ms: float, steady: WallMillis, wall: WallMillis) -> Get | Put:

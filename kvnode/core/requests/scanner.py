@@ -3,8 +3,7 @@
 Promises: a page holds every key in its range that R owners of its partition could tell of,
 registers among them, named as such, with chosen values if R is a majority; where fewer than R owners
 of any partition answer, the scan fails: nothing is silently missing. Never: a snapshot; writes made
-while it runs may or may not be in it. Input: Scan, ReplicaScanned, ReplicaRefused, lost peers,
-ticks.
+while it runs may or may not be in it. Input: Scan.
 
     every member ── its next `limit` keys ──► k-way merge, cut at the lowest last key of those that
                                               have more, for beyond it their silence means nothing
@@ -24,16 +23,15 @@ from kvnode import config
 from kvnode.core.requests.chosen import doubtful_tombstones, is_chosen, latest_registers
 from kvnode.core.requests.pages import part_of, with_tombstones
 from kvnode.core.requests.rules import with_time_left
-from kvnode.core.state.deadlines import NO_TIMER, Deadlines
-from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
+from kvnode.core.state.members import WHOLE_RING, Inquiry, Wait
 from kvnode.core.state.spans import LIVE_PROTOCOL
 from kvnode.core.values.damage import loss_text
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, as_read, held_of, merge_held, with_register
 from kvnode.protocol.messages import Error, Failed, ReplicaScanned, Row, Scan, Scanned, ScanReplica
 from kvnode.protocol.redis.databases import MARK, STORED, client_key, scan_range, split_key
-from kvnode.protocol.replication import UNREADABLE, ReplicaRefused
+from kvnode.protocol.replication import UNREADABLE
 from kvnode.protocol.ring import majority
 from kvnode.protocol.types import ALL, Address, Millis, NodeId, Record, decode_record
 
@@ -45,31 +43,34 @@ versions of other modes beside each register, what makes the client's page of th
 
 
 class ScanPage(Struct, gc=False):
-    """A page being gathered. Invariant: each member stands in one of `waiting`, `told` and `silent`."""
+    """A page being gathered."""
 
     client: Address
     ask: Scan
-    waiting: set[NodeId]
-    """Invariant: not empty between turns. The page is over when nobody is waited for."""
-    told: dict[NodeId, ReplicaScanned]
-    silent: set[NodeId]
-    """Members that cannot tell, or did not."""
     deadline: Millis
+    told: dict[NodeId, ReplicaScanned] = {}
+    """This node's part, and the answers of the inquiry."""
     volatile: bool = False
     damage: dict[NodeId, str] = {}
-    """What those of `silent` that have met damage cannot read."""
+    """What the members that have met damage cannot read."""
 
 
 class Scanner:
     """The scans this node gathers for clients."""
 
-    def __init__(self, local: Local, heal: Callable[[bytes], None], settle: SettleRows) -> None:
+    def __init__(
+        self,
+        local: Local,
+        heal: Callable[[bytes], None],
+        settle: SettleRows,
+        again: Callable[[Address, Scan], None],
+    ) -> None:
+        """`again` begins a scan anew after the ring has changed."""
         self._settle = settle
         self._local = local
         self._heal = heal
-        self._rids = local.questions.asker(from_node(ReplicaRefused, self._on_refused))
-        self._pages: dict[int, ScanPage] = {}
-        self._deadlines = Deadlines()
+        self._again = again
+        self._pages = 0
 
     def on_scan(self, client: Address, ask: Scan) -> None:
         """Ask every member for its next page."""
@@ -77,27 +78,16 @@ class Scanner:
         if local.standing.restoring and not ask.strays:
             failed = Failed(ask.rid, local.routes.epoch, Error.REFUSED, local.standing.refusal)
             return local.outbox.send(client, failed)
-        if len(self._pages) >= config.SCANS_MAX:
+        if self._pages >= config.SCANS_MAX:
             text = f"{config.SCANS_MAX} scans are being gathered here"
             return local.outbox.send(
                 client, Failed(ask.rid, local.routes.epoch, Error.OVERLOADED, text)
             )
-        avoided = local.peers.avoided
-        waiting = {m for m in local.routes.others if m not in avoided}
-        silent = {m for m in local.routes.others if m in avoided}
         timeout = min(ask.timeout_ms or local.settings.deadline_ms, config.WRITE_DEADLINE_MAX_MS)
-        page = ScanPage(
-            client=client,
-            ask=ask,
-            waiting=waiting,
-            told={},
-            silent=silent,
-            deadline=local.now + timeout,
-        )
-        rid = self._rids.next()
+        page = ScanPage(client, ask, local.now + timeout)
         after, prefix, _ = scan_range(ask.db, ask.after, ask.prefix)
         question = ScanReplica(
-            rid=rid,
+            rid=0,
             epoch=local.routes.epoch,
             after=after,
             prefix=prefix,
@@ -109,11 +99,21 @@ class Scanner:
         self._read_own(question, page)
         if ask.cursor and page.told[local.me].end:
             return self._after_cursor(page)
-        self._pages[rid] = page
-        self._deadlines.add(rid, local.now + timeout / 2)
-        for peer in sorted(waiting):
-            local.outbox.send(peer, question)
-        return self._step(rid, page)
+        self._pages += 1
+        needs_all = ask.strays or (ask.cursor and not ask.quick)
+        inquiry = Inquiry(
+            nodes=local.routes.others,
+            question=lambda rid, _: replace(question, rid=rid),
+            kind=ReplicaScanned,
+            then=partial(self._on_parts, page),
+            deadline=page.deadline,
+            enough=None if needs_all else lambda _: not self._gap(page),
+            wait=Wait.BRIEFLY if ask.quick else Wait.HALF_THE_TIME,
+            partition=WHOLE_RING,
+            skip=local.peers.avoided,
+            answers=page.told,
+        )
+        return local.members.ask(inquiry)
 
     def _after_cursor(self, page: ScanPage) -> None:
         """Ask for the page after the key that a cursor names, or for the first one."""
@@ -132,93 +132,18 @@ class Scanner:
             page.damage[local.me] = repr(client_key(error.args[0])) if error.args else "a row"
             for key in error.args:
                 self._heal(key)
-        if part is None:
-            page.silent.add(local.me)
-        else:
+        if part is not None:
             page.told[local.me], page.volatile = part
 
-    def on_replica_scanned(self, sender: NodeId, scanned: ReplicaScanned) -> None:
-        """A member's part of the page."""
-        page = self._pages.get(scanned.rid)
-        if page is None or sender not in page.waiting:
-            return self._local.ignore("replica_scanned")
-        page.waiting.discard(sender)
-        page.told[sender] = scanned
-        return self._step(scanned.rid, page)
-
-    def _on_refused(self, sender: NodeId, refused: ReplicaRefused) -> None:
-        """A member would not tell its part."""
-        if refused.reason == UNREADABLE and refused.rid in self._pages:
-            self._pages[refused.rid].damage[sender] = "a row"
-        self._miss(sender, refused.rid)
-
-    def _miss(self, member: NodeId, rid: int) -> None:
-        """Go on without a member."""
-        page = self._pages.get(rid)
-        if page is not None and member in page.waiting:
-            page.waiting.discard(member)
-            page.silent.add(member)
-            self._step(rid, page)
-
-    def on_ring(self) -> list[tuple[Address, Scan]]:
-        """The ring is another one: each page is gathered anew, from those who know it."""
-        pages, self._pages = self._pages, {}
-        now = self._local.now
-        return [
-            (page.client, with_time_left(page.ask, page.deadline - now)) for page in pages.values()
-        ]
-
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """Do not wait for a member that cannot be reached."""
-        for rid in list(self._pages):
-            self._miss(peer, rid)
-
-    def check_invariants(self) -> None:
-        """What must hold between turns. Raises AssertionError."""
-        if not self._pages:
-            return
-        known = sorted(self._local.routes.known)
-        for page in self._pages.values():
-            assert page.waiting, f"a page after {page.ask.after!r} waits for nobody"
-            places = sorted((*page.waiting, *page.told, *page.silent))
-            assert places == known, f"{places} were asked, of {known}"
-        endless = self._deadlines.lacking(self._pages)
-        assert not endless, f"nothing ends the scans {endless}"
-
-    @property
-    def busy(self) -> bool:
-        """Whether a client still waits for an answer."""
-        return bool(self._pages)
-
-    @property
-    def wake_at(self) -> Millis:
-        """When the next deadline here passes."""
-        return self._deadlines.first if self._pages else NO_TIMER
-
-    def on_tick(self, now: Millis) -> None:
-        """Make do with those who answered in time. If they suffice, half of the time is kept for
-        settling rows.
-        """
-        for rid in list(self._deadlines.due(now)):
-            page = self._pages.get(rid)
-            if page is None:
-                continue
-            needs_more = page.ask.cursor or page.ask.strays or self._gap(page)
-            if needs_more and now < page.deadline:
-                self._deadlines.add(rid, page.deadline)
-            else:
-                page.silent |= page.waiting
-                page.waiting.clear()
-                self._step(rid, page)
-
-    def _step(self, rid: int, page: ScanPage) -> None:
-        if page.waiting:
-            return None
-        del self._pages[rid]
+    def _on_parts(self, page: ScanPage, inquiry: Inquiry[ReplicaScanned]) -> None:
+        self._pages -= 1
+        if inquiry.moved:
+            return self._again(
+                page.client, with_time_left(page.ask, page.deadline - self._local.now)
+            )
         if page.ask.cursor:
             return self._after_cursor(page)
-        both = page.told.keys() & page.silent
-        assert not both, f"{both} told of their part, and count as silent"
+        page.damage |= {node: "a row" for node, why in inquiry.missing.items() if why == UNREADABLE}
         outbox, epoch = self._local.outbox, self._local.routes.epoch
         gap = self._gap(page)
         if gap:
@@ -253,7 +178,7 @@ class Scanner:
         """
         owners_of, told = self._local.routes.owners, page.told
         lost = {node: part.lost for node, part in told.items() if part.lost}
-        if page.silent or page.waiting or lost:
+        if lost or not self._local.routes.known <= told.keys():
             for partition, owners in enumerate(owners_of):
                 need = _need(page.ask.r, owners)
                 if len(owners) == 1 and partition in lost.get(owners[0], ()):

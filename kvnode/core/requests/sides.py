@@ -12,19 +12,29 @@ from kvnode.core.requests.quorum import Quorum, Side
 from kvnode.core.requests.rules import needed_r
 from kvnode.core.state.routes import Routes
 from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.requests import wants_local
 from kvnode.protocol.ring import majority
-from kvnode.protocol.types import NodeId
+from kvnode.protocol.types import LOCAL, NodeId
 
 Needed = Callable[[int, int, int], tuple[int, str]]
 """`needed_r` or `needed_w`: how many votes are needed of a number of owners, or what is wrong."""
+
+
+def counted_sides(routes: Routes, partition: int, *, local: bool) -> tuple[tuple[NodeId, ...], ...]:
+    """The sets of owners whose votes count. local: only those in this node's rack, while there are any."""
+    sides = routes.sides(partition)
+    if not local:
+        return sides
+    return tuple(filter(None, map(routes.in_rack, sides))) or sides
 
 
 def set_sides(
     routes: Routes, me: NodeId, partition: int, quorum: Quorum, need: Callable[[int], int]
 ) -> None:
     """Let a quorum count in both sets, if there are two. need: votes needed of a number of owners."""
-    if partition in routes.pending:
-        sides = routes.sides(partition)
+    local = quorum.request is not None and wants_local(quorum.request)
+    if local or partition in routes.pending:
+        sides = counted_sides(routes, partition, local=local)
         quorum.sides = tuple(Side(quorum.bits_of(side, me), need(len(side))) for side in sides)
         quorum.need = quorum.sides[0].need
         quorum.recount()
@@ -36,9 +46,10 @@ def needed_in_each(
     """How many votes are needed of the present owners, or what is wrong with the number for them or
     for the next owners.
     """
-    if not routes.pending:
+    if not routes.pending and asked != LOCAL:
         return needed(asked, ask.mode, owners)
-    found = [needed(asked, ask.mode, len(side)) for side in routes.sides(routes.partition(ask.key))]
+    sides = counted_sides(routes, routes.partition(ask.key), local=asked == LOCAL)
+    found = [needed(asked, ask.mode, len(side)) for side in sides]
     return found[0][0], next((problem for _, problem in found if problem), "")
 
 

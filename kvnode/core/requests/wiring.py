@@ -21,7 +21,7 @@ from kvnode.core.requests.writeback import WriteBack
 from kvnode.core.requests.writer import Writer
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper, Redirect
-from kvnode.protocol.messages import Get, Put
+from kvnode.protocol.messages import Get, Put, Scan
 from kvnode.protocol.ring import Partition
 from kvnode.protocol.types import Address, NodeId, WallMillis
 
@@ -37,13 +37,15 @@ class Requesting:
         settled: Callable[[Partition], WallMillis],
         settle_rows: SettleRows,
         to_strong: Redirect,
+        again: Callable[[Address, Get | Put | Scan], None],
     ) -> None:
-        """`keeper` keeps hints. `settled` is explained by `Writer`."""
+        """`keeper` keeps hints. `settled` is explained by `Writer`, and `again` by `Rerouting`."""
         self._local = local
         self.healer = Healer(
             local,
             then=lambda read, ask: self.writer.on_read(read, ask),
             mend=lambda read: self.read_repair.mend(read),
+            again=again,
         )
         self.reader = Reader(
             local,
@@ -66,16 +68,7 @@ class Requesting:
         self.read_repair = ReadRepair(local, self.reader)
         self.forwarder = Forwarder(local, self._stand_in)
         self.replica = Replica(local, heal=self.healer.heal, heal_found=self.healer.heal_found)
-        self.scanner = Scanner(local, self.healer.heal_found, settle_rows)
-
-    def check_invariants(self) -> None:
-        """What must hold between turns, of every mechanism here that remembers anything."""
-        self.reader.check_invariants()
-        self.writer.check_invariants()
-        self.healer.check_invariants()
-        self.write_back.check_invariants()
-        self.forwarder.check_invariants()
-        self.scanner.check_invariants()
+        self.scanner = Scanner(local, self.healer.heal_found, settle_rows, again)
 
     def on_peer_silent(self, peer: NodeId) -> None:
         """A peer has missed heartbeats: what others can do in its place is not to wait for it."""

@@ -16,15 +16,18 @@ left this node keeps the hint itself, uncounted. With no owner in reach a fallba
 the merge of the hints it has.
 
 There are three kinds of put: with a context (it covers what that context saw); blind in `eventual`
-(it covers what this node holds); and those that read R owners first: blind deletes, blind `quorum`
-writes, and conditional ones (docs/internals/requests.md "Writes").
+(it covers what this node holds, and in a second round what other owners tell); and those that
+read R owners first: blind deletes, blind `quorum` writes, and conditional ones
+(docs/internals/requests.md "Writes").
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection
 from functools import partial
 
+from msgspec import MsgspecError
 from msgspec.structs import replace
 
 from kvnode import config
@@ -32,6 +35,11 @@ from kvnode.core.requests.batches import Minted, PutBatch, PutBatches
 from kvnode.core.requests.contexts import past_named
 from kvnode.core.requests.ledger import ME, Ledger
 from kvnode.core.requests.quorum import GetQuorum, PutQuorum
+from kvnode.core.requests.replacing import (
+    is_first_round,
+    past_of_late,
+    unreplaced,
+)
 from kvnode.core.requests.rules import (
     condition_problem,
     late,
@@ -39,17 +47,18 @@ from kvnode.core.requests.rules import (
     needed_w,
     reads_first,
     stored_meta,
-    there_before,
 )
 from kvnode.core.requests.sides import needed_in_each, set_sides
 from kvnode.core.requests.standins import StandIns
+from kvnode.core.state.deadlines import NO_TIMER
 from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Keeper, Reads, Redirect
 from kvnode.core.state.sizes import pair_limit
 from kvnode.core.values.store import Unreadable
 from kvnode.core.values.versions import Held, Mint, Minter
-from kvnode.protocol.context import decode_context, join
+from kvnode.protocol.authors import Author
+from kvnode.protocol.context import decode_context, encode_context, join
 from kvnode.protocol.limits import pair_problem
 from kvnode.protocol.messages import (
     BatchAnswer,
@@ -62,14 +71,17 @@ from kvnode.protocol.messages import (
 )
 from kvnode.protocol.redis.databases import context_key
 from kvnode.protocol.replication import STRONG_KEY
+from kvnode.protocol.requests import HEDGING_PROTOCOL, second_round
 from kvnode.protocol.ring import Partition, majority
 from kvnode.protocol.types import (
     EVENTUAL,
+    LOCAL,
     Address,
     Millis,
     NodeId,
     Past,
     WallMillis,
+    decode_record,
 )
 
 
@@ -108,6 +120,10 @@ class Writer:
         self._quorums = self.ledger.quorums
         self.batches: PutBatches = PutBatches(local, self.ledger, self)
         self._stand_ins = StandIns(local, keeper, on_kept=self._on_own_hint_kept)
+        self._author = Author(local.rng)
+        """Of blind puts that come without a name. Each covers those that were minted here before it."""
+        self._uncounted_hints: deque[tuple[Millis, int]] = deque()
+        """When the hints of a write count at the latest; in the order of time."""
 
     # ---- requests --------------------------------------------------------------------------
 
@@ -157,7 +173,7 @@ class Writer:
         """
         need, problem = needed_in_each(needed_w, ask, ask.w, owners, self._local.routes)
         past: Past | None = None
-        if ask.context and not problem:
+        if (ask.context or ask.replaces) and not problem:
             past, problem = past_named(self._local, ask)
         if ask.number > self._local.clock.latest_name:
             problem = "the name of this write is dated minutes ahead, by this node's clock"
@@ -177,7 +193,8 @@ class Writer:
         record = read.held.record() if read.held is not None else ()
         # The context was judged when the request came; by now the wall clock may have been set
         # back.
-        past = decode_context(context_key(ask.key), ask.context) if ask.context else None
+        token = ask.context or ask.replaces
+        past = decode_context(context_key(ask.key), token) if token else None
         failed = condition_problem(ask, record, past, self._local.cluster_wall)
         if failed:
             hint = "kvctl get KEY shows what is there now"
@@ -217,21 +234,22 @@ class Writer:
         except Unreadable:
             # Minting over an unreadable copy would be a new clock for an old key: fetch it first.
             return self._heal_for(client, ask, peers)
-        volatile = outbox.volatile or not owned
-        mint = self._mint(client, ask, held, past, volatile=volatile)
+        mint = self._mint(client, ask, held, past, owned=owned)
         if mint is None:
             return None
         if owned and not mint.repeated:
             outbox.write(ask.key, mint.held)
         # Only a version that has replaced no value can be taken back.
         first = held is None or not (held.live_bytes or ask.context or mint.repeated)
+        if mint.repeated and ask.retry and mint.siblings == 1 and mint.version.value is not None:
+            first = not (mint.version.past or ask.context)
         follow = owned and first and ask.follow and not ask.force
         return self.batches.add((client, ask, mint, follow), peers, need, started, owned=owned)
 
     def on_split(self, rid: int, quorum: PutQuorum, put: Minted, batch: PutBatch) -> None:
         """A version has left, and has its own quorum: have a hint kept for each owner that is out."""
         local = self._local
-        if local.routes.pending:
+        if local.routes.pending or put[1].w == LOCAL:
             self._set_sides(quorum)
         if not batch.owned:
             quorum.lose(ME)
@@ -244,36 +262,47 @@ class Writer:
             self.ledger.settle(rid, quorum, local.me, "there is no room for more hints")
 
     def _mint(
-        self, client: Address, ask: Put, held: Held | None, past: Past | None, *, volatile: bool
+        self, client: Address, ask: Put, held: Held | None, past: Past | None, *, owned: bool
     ) -> Mint | None:
         """The new version and its record. None if the write cannot be made: its client is told."""
         local = self._local
+        volatile = self._outbox.volatile or not owned
         if local.standing.refusal:  # the clock was set while this put waited for others
             text = local.standing.refusal
             self.ledger.refuse(client, ask, Error.REFUSED, text, "kvctl check", volatile=volatile)
             return None
         if past is None and ask.siblings:
             past = {}
-        elif past is None and held is not None and late(ask, local.steady, local.wall):
-            past = there_before(held.record(), ask, local.clocks_apart)
-            if past is None:
-                text = (
-                    f"this write is late: {config.BESIDE_LATE_MAX + 1} or more later ones of its key "
-                    f"stand side by side"
-                )
+        elif held is not None and late(ask, local.steady, local.wall):
+            past, text = past_of_late(ask, held.record(), past, local.clocks_apart)
+            if text:
                 self.ledger.refuse(client, ask, Error.OVERLOADED, text, volatile=volatile)
                 return None
+        author, number = ask.author, ask.number
+        if not author and past is None and owned and local.protocol >= HEDGING_PROTOCOL:
+            name = self._author.name(ask.key, local.wall)
+            author, number = name.author, name.number
         plain = past is None and not (ask.meta or ask.ttl_ms or ask.expires_at)
         if (
             plain
             and ask.value is not None
-            and (mint := self._minter.overwrite(held, ask.value, ask.author, ask.number))
+            and (mint := self._minter.overwrite(held, ask.value, author, number))
         ):
             return mint
         expires, settled = ask.expiry(local.cluster_wall), partial(self._settled, ask.key)
         mint = self._minter.mint(
-            held, past, ask.value, expires, settled, ask.author, ask.number, meta=stored_meta(ask)
+            held,
+            past,
+            ask.value,
+            expires,
+            settled,
+            author,
+            number,
+            meta=stored_meta(ask),
+            again=bool(ask.replaces),
         )
+        if ask.replaces:
+            local.counters["second_rounds"] += 1
         if self._minter.pruned:
             local.counters["clock_entries_pruned"] = self._minter.pruned
         problem, hint = mint_problem(mint)
@@ -340,17 +369,40 @@ class Writer:
         """This node, as a fallback, keeps the record durably."""
         self._count_hint(self._local.me, rid)
 
-    def _count_hint(self, fallback: NodeId, rid: int) -> None:
+    def _count_hint(self, fallback: NodeId, rid: int, *, owners_first: bool = True) -> None:
         quorum = self._quorums.get(rid)
-        if quorum is None or not quorum.count_stand_in(fallback, counts=quorum.mode == EVENTUAL):
+        if (
+            owners_first
+            and quorum
+            and quorum.sloppy
+            and not quorum.done
+            and quorum.owners_may_suffice
+        ):
+            due = self._local.now + config.OWNERS_FIRST_MS
+            assert quorum.request is not None
+            if due < self.ledger.deadline(quorum.request.timeout_ms, quorum.started):
+                quorum.uncounted += (fallback,)
+                return self._uncounted_hints.append((due, rid))
+        if quorum is None or not quorum.count_stand_in(fallback, counts=quorum.sloppy):
             return self._local.ignore("hint_kept")
         quorum.tell(fallback, self._local.now, "hint kept", kind="fallback")
         return self._step(rid, quorum)
 
+    def _count_waiting_hints(self, rid: int, quorum: PutQuorum) -> None:
+        fallbacks, quorum.uncounted = quorum.uncounted, ()
+        for fallback in fallbacks:
+            self._count_hint(fallback, rid, owners_first=False)
+
     # ---- votes -----------------------------------------------------------------------------
 
-    def on_vote(self, owner: NodeId, rid: int, refusal: str) -> None:
-        """An owner holds a version durably, or says why not."""
+    def on_vote(self, owner: NodeId, rid: int, refusal: str, beyond: bytes) -> None:
+        """An owner holds a version durably, and these `beyond` it; or says why not."""
+        if beyond:
+            try:
+                self._quorums[rid].beside += decode_record(beyond)
+            except MsgspecError:
+                self._local.counters["malformed_records"] += 1
+                refusal = "malformed record"
         if refusal:
             return self._on_refused(owner, ReplicaRefused(rid, refusal))
         return self._on_own_written(rid) if owner == ME else self._on_written(owner, rid)
@@ -376,23 +428,9 @@ class Writer:
 
     def _step(self, rid: int, quorum: PutQuorum) -> None:
         """After a vote: acknowledge once there are enough, forget once all have come."""
-        local = self._local
         if not quorum.done and quorum.have >= quorum.need:
             quorum.done = True
-            version = quorum.version
-            reply = Written(
-                rid=quorum.rid,
-                epoch=local.routes.epoch,
-                acked=quorum.have,
-                w=quorum.need,
-                actor=version.actor,
-                time=version.time,
-                past=version.past,
-                story=self.ledger.story(quorum),
-            )
-            local.latency.record(int((local.now - quorum.started) * 1000))
-            local.counters["puts"] += 1
-            self._outbox.send(quorum.client, reply)
+            self._acknowledge(quorum)
         if not quorum.done and quorum.lost and quorum.hopeless:
             # An owner was out when the record left, and a hint for it is no vote: nobody makes up
             # the number.
@@ -401,6 +439,55 @@ class Writer:
         if quorum.finished:
             assert quorum.done
             del self._quorums[rid]
+        elif quorum.done and quorum.uncounted:
+            self._count_waiting_hints(rid, quorum)
+
+    def _acknowledge(self, quorum: PutQuorum) -> None:
+        """W have voted: answer the client, unless a second round can begin here."""
+        local, version = self._local, quorum.version
+        left = self._unreplaced(quorum) if quorum.beside else b""
+        if left and self._begin_second_round(quorum, left):
+            return
+        reply = Written(
+            rid=quorum.rid,
+            epoch=local.routes.epoch,
+            acked=quorum.have,
+            w=quorum.need,
+            actor=version.actor,
+            time=version.time,
+            past=version.past,
+            story=self.ledger.story(quorum),
+            unreplaced=left,
+        )
+        local.latency.record(int((local.now - quorum.started) * 1000))
+        local.counters["puts"] += 1
+        self._outbox.send(quorum.client, reply)
+
+    def _unreplaced(self, quorum: PutQuorum) -> bytes:
+        """The context of what a second round has to replace; empty if there is to be none."""
+        local, ask, version = self._local, quorum.request, quorum.version
+        assert isinstance(ask, Put)
+        owners = local.routes.owners[local.routes.partition(ask.key)]
+        overlaps = ask.w == LOCAL or quorum.need >= majority(len(owners))
+        if not (overlaps and is_first_round(ask) and version.author):
+            return b""
+        past = unreplaced(version, quorum.beside, local.clocks_apart)
+        if not past or local.protocol < HEDGING_PROTOCOL:
+            return b""
+        return encode_context(context_key(ask.key), past).encode()
+
+    def _begin_second_round(self, quorum: PutQuorum, left: bytes) -> bool:
+        """False for a write that its sender has named: only that knows whether it still waits."""
+        local, ask, version = self._local, quorum.request, quorum.version
+        assert isinstance(ask, Put)
+        peers = local.routes.asked[local.routes.partition(ask.key)]
+        given_up = local.now >= self.ledger.deadline(ask.timeout_ms, quorum.started)
+        if peers is None or given_up or ask.author:
+            return False
+        ask = replace(second_round(ask, left), author=version.author, number=version.number)
+        past = decode_context(context_key(ask.key), left)
+        self._write(quorum.client, ask, peers, quorum.need, past, quorum.started)
+        return True
 
     # ---- what goes wrong -------------------------------------------------------------------
 
@@ -463,6 +550,8 @@ class Writer:
                 self._stand_ins.keep(rid, quorum, owner, again=True)
         else:
             return
+        if quorum.uncounted and not quorum.owners_may_suffice:
+            self._count_waiting_hints(rid, quorum)
         self.ledger.settle(rid, quorum, node, why)
 
     def check_invariants(self) -> None:
@@ -480,11 +569,16 @@ class Writer:
     @property
     def wake_at(self) -> Millis:
         """When the next deadline here passes."""
-        return min(self.ledger.wake_at, self.batches.wake_at)
+        hints = self._uncounted_hints[0][0] if self._uncounted_hints else NO_TIMER
+        return min(self.ledger.wake_at, self.batches.wake_at, hints)
 
     def on_tick(self, now: Millis) -> None:
         """End what is overdue; what neither an owner nor its fallback confirmed is kept yet."""
         self.batches.on_tick(now)
+        while self._uncounted_hints and self._uncounted_hints[0][0] <= now:
+            _, rid = self._uncounted_hints.popleft()
+            if rid in self._quorums:
+                self._count_waiting_hints(rid, self._quorums[rid])
         for rid, quorum in self.ledger.expire(now):
             assert quorum.done, f"the client of {quorum.key!r} waits beyond its deadline"
             for owner in quorum.give_up(self._local.me):

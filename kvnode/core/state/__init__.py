@@ -1,4 +1,4 @@
-"""State: what all mechanisms of one node share. It holds; it decides nothing.
+"""State: what all mechanisms of one node share.
 
 outbox.py      what a turn owes the world, and reads that see what it wrote. Read this first
 local.py       who this node is and what time it is; everything below, in one object
@@ -6,7 +6,8 @@ questions.py   request ids, which say what mechanism asked, so that an answer fi
 dispatch.py    which mechanism acts on which type of message, in rows that mypy checks
 standing.py    what this node may be relied on for: which partitions it counts and votes in
 routes.py      the ring in use, turned into the questions that requests ask of it
-peers.py       which peers are worth waiting for
+peers.py       which peers are worth waiting for, and in which order they are asked
+members.py     the one way to ask members and gather their answers
 ballots.py     fresh ballots for proposers
 promises.py    the promises that are in memory only, and the durable ceiling above them
 unsynced.py    asserts that no vote leaves before it is durable

@@ -24,6 +24,7 @@ from kvnode.core.state.budget import Budget
 from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
+from kvnode.core.state.members import Members
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.state.pagedkeys import PagedKeys
 from kvnode.core.state.peers import Peers
@@ -71,6 +72,7 @@ class Local:
         "majority_ahead",
         "me",
         "median_ahead",
+        "members",
         "now",
         "outbox",
         "paged_keys",
@@ -127,6 +129,7 @@ class Local:
         self.routes = Routes(ring, me)
         self.promises = Promises(self.outbox, self.routes)
         self.peers = Peers(settings.avoid_ms)
+        self.peers.on_ring(self.routes)
         self.protocol = MEMBER_PROTOCOL
         """The newest protocol that all peers know. Nothing newer may be sent, or stored where it
         would be passed on. It may fall between turns."""
@@ -138,6 +141,16 @@ class Local:
         self.latency = Histogram()
         self.turns = Histogram()
         """How long turns took, as the shell has measured. Every request waits for one."""
+        self._reset_clocks()
+        self.deaf = False
+        """Whether the shell reads no messages now, because the disk is behind. Then a peer that
+        seems silent is not."""
+        self.waiting_since: Millis = 0.0
+        """Since when messages have waited here without a pause; 0 if none waits."""
+        self.questions = Questions(rng.getrandbits(RANDOM_BITS), self.ignore)
+        self.members = Members(self)
+
+    def _reset_clocks(self) -> None:
         self.steady: WallMillis = 0
         """The wall clock at boot plus the time since. A wall clock that is set back an hour must
         not let in a write that is an hour late."""
@@ -155,12 +168,6 @@ class Local:
         """The least that a majority of the clocks is ahead; None while fewer have been heard."""
         self.skewed = False
         """Whether any peer's clock is so far off that deadlines must allow for it."""
-        self.deaf = False
-        """Whether the shell reads no messages now, because the disk is behind. Then a peer that
-        seems silent is not."""
-        self.waiting_since: Millis = 0.0
-        """Since when messages have waited here without a pause; 0 if none waits."""
-        self.questions = Questions(rng.getrandbits(RANDOM_BITS), self.ignore)
 
     def start(self, now: Millis, wall: WallMillis, noted: WallMillis) -> None:
         """The first turn begins.
@@ -220,11 +227,19 @@ class Local:
             left = self.settings.write_deadline_ms
         return int(self.steady + self.ahead.get(peer, 0) + left)
 
+    def may_hedge(self, requests: int, *, again: bool) -> bool:
+        """Whether so many late requests may ask another node now. again: they were denied before."""
+        granted = self.peers.hedges.grants(self.now, requests)
+        if not again:
+            self.counters["hedges_wanted"] += requests
+        if granted:
+            self.counters["hedged"] += requests
+        return granted
+
     def check_invariants(self) -> None:
         """What must hold between turns, of everything shared. Raises AssertionError."""
         self.outbox.check_invariants()
         self.budget.check_invariants()
-        self.peers.check_invariants()
         self.promises.check_invariants()
         self.standing.check_invariants()
 

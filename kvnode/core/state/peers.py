@@ -12,6 +12,8 @@ from collections.abc import Collection, Iterable
 
 from kvnode import config
 from kvnode.core.state.deadlines import NO_TIMER
+from kvnode.core.state.routes import Routes
+from kvnode.protocol.ranking import HedgeBudget, HedgeDelay, Ranking, outside_rack
 from kvnode.protocol.types import EVENTUAL, Millis, NodeId
 
 UNTIL_HEARD = NO_TIMER
@@ -20,7 +22,19 @@ UNTIL_HEARD = NO_TIMER
 class Peers:
     """What this node alone thinks of its peers."""
 
-    __slots__ = ("_avoid_ms", "_cut_off", "avoided", "full", "served", "silent", "suspected")
+    __slots__ = (
+        "_avoid_ms",
+        "_cut_off",
+        "avoided",
+        "full",
+        "hedges",
+        "ranking",
+        "read_delay",
+        "served",
+        "silent",
+        "stopping",
+        "suspected",
+    )
 
     def __init__(self, avoid_ms: int) -> None:
         self._avoid_ms = avoid_ms
@@ -33,11 +47,52 @@ class Peers:
         refuse anything because of that, but `eventual` requests go on without them."""
         self.full: set[NodeId] = set()
         """Peers whose disks are full, as they said last."""
+        self.stopping: set[NodeId] = set()
+        """Peers that have announced a stop, until their next boot."""
+        self.ranking: Ranking[NodeId] = Ranking()
+        self.hedges = HedgeBudget()
+        self.read_delay = HedgeDelay(config.HEDGE_MS)
+        """How long a read waits for a replica before it asks another one."""
         self.served: dict[NodeId, Millis] = {}
         """Peer -> when the request began that it answered last. Whoever counts an answer notes it."""
         self._cut_off: set[NodeId] = set()
         """Peers whose only failure is that their connection was down. Invariant: a subset of
         `avoided`, and none of them is in `suspected`."""
+
+    def on_ring(self, routes: Routes) -> None:
+        """Prefer this node's rack in this ring."""
+        remote = outside_rack(routes.ring.members, routes.rack)
+        self.ranking.remote = frozenset(member.id for member in remote)
+
+    @property
+    def all_equal(self) -> bool:
+        """Whether no peer is better to ask than another."""
+        ranking = self.ranking
+        unwell = self.avoided or self.silent or self.stopping or self.full
+        return not (unwell or ranking.slow or ranking.remote)
+
+    def ranked(self, nodes: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+        """These nodes, the best one to ask first."""
+        return nodes if self.all_equal else self.ranking.order(nodes, self._trouble)
+
+    def _trouble(self, peer: NodeId) -> int:
+        if peer in self.avoided:
+            return 3
+        if peer in self.silent or peer in self.stopping:
+            return 2
+        return peer in self.full
+
+    def lags(self, peer: NodeId) -> bool:
+        """Whether a prompt answer of this peer is not to be expected."""
+        return peer in self.ranking.slow or self._trouble(peer) > 1
+
+    def on_race(self, late: Iterable[NodeId], unanswered: Collection[NodeId], now: Millis) -> None:
+        """A read has enough answers, after a hedge was due for these `late` peers."""
+        overtaken = [peer for peer in late if peer in unanswered]
+        for peer in overtaken:
+            self.ranking.overtaken(peer, now)
+        if unanswered and not overtaken:
+            self.read_delay.in_vain(now)
 
     def out(self, mode: int) -> Collection[NodeId]:
         """The peers that a request in this mode does not wait for."""
@@ -100,6 +155,8 @@ class Peers:
 
     def on_tick(self, now: Millis) -> None:
         """Trust peers again that have been avoided for long enough."""
+        if self.ranking.slow:
+            self.ranking.expire(now)
         for peer in [p for p, until in self.avoided.items() if until <= now]:
             assert peer not in self.suspected, f"{peer} is trusted again, and has not spoken"
             del self.avoided[peer]

@@ -35,6 +35,11 @@ OnWritten = Callable[[NodeId, int], object]
 """Takes a node, and the id of the request by which it got a record that is durable there now."""
 
 
+def name_of(kind: type) -> str:
+    """How counters name a kind of message."""
+    return "".join("_" + c.lower() if c.isupper() else c for c in kind.__name__)[1:]
+
+
 class Asker:
     """The request ids of one mechanism."""
 
@@ -100,6 +105,6 @@ class Questions:
 
     def _told_of(self, kind: type) -> list[Handler]:
         if kind not in self._answered:
-            what = "".join("_" + c.lower() if c.isupper() else c for c in kind.__name__)[1:]
+            what = name_of(kind)
             self._answered[kind] = [lambda _, __: self._nobody(what)] * ASKERS_MAX
         return self._answered[kind]

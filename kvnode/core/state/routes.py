@@ -23,9 +23,9 @@ class Routes:
     """Lookups by partition, from the point of view of one node, a member or not."""
 
     __slots__ = (
-        "_fallbacks", "_me", "_polls", "asked", "epoch", "held", "is_member", "known", "leaving",
-        "members", "others", "owners", "peers", "pending", "ring", "shift", "since", "sole_peers",
-        "taking", "uniform",
+        "_fallbacks", "_me", "_polls", "_racks", "asked", "epoch", "held", "is_member", "known", "leaving",
+        "members", "others", "owners", "peers", "pending", "rack", "ring", "shift", "since",
+        "sole_peers", "taking", "uniform",
     )  # fmt: skip
 
     def __init__(self, ring: Ring, me: NodeId) -> None:
@@ -38,6 +38,8 @@ class Routes:
         self.known = frozenset((*self.members, me))
         """Nodes that may speak as members, this node among them."""
         self.leaving = frozenset(ring.leaving)
+        self._racks = {member.id: member.rack for member in ring.members}
+        self.rack = self._racks.get(me, "")
         self.others: tuple[NodeId, ...] = tuple(m for m in self.members if m != me)
         # Few sets of owners own many partitions: each is made once.
         owners_of = {places: tuple(self.members[i] for i in places) for places in set(ring.owners)}
@@ -86,6 +88,10 @@ class Routes:
         """The present owners apart from this node, whether it is one of them or not."""
         peers = self.peers[partition]
         return self.owners[partition] if peers is None else peers
+
+    def in_rack(self, nodes: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+        """Those of these members that are in this node's rack. Members without a rack share one."""
+        return tuple(node for node in nodes if self._racks.get(node) == self.rack)
 
     def sides(self, partition: int) -> tuple[tuple[NodeId, ...], ...]:
         """The sets of owners that each need a quorum: two while the partition moves, else one."""

@@ -31,6 +31,7 @@ class Standing:
         "refilling",
         "refusal",
         "restoring",
+        "starting",
         "telling",
         "unheard",
         "voteless",
@@ -65,6 +66,8 @@ class Standing:
         not become whole there, and a taker neither copies, votes nor counts."""
         self.restoring = False
         """Whether a backup is being restored. Then `refusal` says so, too."""
+        self.starting = False
+        """Whether it has restarted, and not met a majority of the owners yet (`core/starting.py`)."""
         self.refusal = ""
         """Why this node coordinates no requests now; empty in good times."""
         self._reasons: dict[str, str] = {}

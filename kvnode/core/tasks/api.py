@@ -22,7 +22,7 @@ from kvnode.core.tasks.scheduler import Coroutine, Future, Tasks
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.messages import Error, Failed, Get, Got, Put, Transact
 from kvnode.protocol.transactions import KeyStep
-from kvnode.protocol.types import DEFAULT, STRONG, Millis, NodeId, Version, decode_record
+from kvnode.protocol.types import DEFAULT, STRONG, Millis, Version, decode_record
 
 ABSENT = Version(actor=0, time=0, past={}, value=None)
 
@@ -44,9 +44,6 @@ class Service(Protocol):
 
     def on_faults(self) -> None:
         """The faults in force may have changed."""
-
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """A peer cannot be reached."""
 
     @property
     def busy(self) -> bool:

@@ -160,7 +160,9 @@ class Tasks:
     @property
     def idle(self) -> bool:
         """Whether nothing is to come that could let a task go on."""
-        return not (self._asked or self._timers or self._local.outbox.ready)
+        return not (
+            self._asked or self._timers or self._local.outbox.ready or self._local.members.busy
+        )
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""

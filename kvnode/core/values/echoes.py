@@ -49,7 +49,7 @@ def echoes(record: Record) -> Record:
         )
     ]
     return tuple(
-        v for v in suspects if any(_over(u, v) and not _leads(v, u, record) for u in record)
+        v for v in suspects if any(stands_over(u, v) and not _leads(v, u, record) for u in record)
     )
 
 
@@ -74,7 +74,7 @@ def _joined(record: Record) -> Past:
     return together
 
 
-def _over(upper: Version, lower: Version) -> bool:
+def stands_over(upper: Version, lower: Version) -> bool:
     """Whether one version stands over another."""
     if upper is lower:
         return False
@@ -96,7 +96,7 @@ def _leads(start: Version, goal: Version, record: Record) -> bool:
     while todo:
         upper = todo.pop()
         for lower in record:
-            if _over(upper, lower) and not any(lower is known for known in reached):
+            if stands_over(upper, lower) and not any(lower is known for known in reached):
                 if lower is goal:
                     return True
                 reached.append(lower)

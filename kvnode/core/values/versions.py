@@ -300,6 +300,7 @@ class Minter:
         number: Time = 0,
         *,
         meta: int = 0,
+        again: bool = False,
     ) -> Mint:
         """Put a new version over what is held.
 
@@ -309,10 +310,11 @@ class Minter:
             the name, the write has been applied. It is not made again, because that would undo what
             has overwritten it since. Without a name each attempt is a write of its own.
         settled: asked only if the past is long enough to be pruned.
+        again: make another version of a write that was applied, for the sake of its past.
         """
         ours = held.record() if held is not None else ()
         seen = join(ours)
-        if author and author in seen and seen[author] >= number:
+        if author and author in seen and seen[author] >= number and not again:
             assert held is not None
             return Mint(held, _attempt(ours, author, number), len(ours), repeated=True)
         covers_all = past is None

@@ -17,13 +17,23 @@ from msgspec import Struct
 from kvnode.core.functions import Problem, Reply
 from kvnode.protocol.notifications import DoorRequest, Publication
 from kvnode.protocol.requests import EVENTUAL_KEY
-from kvnode.protocol.types import STRONG
+from kvnode.protocol.types import DEFAULT, STRONG
 
 NOT_SURE = "UNSURE"
 """The first word of an error that leaves open whether the command was carried out. It is no word of
 Redis, because its clients would repeat the command by themselves."""
 NEEDS_CONVERSION = f"ERR {EVENTUAL_KEY}"
 """How the error begins for a command that has to be atomic, on a key of mode `eventual`."""
+
+
+class Quorums(NamedTuple):
+    """How many owners a read and a write need, in a weaker mode."""
+
+    r: int = DEFAULT
+    w: int = DEFAULT
+
+
+DEFAULT_QUORUMS = Quorums()
 
 
 @final
@@ -38,6 +48,7 @@ class Run(Struct, frozen=True, gc=False):
     """The further keys of RENAME and the like, which only a `Together` can carry out."""
     force: bool = False
     """Of a write in a weaker mode: act on the versions, whatever mode the key has."""
+    quorums: Quorums = DEFAULT_QUORUMS
 
 
 @final
@@ -75,6 +86,8 @@ class Walk(NamedTuple):
     """End the page with a key that has a value, if there is one: a tombstone may soon be gone."""
     details: bool = False
     """Give each key with the time at which it expires, and the size of its value."""
+    thorough: bool = False
+    """Wait for a slow member, which alone may have a key that was written with w=1."""
 
 
 class Ask(NamedTuple):

@@ -60,7 +60,7 @@ def flush(db: int) -> Request:
     """FLUSHDB, and with `STORED` FLUSHALL: deletes every key that it finds, one by one, if the node
     says that this is allowed.
     """
-    allowed, walk = Ask(b"FLUSHALL"), Walk(db, most=config.FLUSH_KEYS)
+    allowed, walk = Ask(b"FLUSHALL"), Walk(db, most=config.FLUSH_KEYS, thorough=True)
     return Then(allowed, lambda reply: _flush_from(walk) if reply == OK else Known(reply))
 
 

@@ -317,6 +317,7 @@ class Desk:
                     db=db,
                     cursor=cursor,
                     live=True,
+                    quick=not question.thorough,
                 )
             case Ask(b"KV.SIBLINGS", (key,)):
                 message = m.Get(
@@ -350,7 +351,7 @@ class Desk:
             message: ToNode = m.Get(
                 rid,
                 run.key,
-                DEFAULT,
+                run.quorums.r,
                 run.mode,
                 config.FRONT_TIMEOUT_MS,
                 self._remembers,
@@ -427,7 +428,7 @@ class Desk:
             rid=rid,
             key=run.key,
             value=content.value,
-            w=DEFAULT,
+            w=run.quorums.w,
             mode=run.mode,
             timeout_ms=config.FRONT_TIMEOUT_MS,
             ttl_ms=min(max(1, content.expires_at - wall), config.TTL_MS_MAX)
@@ -523,6 +524,8 @@ def problem_of(failed: m.Failed, *, reads: bool) -> Problem:
     text = " ".join(failed.message.split())
     if failed.maybe_applied and not reads:
         return Problem(f"{NOT_SURE} the command may have been carried out, or may not: {text}")
+    if failed.starting:
+        return Problem(f"LOADING the node has just started: {text}")
     match failed.error:
         case m.Error.UNAVAILABLE:
             return Problem(f"CLUSTERDOWN {text}")

@@ -273,4 +273,4 @@ def _fails_all(functions: Functions, entries: list[Entry], problem: Problem) -> 
     if problem.text.startswith(NOT_SURE):
         return True
     keys = {run.key for entry in entries for run in _runs(functions, entry)}
-    return len(keys) == 1 and problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN"))
+    return len(keys) == 1 and problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN", "LOADING"))

@@ -89,6 +89,7 @@ class Lease(Struct):
     read: Future
     before: StoredTable | None
     """What the last successful read before it has found."""
+    renewing: bool = False
 
     @property
     def known(self) -> StoredTable | None:
@@ -126,6 +127,14 @@ class Catalog:
         self.leases[name] = Lease(self._local.now, read, old.known if old else None)
         return self.leases[name]
 
+    def _renew_early(self, name: str, lease: Lease) -> Coroutine[None]:
+        """Read a table while its lease still holds, so that no request has to wait for that."""
+        sent = self._local.now
+        read = Future()
+        read.resolve((yield from self.read(name)))
+        if self.leases.get(name) is lease:
+            self.leases[name] = Lease(sent, read, lease.known)
+
     def table(
         self, name: str, *, fresh: bool = False, stale: bool = False
     ) -> Coroutine[StoredTable]:
@@ -135,6 +144,9 @@ class Catalog:
         lease, now = self.leases.get(name), self._local.now
         if fresh or lease is None or now - lease.sent >= config.TABLE_LEASE_MS:
             lease, fresh = self.renew(name), True
+        elif now - lease.sent >= config.TABLE_RENEW_MS and not lease.renewing:
+            lease.renewing = True
+            self._core.spawn(self._renew_early(name, lease))
         if stale and lease.before and not lease.before.deleted:
             if not lease.read.done:
                 yield self._core.within(config.TABLE_HEDGE_MS, lease.read)

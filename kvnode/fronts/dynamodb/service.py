@@ -96,7 +96,7 @@ class TableService:
         """What members may say about tables."""
         return [
             from_node(ReadRange, self._on_read_range),
-            from_node(RangeRead, self._ranges.on_range_read),
+            from_node(RangeRead, self._local.members.on_answer),
             from_node(ItemsCommitted, self._on_items_committed),
         ]
 
@@ -203,10 +203,6 @@ class TableService:
         if self.copies.lag_ms:
             self.copies.on_turn(turn)
 
-    def on_peer_lost(self, peer: NodeId) -> None:
-        """A peer cannot be reached."""
-        self._ranges.on_peer_lost(peer)
-
     @property
     def busy(self) -> bool:
         """Whether a client still waits for an answer."""
@@ -214,7 +210,6 @@ class TableService:
 
     def check_invariants(self) -> None:
         """What must hold between turns. Raises AssertionError."""
-        for mechanism in (self._ranges, self.copies):
-            mechanism.check_invariants()
+        self.copies.check_invariants()
         assert self._work_bytes >= 0, "a request was answered twice"
         assert not (self._work_bytes and self._tasks.idle), "a request waits for nothing"

@@ -80,7 +80,7 @@ def failure(packet: Packet, problem: Problem) -> bytes:
         status, text = ResponseStatus.TOO_LARGE, f"Too large:{text.partition(':')[2]}"
     elif problem.text.startswith("CLIENT_ERROR"):
         status = ResponseStatus.INVALID
-    elif text.startswith(("TRYAGAIN", "CLUSTERDOWN")):
+    elif text.startswith(("TRYAGAIN", "CLUSTERDOWN", "LOADING")):
         status = ResponseStatus.TEMPORARY_FAILURE
     else:
         status = ResponseStatus.INTERNAL_ERROR

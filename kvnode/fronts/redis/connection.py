@@ -23,7 +23,16 @@ from kvnode import config
 from kvnode.core.functions import Problem, Reply, Simple
 from kvnode.core.functions.content import OK, SYNTAX, Refused
 from kvnode.core.functions.integers import integer
-from kvnode.fronts.common.asking import Ask, Fan, Known, Request, Run, Then, first_problem
+from kvnode.fronts.common.asking import (
+    DEFAULT_QUORUMS,
+    Ask,
+    Fan,
+    Known,
+    Request,
+    Run,
+    Then,
+    first_problem,
+)
 from kvnode.fronts.common.connection import TOO_LONG, Connection, Listener
 from kvnode.fronts.common.databases import flush, in_database
 from kvnode.fronts.common.pipeline import Packer
@@ -32,6 +41,7 @@ from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.commands import TOP, Spec, describe, help_of, look_up
 from kvnode.fronts.redis.functions.declared import FUNCTIONS, LOOKUPS
 from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
+from kvnode.fronts.redis.modes import mode_in
 from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
 from kvnode.fronts.redis.transaction import transaction
@@ -144,6 +154,7 @@ class RedisConnection(Connection):
         self.version = 2
         """Of the protocol."""
         self.mode = self._first_mode
+        self._quorums = DEFAULT_QUORUMS
         self._pipeline.ordered = True
         self._queue: list[tuple[Spec, Command]] | None = None
         """The commands since MULTI."""
@@ -255,8 +266,10 @@ class RedisConnection(Connection):
             if self.db or key >= MARK:
                 key = stored_key(self.db, key)
             run: Request = Run(key, command[0].upper(), tuple(command[2:]), self.mode)
-            if self.mode != STRONG and "readonly" not in plain.flags:
-                run = in_mode(run, self.mode, reads=False)
+            if self.mode != STRONG:
+                run = in_mode(
+                    run, self.mode, reads="readonly" in plain.flags, quorums=self._quorums
+                )
             if self._alone and type(run) is Run:
                 self.lone = run, self._packer()
             else:
@@ -340,7 +353,9 @@ class RedisConnection(Connection):
             else:
                 request = request_of(spec, command[1:], next(self._seeds))
             request = in_database(request, self.db)
-            return in_mode(request, self.mode, reads="readonly" in spec.flags)
+            return in_mode(
+                request, self.mode, reads="readonly" in spec.flags, quorums=self._quorums
+            )
         try:
             return own(command[1 + ("|" in spec.name) :])
         except Refused as refused:
@@ -506,12 +521,9 @@ class RedisConnection(Connection):
         return Known(OK)
 
     def _mode(self, args: Args) -> Request:
-        """KV.MODE [eventual|quorum|strong]."""
+        """KV.MODE [eventual|quorum|strong [R count] [W count]]."""
         if args:
-            word = args[0].decode("latin-1").lower()
-            if word not in MODES:
-                raise Refused(Problem(f"ERR a mode is one of {', '.join(MODES)}, not '{word}'"))
-            self.mode = MODES[word]
+            self.mode, self._quorums = mode_in(args)
             return Known(OK)
         return Known(next(name.encode() for name, mode in MODES.items() if mode == self.mode))
 

@@ -13,9 +13,11 @@ from kvnode.core.functions import Problem, Reply, builtin
 from kvnode.core.functions.content import OK, SYNTAX, WRONG_TYPE, Refused
 from kvnode.core.functions.integers import integer
 from kvnode.fronts.common.asking import (
+    DEFAULT_QUORUMS,
     Fan,
     Known,
     Order,
+    Quorums,
     Request,
     Run,
     Then,
@@ -190,17 +192,19 @@ PLAIN = {
 # ---- weaker modes ------------------------------------------------------------------------------
 
 
-def in_mode(request: Request, mode: int, *, reads: bool) -> Request:
+def in_mode(
+    request: Request, mode: int, *, reads: bool, quorums: Quorums = DEFAULT_QUORUMS
+) -> Request:
     """The same request in mode `eventual` or `quorum`, if it can be exact there."""
     match request:
         case Run() | Fan() if mode == STRONG:
             return request
         case Run(key, function, args):
             if reads or FUNCTIONS.is_blind(function, args):
-                return Run(key, function, args, mode)
+                return Run(key, function, args, mode, quorums=quorums)
             return Known(_needs_strong(function))
         case Fan(runs):
-            moved = [in_mode(run, mode, reads=reads) for run in runs]
+            moved = [in_mode(run, mode, reads=reads, quorums=quorums) for run in runs]
             if not isinstance(moved[0], Run):
                 return moved[0]
             return Fan(tuple(run for run in moved if isinstance(run, Run)), request.join)

@@ -155,6 +155,7 @@ class Case(Struct, frozen=True, kw_only=True):
     reaps: bool = False
     few_write_ids: bool = False
     """Whether tombstones, and the ids of a register's writes, are dropped early (`variations.py`)."""
+    eager_hedges: bool = False
 
     @property
     def calm(self) -> bool:

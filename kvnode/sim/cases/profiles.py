@@ -17,7 +17,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode.sim.cases.case import (
-    AN_OWNER,
     DYNAMODB,
     EITHER,
     MIXED,
@@ -164,13 +163,8 @@ def draw(
 
 
 def _with_native_clients(case: Case, weather: Profile) -> Case:
-    """A case with its variations.
-
-    A blind put in mode `eventual` replaces only what its coordinator holds. So where the stricter
-    claims of a calm run apply, it goes where the client library sends it.
-    """
-    eventual = case.load.mode == "eventual" or case.load.speaks == MIXED
-    load = replace(case.load, via=AN_OWNER if eventual and not weather.kinds else EITHER)
+    """A case with its variations."""
+    load = replace(case.load, via=EITHER)
     case = replace(case, load=load, n=copies_of(case.seed, case.nodes, disks_lost=case.disks_lost))
     if load.speaks == MIXED:
         case = _mixed(case, weather)

@@ -33,11 +33,19 @@ REAPED_WITHIN_MS = 25_000
 """With those, most tombstones of both modes are gone after this time."""
 FEW_WRITE_IDS = {"WRITE_IDS_MIN": 1, "WRITE_IDS_MAX": 1}
 """A register forgets its writes as it does on a key that is written thousands of times a second."""
+EAGER_HEDGES = {
+    **dict.fromkeys(("HEDGE_MS", "COORDINATOR_HEDGE_MS", "FIRST_HEDGE_MS", "HEDGE_MS_MAX"), 4),
+    "HEDGE_DRIFT_MS": 2,
+    "HEDGES_PER_S": 1_000,
+}
+"""Most requests are hedged, and some first attempts are not late."""
 HOT_REQUESTS, SLOW_LINK_EACH_MS = 40, 80
 
 ALWAYS_POSSIBLE = (
     *(f"idle for {unit}" for unit in IDLE_MS),
     "clients that left",
+    "hedges of clients",
+    "second rounds",
     *(f"runs with n={copies}" for copies in sorted(set(COPIES))),
     "reaped records",
     "reaped registers",
@@ -68,6 +76,7 @@ def vary(case: Case, *, faults: bool) -> Case:
         faults=tuple(sorted((*case.faults, *stops), key=lambda fault: fault.at_ms)),
         reaps=reaps,
         few_write_ids=few_write_ids,
+        eager_hedges=not derive(case.seed, "hedges").randrange(3),
     )
 
 
@@ -110,9 +119,11 @@ def _with_habits(rng: Random, op: PlannedOp) -> PlannedOp:
 
 def limits_of(case: Case) -> dict[str, int]:
     """The limits of `kvnode.config` that a case changes."""
-    return (SHORT_REAPER_DELAYS if case.reaps else {}) | (
-        FEW_WRITE_IDS if case.few_write_ids else {}
-    )
+    limits: dict[str, int] = {}
+    limits |= SHORT_REAPER_DELAYS if case.reaps else {}
+    limits |= FEW_WRITE_IDS if case.few_write_ids else {}
+    limits |= EAGER_HEDGES if case.eager_hedges else {}
+    return limits
 
 
 def begin_habits(world: World, client: bytes, op: PlannedOp) -> None:
@@ -136,5 +147,6 @@ def happened(world: World, case: Case) -> dict[str, int]:
         counters = machine.earlier_counters + machine.local.counters
         counts["reaped records"] += counters["reaped"]
         counts["reaped registers"] += counters["registers_reaped"]
+        counts["second rounds"] += counters["second_rounds"]
         counts["clean stops"] += machine.clean_stops
     return dict(sorted((+counts).items()))

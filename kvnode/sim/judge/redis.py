@@ -32,7 +32,7 @@ Window: TypeAlias = tuple[int, int]
 NEVER: Window = (FOREVER, FOREVER)
 NO_REPLY = ErrorReply("SILENCE the connection ended without a reply")
 MAYBE_DONE = ("UNSURE", "SILENCE")
-NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "ERR")
+NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "ERR")
 ABOUT_THE_VALUE = ("another mode", "not an integer")
 """An error with these words says something of the value, and is judged as an answer."""
 NO_NUMBER = ErrorReply("ERR value is not an integer or out of range")

@@ -191,7 +191,7 @@ class SimNode:
             self._stop_by = now + tenths(config.STOP_S_MAX * 1000)
             self._driver.stop(GUEST)
             self.door.stop(self._cluster_wall)
-        return now >= self._stop_by or (self._driver.drained and not self.door.guests)
+        return now >= self._stop_by or (not self.door.guests and self._driver.finish())
 
     def stop(self) -> None:
         """The end of a clean stop: what was written is committed and acknowledged, and nothing more."""

@@ -49,10 +49,13 @@ LOOKS_EACH_MS = 10
 
 
 @lru_cache(maxsize=64)
-def ring_of(nodes: int, n: int, q: int) -> Ring:
+def ring_of(nodes: int, n: int, q: int, racks: int = 0) -> Ring:
     """The founding ring of nodes n1, n2, ..., each on its own host."""
     names = [f"n{i}" for i in range(1, nodes + 1)]
-    members = tuple(Member(NodeId(name), f"{name}:7000", name) for name in names)
+    members = tuple(
+        Member(NodeId(name), f"{name}:7000", name, f"rack{place % racks}" if racks else "")
+        for place, name in enumerate(names)
+    )
     return found("sim", members, n, q)
 
 
@@ -70,11 +73,12 @@ class World(Ground):
         founded: bool = True,
         tell: Tell | None = None,
         upgrading: bool = False,
+        racks: int = 0,
     ) -> None:
         """`founded` says that the disks are known to be new; otherwise the nodes have to find out.
 
         `tell` is called with a line for everything that happens. With `upgrading` each node speaks
-        the oldest or the newest member protocol, drawn anew at each of its starts.
+        one of the member protocols, drawn anew at each of its starts.
         """
         super().__init__()
         self.seed = seed
@@ -83,7 +87,7 @@ class World(Ground):
         self.timeline = Timeline()
         self.trace = Trace(self.timeline, tell)
         self.network = Network(self.timeline, self.trace, derive(seed, "network"))
-        self.ring = ring_of(nodes, n, q)
+        self.ring = ring_of(nodes, n, q, racks)
         self.after_turn: list[Callable[[SimNode], None]] = []
         """Each is shown a machine that has had a turn."""
         self._around = Surroundings(

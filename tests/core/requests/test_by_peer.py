@@ -76,7 +76,7 @@ def test_no_message_has_more_keys_than_a_peer_takes(request_):
 
 
 @pytest.mark.parametrize("lost", [(), (N2,)])
-@pytest.mark.parametrize("request_", [get(), put(), put(mode=STRONG), put(mode=STRONG, deadline=1)])
+@pytest.mark.parametrize("request_", [get(), put(), get(mode=STRONG), put(mode=STRONG, deadline=1)])
 def test_a_list_is_forwarded_as_its_requests_would_be_one_by_one(request_, lost):
     (together, own), (alone, _) = node_and_keys(), node_and_keys()
     requests = for_each([key for n in range(40) if (key := b"%d" % n) not in own], request_)

@@ -300,6 +300,7 @@ def test_healing_begins_again_when_an_owner_could_not_answer() -> None:
     assert len(heal) == 1
     assert questions(hand.hear(second, m.ReadReplica(8, 1, KEY, b"")), first) == []
     hand.lose(second)
+    hand.hear(first, m.ReplicaRead(heal[0], b""))
 
     again = hand.hear(first, m.ReadReplica(9, 1, KEY, b""))
 

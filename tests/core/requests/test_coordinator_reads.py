@@ -202,7 +202,7 @@ def test_r_and_w_mean_owners_there_are(asked: int, owners: int, need: int) -> No
     assert needed_w(asked, EVENTUAL, owners) == (need, "")
 
 
-@pytest.mark.parametrize("asked", [4, 99, -3, 2**40])
+@pytest.mark.parametrize("asked", [4, 99, -4, 2**40])
 def test_numbers_of_replicas_that_cannot_be_are_invalid(asked: int) -> None:
     """Nothing is silently clamped."""
     hand = Hand()

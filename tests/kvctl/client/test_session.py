@@ -326,7 +326,7 @@ def test_a_silent_node_costs_a_part_of_the_time_and_the_next_is_asked() -> None:
     """A paused process keeps its connection: only its silence gives it away."""
     s = session()
     call = start(s, put(s))
-    silent, _ = sent(s)
+    silent, first = sent(s)
 
     s.tick(s.now + 0.7)
     second, again = sent(s)
@@ -338,6 +338,7 @@ def test_a_silent_node_costs_a_part_of_the_time_and_the_next_is_asked() -> None:
     assert isinstance(call.outcome, Written)
     start(s, get(s))
     assert sent(s)[0] == second, "the silent one is the last choice for a while"
+    s.receive(silent, [Written(rid=first.rid, epoch=1, acked=2, w=2, actor=5, time=6, past={})])
     s.tick(s.now + 4.0)
     start(s, get(s))
     assert sent(s)[0] == silent

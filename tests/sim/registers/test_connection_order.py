@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from kvnode.core.registers.remote import RemoteWrites
 from kvnode.fronts.common.desk import Desk
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.protocol.messages import Put
@@ -98,8 +99,9 @@ def test_a_round_ends_at_the_deadline_of_its_request() -> None:
     assert ask(world, "n2", "GET k") == [b"2"]
 
 
-def test_a_write_whose_owner_is_lost_is_answered_only_at_its_deadline() -> None:
+def test_a_write_whose_owner_is_lost_is_answered_only_at_its_deadline(monkeypatch) -> None:
     """The owner may live and go on until then, and so undo the connection's next write."""
+    monkeypatch.setattr(RemoteWrites, "proposes", lambda *_: False)  # as for a contended key
     world = World(1, nodes=5)
     world.run(1_000)
     first, wire = world.owners("k")[0], world.node(world.stranger("k")).door.connect()

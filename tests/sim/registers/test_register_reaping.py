@@ -13,7 +13,6 @@ import pytest
 from kvnode import config
 from kvnode.config import Settings
 from kvnode.core.registers import proposal
-from kvnode.core.registers import reaper as regreaper
 from kvnode.core.registers.reaper import RegisterReaper, died_at
 from kvnode.core.registers.recovery.rejoin import Rejoin
 from kvnode.core.state.floors import floor_of, for_ballots, raise_floor
@@ -357,16 +356,15 @@ def test_a_proposer_of_before_the_deletion_does_not_write_again_after_it(world: 
 
 
 def a_majority_is_enough(patch: pytest.MonkeyPatch) -> None:
-    ask = RegisterReaper._ask
+    on_answers = RegisterReaper._on_answers
 
-    def some(self: RegisterReaper, burial: regreaper.RegisterBurial) -> None:
-        ask(self, burial)
-        if burial.waiting:
-            burial.waiting -= self._local.peers.avoided.keys()
+    def some(self, burial, inquiry):
+        inquiry.missing.clear()
+        on_answers(self, burial, inquiry)
 
     patch.setattr(RegisterReaper, "_may_lead", lambda self, key: self._local.me == "n1")
     patch.setattr(RegisterReaper, "_may_be_hinted", lambda *_: False)
-    patch.setattr(RegisterReaper, "_ask", some)
+    patch.setattr(RegisterReaper, "_on_answers", some)
 
 
 def there_is_no_floor(patch: pytest.MonkeyPatch) -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from kvnode import config
 from kvnode.config import Settings
+from kvnode.core.registers.remote import RemoteWrites
 from kvnode.protocol.authors import Author
 from kvnode.protocol.messages import (
     Condition,
@@ -387,8 +388,9 @@ def test_a_timeout_is_indeterminate_once_the_value_has_left(world: World) -> Non
     assert get(world, "n2").values == [b"new"]
 
 
-def test_a_strong_request_that_may_have_left_is_not_made_again(world: World) -> None:
+def test_a_strong_request_that_may_have_left_is_not_made_again(monkeypatch) -> None:
     """Passed on to an owner that is lost: indeterminate, not tried at the next one."""
+    monkeypatch.setattr(RemoteWrites, "proposes", lambda *_: False)  # as for a contended key
     four = World(seed=1, nodes=4)
     stranger, owner = four.stranger("k"), four.owners("k")[0]
     call = put(four, "v", via=stranger)

@@ -2,54 +2,18 @@
 
 from __future__ import annotations
 
-import shlex
-
 import pytest
 
 from kvnode import config
 from kvnode.protocol.messages import ChangeKind, Committed, Error
 from kvnode.protocol.notifications import RenewLease, WatchKeys
-from kvnode.sim.judge.redis import NO_REPLY
 from kvnode.sim.world.network import Weather
-from kvnode.sim.world.world import World
-from tests.harness.sim.scripts import SimLua
-
-
-class Client:
-    def __init__(self, world, node):
-        self.world, self.wire, self.heard = world, world.node(node).door.connect(), []
-
-    def send(self, *lines):
-        replies = []
-        commands = [tuple(word.encode() for word in shlex.split(line)) for line in lines]
-        self.wire.send(commands, replies.append)
-        return replies
-
-    def ask(self, *lines):
-        replies = self.send(*lines)
-        self.world.run_until(lambda: len(replies) == len(lines))
-        return replies[-1]
-
-    def subscribe(self, line="SUBSCRIBE c"):
-        self.wire.on_message = lambda told: told is NO_REPLY or self.heard.append(told[-1])
-        assert self.ask(line)[2] == 1
-        return self
-
-
-def started(seed=1, **options):
-    world = World(seed, **options)
-    SimLua(world)
-    world.run(500)
-    return world
+from tests.harness.sim.doors import Client, ask, started
 
 
 @pytest.fixture
 def world():
     return started()
-
-
-def ask(world, node, *lines):
-    return Client(world, node).ask(*lines)
 
 
 def blocked(world, node, line):

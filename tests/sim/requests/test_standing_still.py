@@ -22,9 +22,9 @@ def test_a_read_after_a_restart_needs_no_owner_that_is_awake_all_the_time() -> N
 
     world.pause(first)
     call = world.get("k", via="")
-    world.run(500)
+    world.run(100)
     world.pause(second)
-    world.run(300)
+    world.run(700)
     assert not call.done()
     world.resume(first)
     world.run(200)

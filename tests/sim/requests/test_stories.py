@@ -160,6 +160,7 @@ def test_what_was_committed_before_a_crash_is_there_though_nobody_was_told(four:
     owner = world.owners("k")[0]
     put = world.put("k", "v", via=world.stranger("k"), w=ALL, mode="quorum", timeout_ms=300)
     world.run_until(lambda: any(world.replicas("k")[owner]))
+    world.network.reports_lost = 1.0
     world.crash(owner)
     world.wait(put)
     assert put.failed.error == Error.UNAVAILABLE

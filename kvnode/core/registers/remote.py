@@ -1,0 +1,85 @@
+"""Writes of registers that this node does not own: which it proposes itself, and which it forwards.
+
+Promises: only a write that has left no trace is forwarded. Never: decides anything else that safety rests
+on. See docs/internals/hedging.md "Proposers that are no owners".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from msgspec.structs import replace
+
+from kvnode import config
+from kvnode.core.registers.round import Round, refuse
+from kvnode.core.state.local import Local
+from kvnode.protocol.messages import Error, Get, Put
+from kvnode.protocol.transactions import KEY_LOCKED
+from kvnode.protocol.types import STRONG, Address, Millis, NodeId
+
+Forward = Callable[[Address, Get | Put, Collection[NodeId]], None]
+"""Sends a request on to an owner of its key: one of these, if there are any."""
+
+
+class RemoteWrites:
+    """What a proposer does otherwise for the keys of other nodes."""
+
+    def __init__(self, local: Local, forward: Forward) -> None:
+        self._local = local
+        self._forward = forward
+        self._contended: dict[bytes, tuple[Millis, set[NodeId]]] = {}
+        """Key that others write, too -> until when its writes are forwarded, and the owners that were quick
+        to answer. Invariant: the earliest stands first."""
+
+    def proposes(self, put: Put, partition: int) -> bool:
+        """Whether this node proposes a write itself, although it is no owner."""
+        if put.mode != STRONG or put.author or put.forwarded or put.key in self._contended:
+            return False
+        local = self._local
+        peers = local.peers
+        # Only an owner knows whether a write needs more room, or exceeds the size limit.
+        if put.value and len(put.key) + len(put.value) > local.settings.max_pair_bytes:
+            return False
+        if local.store.fullness or peers.full or local.standing.refusal:
+            return False
+        if peers.avoided:  # an owner may reach those that this node cannot
+            poll = local.routes.poll(partition)
+            if not poll.suffice([node for node in poll.members if node not in peers.avoided]):
+                return False
+        return local.routes.is_member
+
+    def is_remote(self, one: Round) -> bool:
+        """Whether this is a client's write that an owner could take over."""
+        elsewhere = one.partition not in self._local.routes.held
+        return elsewhere and type(one.ask) is Put and not (one.ask.forwarded or one.ask.author)
+
+    def note_contention(self, one: Round) -> None:
+        """Leave the next writes of a key to its owners, who take turns."""
+        until = self._local.now + config.FORWARD_CONTENDED_MS
+        self._contended.setdefault(one.ask.key, (until, one.poll.agreed | one.poll.outbid))
+
+    def quick_owners(self, key: bytes) -> Collection[NodeId]:
+        """The owners to which the writes of a key are best forwarded, if any are known."""
+        return self._contended[key][1] if key in self._contended else ()
+
+    def hand_over(self, one: Round) -> None:
+        """Forward the writes of a round."""
+        local = self._local
+        assert not one.maybe_applied, "a write that may have been made goes to a second proposer"
+        for each in (one, *one.riders):
+            left = each.deadline - local.now
+            if left < 1:
+                refuse(local, each.client, each.ask, Error.UNAVAILABLE, KEY_LOCKED, "kvctl status")
+            else:
+                put = replace(each.ask, timeout_ms=int(left))
+                self._forward(each.client, put, one.poll.agreed)
+
+    def on_tick(self, now: Millis) -> None:
+        """Propose the keys again that were contended a while ago."""
+        while self._contended and next(iter(self._contended.values()))[0] <= now:
+            del self._contended[next(iter(self._contended))]
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        ends = [until for until, _ in self._contended.values()]
+        assert ends == sorted(ends), "a key stays contended behind a later one"
