@@ -22,6 +22,7 @@ from . import (
     register,
     replace,
     scale,
+    slow,
     transfer,
     unattended,
 )
@@ -29,6 +30,7 @@ from .stage import Stage
 
 STORIES: dict[str, ModuleType] = {
     "quorum": quorum,
+    "slow": slow,
     "conflict": conflict,
     "partition": partition,
     "register": register,
