@@ -109,7 +109,7 @@ bench-peers bench-nodes bench-commands bench-release bench-pipelines bench-stead
 bench-joins bench-starts bench-backup bench-large bench-estimates bench-beyond-memory bench-engines bench-growth: bench-%: setup
 	$(BENCH) $* $(FOR)
 
-bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
+bench-faults bench-hedges bench-console bench-failures bench-healing bench-overload bench-plans bench-reshape: bench-%: setup
 	$(BENCH) $* $(FOR)
 
 # These compare with moto and dynalite, and need npm.
@@ -176,6 +176,7 @@ test-mixed: setup
 # 200 seeds without faults, in which nothing may fail or be stale (or FOR="COUNT FIRST JOBS").
 test-calm: setup
 	$(BIN)/python -m bench.calm $(FOR)
+	KVSIM_TURNS=100 $(PYTEST) -n 2 tests/sim/requests/test_replacing.py -k turns
 
 # 1,000 hostile seeds of DynamoDB clients (or FOR=FIRST..LAST): a second each.
 test-tables: setup

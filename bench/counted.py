@@ -195,6 +195,7 @@ class Workload(NamedTuple):
 
 
 SET, GET, LIMIT = at_door(sets), at_door(gets), at_door(limits)
+INCR = at_door(lambda key: [(pack((b"INCR", b"counter:" + key)), 1)])
 PUT, FETCH = native(EVENTUAL, writes=True), native(EVENTUAL, writes=False)
 WORKLOADS = {
     "GET": Workload(GET, SET),
@@ -223,6 +224,8 @@ WORKLOADS = {
     ),
     "GET, five nodes": Workload(GET, SET, nodes=5),
     "SET, five nodes": Workload(SET, SET, nodes=5),
+    "hot counter": Workload(INCR, SET, in_flight=50, share=1 / 4, hot=True),
+    "hot counter, five nodes": Workload(INCR, SET, nodes=5, in_flight=50, share=1 / 4, hot=True),
     "GET, nine nodes, 768 in flight": Workload(GET, SET, nodes=9, in_flight=768),
     "SET, nine nodes, 768 in flight": Workload(SET, SET, nodes=9, in_flight=768),
     "eventual get, nine nodes": Workload(FETCH, PUT, nodes=9),

@@ -36,6 +36,10 @@ ENTRIES = {
     "simulated": Entry("bench.scale simulated", "nodes", "Traffic of up to 1,000 simulated nodes",
                        make="bench-scale FOR=simulated"),
 
+    "faults": Entry("bench.faults.real", "faults", "Beside a faulty node, compared with etcd"),
+    "faults-virtual": Entry("bench.faults.virtual", "faults", "Each kind of client, on a virtual clock"),
+    "hedges": Entry("bench.faults.hedges", "faults", "Hedges on a healthy cluster"),
+
     "joins": Entry("bench.joins", "operations", "A join beside a client", default=True),
     "starts": Entry("bench.starts", "operations", "Start after a kill"),
     "backup": Entry("bench.backup", "operations", "Backups and their effect on clients"),

@@ -1,0 +1,144 @@
+"""Clients at a healthy node, beside one that is slow, paused, lossy, restarting or in another rack."""
+
+from statistics import mean
+
+import pytest
+
+from bench.faults.virtual import LONGEST_MS, across_racks, beside_fault
+from kvnode import config
+from kvnode.protocol.messages import Error
+from kvnode.protocol.types import LOCAL
+from kvnode.sim.world.clock import tenths
+from kvnode.sim.world.network import Weather
+from tests.harness.sim.doors import Client, ask, started
+
+
+@pytest.mark.parametrize("fault", ["paused", "network 100 ms late", "lossy", "restarted"])
+def test_no_kind_of_client_notices_a_faulty_node(fault):
+    for name, waits in beside_fault(1, 5, fault, for_ms=1_000, after_ms=500).items():
+        assert not waits.failures and max(waits.ms) <= LONGEST_MS, name
+
+
+def test_requests_leave_their_rack_only_for_a_majority():
+    means = {name: mean(waits.ms) for name, waits in across_racks(1, 3, for_ms=1_000).items()}
+    for name in ("get, r=1", "put, w=1", "get, r=local", "put, w=local", "eventual GetItem"):
+        assert means[name] < 5, name
+    for name in ("get, r=default", "put, w=default", "Redis GET"):
+        assert 40 < means[name] < 50, name
+
+
+def outsider_of(world, key):
+    return min(set(world.names) - set(world.owners(key)))
+
+
+def test_a_node_that_has_recovered_gets_its_share_back():
+    world = started(nodes=5)
+    first, via = world.owners("k")[0], outsider_of(world, "k")
+    served = world.node(first).local.counters
+
+    def gets_at_the_first_owner():
+        before = served["gets"]
+        for _ in range(10):
+            world.wait(world.get("k", via))
+        world.run(500)
+        return served["gets"] - before
+
+    world.network.weather[first, via] = Weather(tenths(100))
+    assert gets_at_the_first_owner() == 1
+    world.network.weather.clear()
+    world.run(config.SLOW_FOR_MS)
+    assert gets_at_the_first_owner() == 10
+
+
+def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
+    world = started(nodes=5)
+    via = outsider_of(world, "k")
+    world.node(world.owners("k")[0]).terminate(lambda: None)
+    world.run(100)
+    assert world.wait(world.get("k", via)).values == []
+    assert world.node(via).local.counters["forwarded"] == 1
+
+
+def test_a_node_that_is_no_owner_writes_although_the_first_owner_is_paused():
+    world = started(nodes=5)
+    via = outsider_of(world, "k")
+    assert ask(world, via, "INCR k") == 1
+    world.pause(world.owners("k")[0])
+    assert ask(world, via, "INCR k") == 2
+
+
+def test_a_node_that_is_no_owner_leaves_a_locked_key_to_an_owner():
+    world = started(nodes=5)
+    owner, via = world.owners("k")[0], outsider_of(world, "k")
+    for node in world.nodes.values():
+        node.disk.commit = tenths(10), tenths(10)
+    ask(world, owner, "SET k 0")
+    Client(world, owner).send("MULTI", "INCR k", "INCR l", "EXEC")
+    world.run(15)
+    began = world.now_ms
+    assert ask(world, via, "INCR k") == 2
+    assert world.node(via).local.counters["intents_met"]
+    assert world.now_ms - began < config.INTENT_WAIT_MS * 0.8
+
+
+def test_a_counter_that_all_nodes_write_is_left_to_its_owners():
+    world = started(nodes=7)
+    clients, replies = [Client(world, node) for node in world.names], []
+    for _ in range(30):
+        replies.extend(client.send("INCR k") for client in clients)
+        world.run_until(lambda: all(replies))
+    assert sorted(reply for (reply,) in replies) == list(range(1, 211))
+    assert world.node(outsider_of(world, "k")).local.counters["forwarded"] > 10
+
+
+@pytest.mark.parametrize(("command", "waits"), [("SCAN 0", False), ("FLUSHALL", True)])
+def test_a_flush_waits_for_a_slow_member_and_a_scan_does_not(command, waits):
+    world = started()
+    world.network.weather["n3", "n1"] = Weather(tenths(300))
+    began = world.now_ms
+    ask(world, "n1", command)
+    assert (world.now_ms - began > 300) == waits
+
+
+# ---- the quorum local --------------------------------------------------------------------------
+
+
+def test_a_rack_that_is_cut_off_reads_its_own_local_writes():
+    world = started(nodes=6, n=6, racks=3)
+    world.network.cut(["n1", "n4"], ["n2", "n3", "n5", "n6"])
+    assert ask(world, "n1", "KV.MODE eventual W local", "SET k v") == b"OK"
+    assert ask(world, "n4", "KV.MODE eventual R local", "GET k") == b"v"
+
+
+def test_neither_other_racks_nor_fallbacks_count_for_local():
+    world = started(nodes=6, n=4, racks=2)
+    via, neighbour = [o for o in world.owners("k") if o in ("n1", "n3", "n5")]
+    world.pause(neighbour)
+    calls = world.put("k", "v", via, w=LOCAL), world.get("k", via, r=LOCAL)
+    assert all(world.wait(call).failed for call in calls)
+
+
+def test_local_is_refused_in_a_rack_without_an_owner_and_in_other_modes():
+    world = started(nodes=4, racks=4)
+    failed = world.wait(world.put("k", "v", outsider_of(world, "k"), w=LOCAL)).failed
+    assert "no owner of this key is in rack" in failed.message and not failed.maybe_applied
+    for mode in ("quorum", "strong"):
+        call = world.get("k", world.owners("k")[0], r=LOCAL, mode=mode)
+        assert world.wait(call).failed.error == Error.INVALID
+
+
+def test_a_redis_client_chooses_r_and_w_for_the_commands_that_follow():
+    world = started()
+    world.crash("n2", "n3")
+    world.run(5_000)
+    lines = "KV.MODE eventual R 1 W one", "MSET a 1 b 2", "GET a", "KV.MODE eventual", "GET a"
+    replies = Client(world, "n1").send(*lines)
+    world.run(500)
+    assert replies[:4] == [b"OK", b"OK", b"1", b"OK"] and "CLUSTERDOWN" in str(replies[4])
+
+
+@pytest.mark.parametrize("words", ["strong R 1", "quorum W local", "eventual R", "eventual R 0"])
+def test_a_wrong_quorum_leaves_the_mode_as_it_is(words):
+    client = Client(started(), "n1")
+    assert "ERR " in str(client.ask(f"KV.MODE {words}"))
+    assert client.ask("KV.MODE") == b"strong"
