@@ -252,6 +252,8 @@ def test_two_applications_are_kept_apart_on_a_real_node(kvctl, monkeypatch):
         for name in b"secret", stored_key(1, b"secret"):
             assert blog.get(name) is None and not kv.exists(name)
             assert blog.eval("return redis.call('GET', KEYS[1])", 1, name) is None
+            assert blog.eval("return redis.call('GET', ARGV[1])", 0, name) is None
+        assert shop.eval("return redis.call('GET', 'secret')", 0) == b"shop"
         assert not blog.keys() and not list(kv.scan())
         kv.transaction(["a"], lambda _: {"a": b"1"})
         with pytest.raises(Refused, match="blog is limited to db=0"):
