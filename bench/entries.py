@@ -32,6 +32,7 @@ ENTRIES = {
     "overhead": Entry("bench.overhead", "requests", "Cost of encryption and metrics"),
 
     "nodes": Entry("bench.nodes", "nodes", "Cost by number of nodes", default=True),
+    "scale-out": Entry("bench.scaleout", "nodes", "A model with a core for each node"),
     "cores": Entry("bench.scale cores", "nodes", "Throughput by number of cores", make="bench-scale FOR=cores"),
     "simulated": Entry("bench.scale simulated", "nodes", "Traffic of up to 1,000 simulated nodes",
                        make="bench-scale FOR=simulated"),

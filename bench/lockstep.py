@@ -195,9 +195,17 @@ class LockstepNode:
 class LockstepCluster:
     """Nodes that take their turns one after the other."""
 
-    def __init__(self, clock: VirtualClock, home: Path, size: int) -> None:
+    def __init__(
+        self,
+        clock: VirtualClock,
+        home: Path,
+        size: int,
+        place: Callable[[Ring], Ring] | None = None,
+    ) -> None:
+        """`place` may give the founding ring other owners."""
         members = parse_members(",".join(f"n{n}=n{n}:1" for n in range(1, size + 1)))
-        self.ring = ring = found("counts", members, 3, 256, 1)
+        founded = found("counts", members, 3, 256, 1)
+        self.ring = ring = place(founded) if place else founded
         network: dict[NodeId, ListTransport] = {}
         self.nodes = {member.id: LockstepNode(member, ring, home, network) for member in members}
         self._clock = clock

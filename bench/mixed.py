@@ -1,9 +1,10 @@
 """`make test-mixed`: hostile seeds of the mixed workload, in which all features meet on the same keys.
 
-Promises: half of the seeds change the ring, and a quarter of each half upgrade. A seed that fails
-is shown with the command that runs it again. Never: passes a run that was not judged.
+Promises: seeds run on three to nine nodes. Half of them reshape or regroup, and a quarter of each half
+upgrade. A seed that fails is shown with the command that runs it again.
+Never: passes a run that was not judged.
 
-    python -m bench.mixed [COUNT [FIRST [JOBS]]] [--copies N]
+    python -m bench.mixed [COUNT [FIRST [JOBS]]] [--copies N] [--nodes N]
 """
 
 from __future__ import annotations
@@ -11,15 +12,18 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from bench.variations import report_variations
 from kvctl.scenarios.simulating import Wanted, run_all
+from kvctl.scenarios.verdict import Verdict
 from kvnode.sim.cases.case import Case
 from kvnode.sim.cases.variations import ALWAYS_POSSIBLE, WITH_FAULTS
 from kvnode.sim.mixed.features import PAIRS
+from kvnode.sim.world.clock import derive
 
 
 class WithCopies(Wanted, frozen=True, kw_only=True):
@@ -33,6 +37,17 @@ class WithCopies(Wanted, frozen=True, kw_only=True):
 
 
 WANTED = WithCopies(mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32)
+NODES = range(3, 10)
+
+
+def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> Iterator[Verdict]:
+    """Run each seed with the number of nodes and the changes that follow from it."""
+    groups = defaultdict(list)
+    for seed in seeds:
+        nodes = derive(seed, "nodes").choice(sizes)
+        groups[replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2))].append(seed)
+    for kind, group in groups.items():
+        yield from run_all(group, kind, jobs)
 
 
 def main() -> int:
@@ -42,35 +57,39 @@ def main() -> int:
     parser.add_argument("first", type=int, nargs="?", default=1)
     parser.add_argument("jobs", type=int, nargs="?", default=os.cpu_count() or 1)
     parser.add_argument("--copies", type=int, choices=range(3, WANTED.nodes + 1), default=0)
+    parser.add_argument("--nodes", type=int, choices=NODES)
     options = parser.parse_args()
+    sizes = [size for size in NODES if size >= options.copies and options.nodes in (None, size)]
+    if not sizes:
+        parser.error(f"{options.nodes} nodes cannot keep {options.copies} copies")
     wanted = replace(WANTED, copies=options.copies)
     totals, pairs = Counter[str](), Counter[str]()
     variations = Counter[str]()
-    for reshape in (False, True):
-        every = range(options.first, options.first + options.count)
-        seeds = [seed for seed in every if seed // 2 % 2 == reshape]
-        for verdict in (
-            run_all(seeds, replace(wanted, reshape=reshape), options.jobs) if seeds else ()
-        ):
-            if not verdict.passed:
-                print(verdict.explain(), flush=True)
-                if wanted != WANTED:
-                    print(
-                        f"with these copies: python -m bench.mixed 1 SEED --copies {wanted.copies}"
-                    )
-            pairs.update(verdict.report.pairs.keys())
-            variations.update(verdict.report.variations)
-            totals.update(
-                passed=int(verdict.passed),
-                operations=verdict.judgement.operations,
-                faults=sum(verdict.report.faults.values()),
-                changes=sum(verdict.report.changes.values()),
-            )
+    seeds = range(options.first, options.first + options.count)
+    for verdict in verdicts(seeds, wanted, sizes, options.jobs):
+        report = verdict.report
+        if not verdict.passed:
+            print(verdict.explain(), flush=True)
+            if wanted != WANTED:
+                flags = f"--copies {wanted.copies} --nodes {verdict.nodes}"
+                print(f"with these copies: python -m bench.mixed 1 {report.seed} {flags}")
+        pairs.update(report.pairs.keys())
+        variations.update(report.variations)
+        variations[f"runs on {verdict.nodes} nodes"] += 1
+        variations["regroupings"] += report.changes.get("regroup", 0)
+        totals.update(
+            passed=int(verdict.passed),
+            operations=verdict.judgement.operations,
+            faults=sum(report.faults.values()),
+            changes=sum(report.changes.values()),
+        )
     print("seeds in which two features met on one key:")
     print(", ".join(f"{pair} {pairs[pair]}" for pair in PAIRS))
-    expected = [
-        name for name in ALWAYS_POSSIBLE + WITH_FAULTS if not (wanted.copies and "n=" in name)
-    ]
+    fixed = options.copies or options.nodes
+    expected = [name for name in ALWAYS_POSSIBLE + WITH_FAULTS if not (fixed and "n=" in name)]
+    expected += [f"runs on {size} nodes" for size in sizes]
+    if not fixed:
+        expected.append("regroupings")
     covered = report_variations(variations, expected, options.count)
     print(
         f"{totals['passed']} of {options.count} seeds pass, with {totals['operations']:,} operations, "

@@ -530,4 +530,12 @@ def in_force(plan: Plan, ring: Ring) -> bool:
     comes = {change.member.id for change in plan.changes if change.member is not None}
     goes = {change.node for change in plan.changes if change.kind != ChangeKind.JOIN}
     gone = {*ring.leaving, *ring.former}
-    return bool(plan.changes) and ring.epoch > plan.epoch and comes <= members and goes <= gone
+    if plan.regroup and _final_owners(ring) != _final_owners(plan.ring):
+        return False
+    return bool(plan.staged) and ring.epoch > plan.epoch and comes <= members and goes <= gone
+
+
+def _final_owners(ring: Ring) -> list[set[str]]:
+    """The owners of each partition once its move is done."""
+    moves = {move.partition: move.owners for move in ring.moves}
+    return [{ring.members[i].id for i in moves.get(p, now)} for p, now in enumerate(ring.owners)]

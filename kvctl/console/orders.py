@@ -106,6 +106,7 @@ def change_kinds(members: Sequence[str], outside: Sequence[str]) -> dict[str, Ki
             "Removes a member that is gone for good, WITHOUT COPYING ITS DATA. The last resort.",
             (old,),
         ),
+        "regroup": Kind("Gives each node few peers, so that more nodes serve more requests."),
     }
 
 
@@ -114,5 +115,5 @@ def change_command(draft: Draft) -> Action:
     kind, values = draft.kind, draft.values
     if kind == ADD:
         return Action(("node", "add"))
-    names = {"join": ("new",), REPLACE: ("node", "new")}.get(kind, ("node",))
+    names = {"join": ("new",), REPLACE: ("node", "new"), "regroup": ()}.get(kind, ("node",))
     return Action(("cluster", kind, *(values[name] for name in names)))

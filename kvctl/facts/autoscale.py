@@ -278,7 +278,14 @@ class LoadMeter:
         self._before: dict[tuple[NodeId, int], int] = {}
         self._at_s = 0.0
 
-    def read(self, cluster: ClusterReport, staged: Sequence[Change], now_s: float) -> Observation:
+    def read(
+        self,
+        cluster: ClusterReport,
+        staged: Sequence[Change],
+        now_s: float,
+        *,
+        regroup: bool = False,
+    ) -> Observation:
         """Observe the cluster. Requests a second are counted since the last call."""
         ring = cluster.ring
         counts = {(r.id, r.boot): r.counters.get("requests", 0) for r in reports_of(cluster)}
@@ -307,7 +314,7 @@ class LoadMeter:
             odd=odd,
             agreed=len({r.epoch for r in reports_of(cluster)}) <= 1,
             moving=_moving(cluster),
-            staged=len(staged),
+            staged=len(staged) + regroup,
             bytes=sum(r.value_bytes + tombstone_bytes(r) for r in reports_of(cluster)),
             ops_per_s=ops,
             maintenance=under_maintenance(cluster),

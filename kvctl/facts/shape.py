@@ -29,6 +29,7 @@ from kvctl.facts.racks import (
     racks_text,
     staying,
 )
+from kvctl.facts.replicasets import ReplicaSets, replica_sets
 from kvctl.output import show, suggest
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
@@ -67,6 +68,8 @@ class Cost(Struct, frozen=True):
     warnings: tuple[str, ...]
     racks: tuple[RackLoss, ...] = ()
     """What the loss of each rack would cost after it."""
+    sets: tuple[ReplicaSets, ReplicaSets] | None = None
+    """The replica sets before and after it, if it regroups."""
 
     @property
     def replicas_moved(self) -> int:
@@ -173,6 +176,7 @@ def cost(plan: Plan, cluster: ClusterReport) -> Cost:
             *_rack_warnings(plan),
         ),
         racks=tuple(rack_losses(after.with_racks(changed_racks(cluster)))),
+        sets=(replica_sets(cluster.ring), replica_sets(after)) if plan.regroup else None,
     )
 
 

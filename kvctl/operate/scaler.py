@@ -99,8 +99,9 @@ class Scaler:
 
     def _look(self, client: Client) -> Turn:
         cluster = look(client)
-        staged = client.admin.plan().changes
-        seen = self._meter.read(cluster, _of_others(cluster, staged), self._clock())
+        plan = client.admin.plan()
+        of_others = _of_others(cluster, plan.changes)
+        seen = self._meter.read(cluster, of_others, self._clock(), regroup=plan.regroup)
         if seen.moving or 0 < self._epoch < cluster.ring.epoch:
             # The cool-down begins when the last move is done, whoever began it.
             self._changed_s = seen.now_s
@@ -111,7 +112,7 @@ class Scaler:
             return _turn(decision, seen)
         try:
             _drop_reached_goals(client, cluster, seen)
-            abandoned = len(staged) > seen.staged
+            abandoned = plan.staged > seen.staged
             if not (left or abandoned) and decision.do in (Do.WAIT, Do.REST):
                 return _turn(decision, seen, retired=tuple(self._launcher.retire(cluster, ())))
             try:
@@ -271,7 +272,8 @@ def _keep_staged(client: Client, staged: Sequence[Change], kept: Sequence[Change
 def _check_plan(plan: Plan, cluster: ClusterReport, kind: ChangeKind, node: str) -> None:
     if plan.epoch != cluster.ring.epoch:
         raise Conflict("the members have changed meanwhile")
-    if plan.problem or [(change.kind, change.node) for change in plan.changes] != [(kind, node)]:
+    changes = [(change.kind, change.node) for change in plan.changes]
+    if plan.problem or plan.regroup or changes != [(kind, node)]:
         raise LaunchFailed(plan.problem or "someone else has staged a change as well")
     if problems := space_problems(plan, cluster):
         raise LaunchFailed("; ".join(problems))

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from msgspec.structs import asdict
+
 from kvctl.facts.health import size, span
 from kvctl.facts.racks import racks_json, racks_text
 from kvctl.facts.shape import (
@@ -57,10 +59,27 @@ def change_text(change: Change) -> str:
     return f"{WORDS[change.kind]} {change.node}{new}"
 
 
-def staged_view(command: str, epoch: int, changes: Sequence[Change]) -> View:
-    """The view of all staged changes."""
+def staged_text(plan: Plan) -> str:
+    """All that is staged, as it was typed."""
+    texts = [show(change_text(change)) for change in plan.changes]
+    return ", ".join([*texts, "regroup"] if plan.regroup else texts)
+
+
+def _staged_json(changes: Sequence[Change], *, regroup: bool) -> list[Object]:
     objects = [change_json(change) for change in changes]
-    rows = tuple((show(o["change"]), show(o["node"]), show(o["new"] or "-")) for o in objects)
+    if regroup:
+        objects.append({"change": "regroup", "node": None, "new": None})
+    return objects
+
+
+def staged_view(
+    command: str, epoch: int, changes: Sequence[Change], *, regroup: bool = False
+) -> View:
+    """The view of all staged changes."""
+    objects = _staged_json(changes, regroup=regroup)
+    rows = tuple(
+        (show(o["change"]), show(o["node"] or "-"), show(o["new"] or "-")) for o in objects
+    )
     below = () if rows else ("nothing is staged",)
     table = Table(("CHANGE", "NODE", "NEW"), rows, below=below)
     return View(command, {"epoch": epoch, "staged": objects, "count": len(objects)}, table, objects)
@@ -74,7 +93,7 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
     data: Object = {
         "plan": plan.id,
         "epoch": plan.epoch,
-        "changes": [change_json(change) for change in plan.changes],
+        "changes": _staged_json(plan.changes, regroup=plan.regroup),
         "moves": [_transfer_json(transfer) for transfer in found.transfers],
         "replicas_moved": found.replicas_moved,
         "optimum": plan.optimum,
@@ -90,6 +109,8 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
         "warnings": list(found.warnings),
         "problem": plan.problem or None,
         "progress": progress_json(way) if way.partitions else None,
+        "replica_sets_before": asdict(found.sets[0]) if found.sets else None,
+        "replica_sets": asdict(found.sets[1]) if found.sets else None,
     }
     nodes = sorted(found.before.keys() | found.after.keys())
     takes, gives = (
@@ -119,10 +140,10 @@ def plan_view(plan: Plan, found: Cost, way: Progress) -> View:
 
 def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
     """A plan in a few lines: its changes, what moves, what that takes, and what it leaves."""
-    what = ", ".join(show(change_text(change)) for change in plan.changes) or "nothing staged"
+    what = staged_text(plan) or "nothing staged"
     volume = "an unknown amount" if found.bytes is None else f"about {size(found.bytes)}"
     time = "" if found.time_s is None else f", in about {span(max(1, round(found.time_s)) * 1000)}"
-    more = found.replicas_moved > plan.optimum
+    more = found.replicas_moved > plan.optimum and not plan.regroup
     least_moves = f" (the best plan would move {plan.optimum})" if more else ""
     cost = f"{found.replicas_moved} replicas move{least_moves}, {volume}{time}"
     after, before = found.quorums_after.counts, found.quorums_before.counts
@@ -133,6 +154,20 @@ def plan_head(plan: Plan, found: Cost) -> tuple[str, ...]:
         cost,
         f"quorums after it: {after}{now}",
         *([f"racks after it: {racks_text(found.racks)}"] if found.racks else ()),
+        *regroup_lines(plan, found),
+    )
+
+
+def regroup_lines(plan: Plan, found: Cost) -> tuple[str, ...]:
+    """What a regrouping gains, and what two lost nodes cost after it and now."""
+    if found.sets is None:
+        return ()
+    before, after = found.sets
+    return (
+        f"replica sets: {after.sets} (now {before.sets}); "
+        f"peers of a node: up to {after.peers} (now {before.peers})",
+        f"2 nodes lost after it: {after.loss_text(plan.ring.q)}",
+        f"2 nodes lost now: {before.loss_text(plan.ring.q)}",
     )
 
 

@@ -169,6 +169,7 @@ class Shaping:
         """What a client may say, and who acts on it."""
         return (
             from_client(m.StageChange, self.steward.on_stage),
+            from_client(m.StageRegroup, self.steward.on_stage_regroup),
             from_client(m.ClearStaged, self.steward.on_clear),
             from_client(m.AskPlan, self.steward.on_ask_plan),
             from_client(m.CommitPlan, self.steward.on_commit),

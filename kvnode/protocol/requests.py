@@ -302,6 +302,13 @@ class Plan(Struct, frozen=True, array_like=True, gc=False):
     warnings: tuple[Text, ...] = ()
     problem: Text = ""
     """Why the plan cannot be committed; empty if it can."""
+    regroup: bool = False
+    """Whether a regrouping is staged. It is no `Change`, whose kinds older clients must know."""
+
+    @property
+    def staged(self) -> int:
+        """How many changes are staged, a regrouping included."""
+        return len(self.changes) + self.regroup
 
 
 class StageChange(Wire, frozen=True, tag=16):
@@ -314,6 +321,18 @@ class StageChange(Wire, frozen=True, tag=16):
     node: NodeId
     new: Text = ""
     """For REPLACE: the node that takes its places."""
+
+
+REGROUP_PROTOCOL = 5
+REGROUP_TOO_EARLY = "regrouping needs version 0.5.0 or later on all nodes"
+
+
+class StageRegroup(Wire, frozen=True, tag=190):
+    """Stages a placement with few replica sets. Answered as `StageChange` is."""
+
+    rules = Rules(Role.ADMIN, EpochRule.NONE)
+
+    rid: Rid
 
 
 class ClearStaged(Wire, frozen=True, tag=17):
@@ -635,6 +654,7 @@ class StagedNow(Wire, frozen=True, tag=32):
     rid: Rid
     epoch: Count
     changes: tuple[Change, ...]
+    regroup: bool = False
 
 
 class Planned(Wire, frozen=True, tag=33):
@@ -679,6 +699,7 @@ ClientRequest: TypeAlias = (
     | HealFault
     | ListFaults
     | StageChange
+    | StageRegroup
     | ClearStaged
     | AskPlan
     | CommitPlan

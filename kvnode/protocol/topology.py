@@ -37,6 +37,14 @@ class Staged(Struct, frozen=True, array_like=True, gc=False):
     """None if the change was withdrawn."""
 
 
+class StagedRegroup(Struct, frozen=True, array_like=True, gc=False, order=True):
+    """A regrouping that is staged for the ring of one epoch, or withdrawn. The greater one counts."""
+
+    epoch: Count
+    stamp: Ballot
+    wanted: bool
+
+
 # ---- spreading a ring ------------------------------------------------------------------------
 
 
@@ -71,6 +79,7 @@ class StagedTold(Wire, frozen=True, tag=79):
     rules = Rules(Role.NODE, EpochRule.NONE)
 
     entries: Annotated[tuple[Staged, ...], Meta(max_length=config.MEMBERS_MAX)]
+    regroup: StagedRegroup | None = None
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
         for entry in self.entries:
@@ -84,7 +93,7 @@ class StagedTold(Wire, frozen=True, tag=79):
                     problem = problem or f"{change.member.id} would join, because {entry.node} goes"
             if problem:
                 return problem
-        return ""
+        return checks.dated(self.regroup.stamp) if self.regroup else ""
 
 
 class Knock(Wire, frozen=True, tag=80):

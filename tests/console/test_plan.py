@@ -202,4 +202,5 @@ def test_every_change_becomes_a_command() -> None:
         "kvctl cluster leave n1",
         "kvctl cluster replace n1 n4",
         "kvctl cluster force-remove n1",
+        "kvctl cluster regroup",
     ]

@@ -172,6 +172,10 @@ EXAMPLES = {
         kvctl cluster force-remove n3 --dry-run     # what would be lost
         kvctl cluster force-remove n3
     """,
+    "cluster regroup": """
+        kvctl cluster regroup
+        kvctl cluster regroup --dry-run
+    """,
     "cluster clear": """
         kvctl cluster clear
         kvctl cluster clear -o json

@@ -23,7 +23,7 @@ from kvctl.output import show, suggest
 
 if TYPE_CHECKING:
     from kvctl.output import Object
-    from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan
+    from kvnode.protocol.requests import ChangeKind, ClusterReport, Plan, StagedNow
     from kvnode.protocol.ring import Ring
 
 app = group("Add, remove and replace members without downtime.")
@@ -125,6 +125,23 @@ def force_remove(ctl: Ctl, node: Id, yes: Yes = False, dry_run: DryRun = False) 
     )
 
 
+@command(app, Changes(result="the regrouping is staged; screen 0 shows the plan"))
+def regroup(ctl: Ctl, dry_run: DryRun = False) -> None:
+    """Stage a placement with few replica sets, so that more nodes serve more requests.
+
+    The plan shows how much data moves, and what two lost nodes would cost afterwards.
+    """
+    if agreed(ctl, "cluster.regroup", "stage: regroup", [], yes=False, dry_run=dry_run):
+        _show_staged(ctl, "cluster.regroup", ctl.client().admin.stage_regroup())
+
+
+def _show_staged(ctl: Ctl, schema: str, staged: StagedNow) -> None:
+    from kvctl.render.shape import staged_view
+
+    ctl.show(staged_view(schema, staged.epoch, staged.changes, regroup=staged.regroup))
+    ctl.note("next: kvctl cluster plan")
+
+
 def _stage(
     ctl: Ctl,
     kind: ChangeKind,
@@ -135,14 +152,12 @@ def _stage(
     yes: bool = False,
     dry_run: bool = False,
 ) -> None:
-    from kvctl.render.shape import WORDS, staged_view
+    from kvctl.render.shape import WORDS
 
     word = WORDS[kind]
     what = f"stage: {word} {node} {new}".rstrip()
     if agreed(ctl, f"cluster.{word}", what, [risk] * bool(risk), yes=yes, dry_run=dry_run):
-        staged = ctl.client().admin.stage(kind, node, new)
-        ctl.show(staged_view(f"cluster.{word}", staged.epoch, staged.changes))
-        ctl.note("next: kvctl cluster plan")
+        _show_staged(ctl, f"cluster.{word}", ctl.client().admin.stage(kind, node, new))
 
 
 def _warn(ctl: Ctl, warnings: Iterable[str]) -> None:
@@ -193,7 +208,7 @@ def plan(
             found.ring.cluster_id, printedplan.Printed(found.id, found.epoch, racks)
         )
         ctl.note(suggest("next: kvctl cluster commit {}", found.id))
-    elif found.changes:
+    elif found.staged:
         raise Conflict(f"this plan cannot be committed: {found.problem}", "kvctl cluster clear")
     else:
         ctl.note("next: kvctl cluster join ID, leave ID, or replace OLD NEW")
@@ -226,7 +241,7 @@ def commit(
     from kvctl.cli.nodes import printedplan
     from kvctl.client.space import must_fit, require_space
     from kvctl.facts.shape import transfers
-    from kvctl.render.shape import change_text
+    from kvctl.render.shape import staged_text
 
     begun = time.monotonic()
     client = ctl.client()
@@ -235,7 +250,7 @@ def commit(
     found = client.admin.plan(racks)
     check_meant(found, wanted, client.admin.ring())
     moved = sum(t.taker is not None for t in transfers(found.ring))
-    changes = ", ".join(map(change_text, found.changes)) or "balance"
+    changes = staged_text(found) or "balance"
     what = f"commit plan {found.id} ({changes}): {moved} replicas move"
     told = ctl.look()
     risks = _losses(told, found)
@@ -254,7 +269,7 @@ def check_meant(found: Plan, wanted: str | None, ring: Ring) -> None:
     """Raise `Conflict` unless this is the plan that the user means."""
     from kvctl.cli.nodes import printedplan
 
-    nothing = bool(found.problem) and not found.changes
+    nothing = bool(found.problem) and not found.staged
     if wanted is None:
         if nothing:
             raise Conflict(found.problem, "kvctl cluster join ID, leave ID, or replace OLD NEW")

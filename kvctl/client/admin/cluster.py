@@ -122,6 +122,13 @@ class Admin:
         name = NodeId(node)
         return self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
 
+    def stage_regroup(self) -> m.StagedNow:
+        """Stage a placement with few replica sets, and return all that is staged."""
+        cluster = self.status()  # an older node would not answer the request
+        if any(report and report.protocol < m.REGROUP_PROTOCOL for report in cluster.reports):
+            raise Refused(m.REGROUP_TOO_EARLY, "upgrade all nodes")
+        return self.ask(m.StagedNow, lambda rid, _: m.StageRegroup(rid))
+
     def clear_staged(self) -> m.StagedNow:
         """Drop every staged change."""
         return self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))

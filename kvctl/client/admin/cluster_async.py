@@ -113,6 +113,13 @@ class AsyncAdmin:
         name = NodeId(node)
         return await self.ask(m.StagedNow, lambda rid, _: m.StageChange(rid, kind, name, new))
 
+    async def stage_regroup(self) -> m.StagedNow:
+        """Stage a placement with few replica sets, and return all that is staged."""
+        cluster = await self.status()  # an older node would not answer the request
+        if any(report and report.protocol < m.REGROUP_PROTOCOL for report in cluster.reports):
+            raise Refused(m.REGROUP_TOO_EARLY, "upgrade all nodes")
+        return await self.ask(m.StagedNow, lambda rid, _: m.StageRegroup(rid))
+
     async def clear_staged(self) -> m.StagedNow:
         """Drop every staged change."""
         return await self.ask(m.StagedNow, lambda rid, _: m.ClearStaged(rid))

@@ -45,7 +45,7 @@ from kvctl.facts.shape import (
     transfers,
 )
 from kvctl.output import show, suggest
-from kvctl.render.shape import change_text, plan_head
+from kvctl.render.shape import plan_head, regroup_lines, staged_text
 from kvnode.protocol.requests import ClusterReport, Plan
 from kvnode.protocol.ring import Member, Ring
 
@@ -156,7 +156,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
         details = None if isinstance(self.answer, str) else self.answer
         if details is not None and view.ring is not None and details.plan.epoch < view.ring.epoch:
             details = replace(details, plan=replace(details.plan, changes=()))  # it is outdated
-        plan = details.plan if details is not None and details.plan.changes else None
+        plan = details.plan if details is not None and details.plan.staged else None
         staged = plan is not None and not plan.problem
         head = self.query_one("#plan-head", Text)
         lines = [] if staged else moving_lines(view, now_ms)
@@ -201,7 +201,7 @@ class PlanScreen(QuestionPage[PlanDetails]):
     def subject(self) -> Action:
         """Return the command that commits the plan, or that shows it if it cannot be committed."""
         plan = None if isinstance(self.answer, str) else self.answer.plan
-        if plan is not None and plan.changes and not plan.problem:
+        if plan is not None and plan.staged and not plan.problem:
             return Action(("cluster", "commit", plan.id))
         return Action(("cluster", "plan"))
 
@@ -257,7 +257,7 @@ def fitted(lines: Sequence[Line], width: int) -> list[Line]:
 
 def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
     """Describe a staged plan, its warnings, and the command that commits it."""
-    staged = ", ".join(show(change_text(change)) for change in plan.changes)
+    staged = staged_text(plan)
     if plan.problem:
         problem = f"this plan cannot be committed: {plan.problem}"
         return [((f"staged: {staged}", "head"),), ((problem, "bad"),)]
@@ -267,6 +267,7 @@ def plan_lines(plan: Plan, planned: Cost, width: int) -> list[Line]:
         *([first] if len(f"staged: {staged}  {share}") <= width else [first[:1], first[1:]]),
         (amount,),
         (quorums,),
+        *((line,) for line in regroup_lines(plan, planned)[:2]),
         *(((f"! {warning}", "warn"),) for warning in planned.warnings[:2]),
         ((suggest("$ kvctl cluster commit {}", plan.id), "accent"), ("  C runs it", "dim")),
     ]

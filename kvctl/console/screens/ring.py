@@ -212,7 +212,7 @@ class RingScreen(Page):
             plan = await self.board.asker.ask(lambda client: client.admin.plan())
         await self._ask_mode(self._key)
         self._asking = False
-        plan = plan if plan is not None and plan.changes and not plan.problem else None
+        plan = plan if plan is not None and plan.staged and not plan.problem else None
         if plan != self._plan:
             self._plan = plan
             self.renew()

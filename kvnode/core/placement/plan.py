@@ -1,7 +1,8 @@
 """A plan: what a commit of the staged changes would do to the ring.
 
 Promises: a pure function of the ring and the staged changes, whatever their order; its id names
-both. The new owners keep every promise of `assignment.py`, and as few partitions move as possible.
+both. The new owners keep every promise of `assignment.py`, and as few partitions move as possible,
+unless it regroups (`grouping.py`).
 A plan that cannot be committed says why in `problem`. Never: looks at which nodes are up: two nodes
 would then plan differently. That is judged when the plan is committed.
 
@@ -21,7 +22,9 @@ from math import ceil, floor
 import msgspec
 
 from kvnode import config
+from kvnode.core.placement.grouping import regrouped
 from kvnode.core.placement.reassignment import reassign
+from kvnode.core.placement.steporder import in_safe_order
 from kvnode.protocol.limits import newcomer_problem
 from kvnode.protocol.requests import Change, ChangeKind, Plan, Racks
 from kvnode.protocol.ring import Member, Move, Ring
@@ -29,14 +32,19 @@ from kvnode.protocol.shares import exact_shares, full_racks
 from kvnode.protocol.types import NodeId
 
 ID_BYTES = 6
+FORCED_ALONE = "a forced removal is committed alone: it begins a new branch"
 
 
-def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
+def plan_of(
+    ring: Ring, changes: Iterable[Change], racks: Racks = (), *, regroup: bool = False
+) -> Plan:
     """What a commit of these changes, and of new racks for some members, would do to this ring."""
     members_before, ring = ring.members, ring.with_racks(racks)
     staged = tuple(sorted(changes, key=lambda change: (change.node, change.kind)))
     name = plan_id(ring, staged)
     problem = problem_of(ring, staged) or _racks_problem(ring, racks)
+    if regroup and any(change.kind == ChangeKind.FORCE_REMOVE for change in staged):
+        problem = FORCED_ALONE
     if problem:
         return Plan(
             id=name,
@@ -46,11 +54,12 @@ def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
             optimum=0,
             warnings=(),
             problem=problem,
+            regroup=regroup,
         )
     base = without(ring, {c.node for c in staged if c.kind == ChangeKind.FORCE_REMOVE})
-    stays, after = _changed(ring, base, staged)
+    stays, after = _changed(ring, base, staged, regroup=regroup)
     uneven = bool(full_racks(stays, min(base.n, len(stays))))
-    if base is not ring or uneven:
+    if base is not ring or uneven or regroup:
         # The id covers the planned ring, so that a release which plans differently cannot commit it.
         name = plan_id(after, staged)
     if (
@@ -59,6 +68,8 @@ def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
         and (after.owners, after.moves) == (base.owners, ())
     ):
         problem = "nothing is staged, and every partition is where it belongs"
+        if regroup:
+            problem = "regrouping would not make the replica sets fewer"
     warnings = tuple(_warnings(ring, base, stays, staged))
     return Plan(
         id=name,
@@ -68,6 +79,7 @@ def plan_of(ring: Ring, changes: Iterable[Change], racks: Racks = ()) -> Plan:
         optimum=_optimum(base, stays),
         warnings=warnings,
         problem=problem,
+        regroup=regroup,
     )
 
 
@@ -83,7 +95,7 @@ def problem_of(ring: Ring, staged: Sequence[Change]) -> str:
     """Why these changes cannot be made to this ring; empty if they can."""
     forced = [c for c in staged if c.kind == ChangeKind.FORCE_REMOVE]
     if forced and len(forced) < len(staged):
-        return "a forced removal is committed alone: it begins a new branch"
+        return FORCED_ALONE
     if ring.moves and not forced:
         return f"{len(ring.moves)} partitions are still moving: wait for them, or cancel the moves"
     seen: set[str] = set()
@@ -157,7 +169,9 @@ def without(ring: Ring, gone: set[NodeId]) -> Ring:
     )
 
 
-def _changed(ring: Ring, base: Ring, staged: Sequence[Change]) -> tuple[list[Member], Ring]:
+def _changed(
+    ring: Ring, base: Ring, staged: Sequence[Change], *, regroup: bool
+) -> tuple[list[Member], Ring]:
     """The members that stay in the end, and the ring that leads there.
 
     base: the ring without the members that are removed by force.
@@ -172,12 +186,14 @@ def _changed(ring: Ring, base: Ring, staged: Sequence[Change]) -> tuple[list[Mem
     names = [[replaced.get(node, node) for node in base.owner_ids(p)] for p in range(base.q)]
     owners, moves, since = list(base.owners), [], list(base.since)
     unsettled = {move.partition for move in ring.moves}
-    for p, indices in enumerate(reassign(stays, names, base.q, base.n)):
+    place = regrouped if regroup else reassign
+    for p, indices in enumerate(place(stays, names, base.q, base.n)):
         to = tuple(index[stays[i].id] for i in indices)
         if not owners[p] or set(owners[p]) == set(to):
             # No copy is left, or the owners stay and only their order changes: nothing to move.
             owners[p] = to
         else:
+            owners[p] = in_safe_order(members, owners[p], to)
             moves.append(Move(p, to))
             unsettled.add(p)
         if p in unsettled or ring.owner_ids(p) != tuple(members[i].id for i in owners[p]):

@@ -106,6 +106,14 @@ class StagedSet(Protocol):
         """Those that still mean something."""
         ...
 
+    def regroups(self) -> bool:
+        """Whether a regrouping is staged."""
+        ...
+
+    def stage_regroup(self) -> None:
+        """Stage a regrouping."""
+        ...
+
     def stage(self, change: Change) -> None:
         """One more."""
         ...

@@ -3,7 +3,7 @@
 Promises: a small durable set, which is the same on all members once they have talked. Of two entries
 for one node the later one counts, and an entry that was taken back does not return. The number is
 bounded; all members keep the same, latest ones. Never: shows an entry that the ring has made
-pointless. Input: StageChange, ClearStaged, StagedTold, rings.
+pointless. Input: StageChange, StageRegroup, ClearStaged, StagedTold, rings.
 
 The set is gossiped, not decided by consensus. That is enough, because a commit names the plan, and
 the plan's id names the set that it was made from.
@@ -21,11 +21,13 @@ from kvnode.core.state.ballots import Ballots
 from kvnode.core.state.local import Local
 from kvnode.protocol.requests import Change, ChangeKind
 from kvnode.protocol.ring import Ring
-from kvnode.protocol.topology import Staged, StagedTold
+from kvnode.protocol.topology import Staged, StagedRegroup, StagedTold
 from kvnode.protocol.types import NO_BALLOT, NodeId
 
 STAGED = "staged"
 """Fact: the set."""
+REGROUP = "staged-regroup"
+"""Fact: the last `StagedRegroup`."""
 _decoder = msgspec.msgpack.Decoder(tuple[Staged, ...])
 
 
@@ -40,6 +42,8 @@ class Staging:
         """Whether an event has said that old entries were forgotten."""
         fact = local.store.fact(STAGED)
         self._entries = {entry.node: entry for entry in (_decoder.decode(fact) if fact else ())}
+        fact = local.store.fact(REGROUP)
+        self._last_regroup = msgspec.msgpack.decode(fact, type=StagedRegroup) if fact else None
 
     # ---- what is asked ---------------------------------------------------------------------
 
@@ -49,11 +53,22 @@ class Staging:
         live = (entry.change for _, entry in sorted(self._entries.items()))
         return tuple(change for change in live if change is not None and meaningful(ring, change))
 
+    def regroups(self) -> bool:
+        """Whether a regrouping is staged."""
+        return self._regroup is not None and self._regroup.wanted
+
+    @property
+    def _regroup(self) -> StagedRegroup | None:
+        """The entry for the present ring. So a commit ends it, and later joins move the minimum."""
+        last = self._last_regroup
+        return last if last and last.epoch == self._local.routes.epoch else None
+
     def hash(self) -> bytes:
         """Names the set, entries that were taken back included; empty if there are none."""
-        if not self._entries:
+        entries = [*self._sorted(), self._regroup] if self._regroup else self._sorted()
+        if not entries:
             return b""
-        return blake2b(msgspec.msgpack.encode(self._sorted()), digest_size=8).digest()
+        return blake2b(msgspec.msgpack.encode(entries), digest_size=8).digest()
 
     def _sorted(self) -> tuple[Staged, ...]:
         return tuple(entry for _, entry in sorted(self._entries.items()))
@@ -64,8 +79,24 @@ class Staging:
         """Stage a change."""
         self._put((change.node,), change)
 
+    def stage_regroup(self) -> None:
+        """Stage a regrouping."""
+        self._put_regroup(wanted=True)
+        for peer in self._local.routes.others:
+            self.tell(peer)
+
+    def _put_regroup(self, *, wanted: bool) -> None:
+        stamp = self._ballots.above(self._regroup.stamp if self._regroup else NO_BALLOT)
+        self._keep_regroup(StagedRegroup(self._local.routes.epoch, stamp, wanted))
+
+    def _keep_regroup(self, entry: StagedRegroup) -> None:
+        self._last_regroup = entry
+        self._outbox.note(REGROUP, msgspec.msgpack.encode(entry))
+
     def clear(self) -> None:
         """Take all staged changes back."""
+        if self._regroup:
+            self._put_regroup(wanted=False)
         self._put(tuple(self._entries), None)
 
     def _put(self, nodes: tuple[NodeId, ...], change: Change | None) -> None:
@@ -75,7 +106,7 @@ class Staging:
         self._trim()
         self._changed()
         for peer in self._local.routes.others:
-            self._outbox.send(peer, StagedTold(self._sorted()))
+            self.tell(peer)
 
     def _trim(self) -> None:
         """Keep the latest entries, whichever member they came from, so that all keep the same."""
@@ -96,10 +127,14 @@ class Staging:
 
     def tell(self, node: NodeId) -> None:
         """Send the set to a member that has another one."""
-        self._outbox.send(node, StagedTold(self._sorted()))
+        self._outbox.send(node, StagedTold(self._sorted(), self._regroup))
 
     def on_staged_told(self, sender: NodeId, told: StagedTold) -> None:
         """A member sends its set: take over its later entries, and send it ours."""
+        regroup = told.regroup
+        current = regroup is not None and regroup.epoch == self._local.routes.epoch
+        if regroup and current and (self._regroup is None or regroup > self._regroup):
+            self._keep_regroup(regroup)
         before = self.hash()
         for entry in told.entries:
             known = self._entries.get(entry.node)
@@ -114,7 +149,7 @@ class Staging:
             for entry in self._entries.values()
             if entry.stamp > theirs.get(entry.node, NO_BALLOT)
         )
-        if any(newer):
+        if any(newer) or (current and regroup != self._regroup):
             self.tell(sender)
 
     def check_invariants(self) -> None:

@@ -5,7 +5,7 @@ Promises: a partition changes owners only after each node that takes it over has
 present epoch, that it holds all of it; partitions that are ready together share one epoch. A member
 leaves only after it owns nothing, keeps no hints and has no leftovers, or if it was replaced and is
 down. Never: decides: that takes a majority (`decree.py`), so two stewards at once do no harm.
-Input: CommitPlan, CancelMoves, StageChange, ClearStaged, AskPlan, MovesReady, ticks.
+Input: CommitPlan, CancelMoves, StageChange, StageRegroup, ClearStaged, AskPlan, MovesReady, ticks.
 
 The first member in the ring that is up acts as the steward. An operator's plan is proposed by the
 node that the operator asked.
@@ -39,8 +39,9 @@ from kvnode.protocol.messages import (
     Planned,
     StageChange,
     StagedNow,
+    StageRegroup,
 )
-from kvnode.protocol.requests import Racks
+from kvnode.protocol.requests import REGROUP_PROTOCOL, REGROUP_TOO_EARLY, Racks
 from kvnode.protocol.ring import Member, Ring, majority
 from kvnode.protocol.types import Address, Millis, NodeId
 
@@ -91,7 +92,7 @@ class Steward:
         """Why the last proposal failed. The same reason is not told twice for one ring."""
         self._due_since: Millis = 0.0
         """Since when the next ring has been due; 0 while none is."""
-        self._planned: tuple[tuple[Ring, tuple[Change, ...], Racks], Plan] | None = None
+        self._planned: tuple[tuple[Ring, tuple[Change, ...], Racks, bool], Plan] | None = None
         self._next: Millis = 0.0
         self._absent: frozenset[NodeId] = frozenset()
         """Takers that are down, as the last event said."""
@@ -127,21 +128,38 @@ class Steward:
             return f"{ask.node} is leaving already"
         return ""
 
+    def on_stage_regroup(self, client: Address, ask: StageRegroup) -> None:
+        """An operator stages a regrouping. It ends with its epoch, so no next ring may be due."""
+        local = self._local
+        if not local.routes.is_member:
+            text = f"{local.me} is no member of this cluster: ask one that is"
+            return self._refuse(client, ask.rid, Error.INVALID, text, "kvctl node ls")
+        if local.protocol < REGROUP_PROTOCOL:
+            return self._refuse(client, ask.rid, Error.REFUSED, REGROUP_TOO_EARLY, "kvctl status")
+        if self.timed:
+            text = "partitions are still moving, or a member is leaving"
+            return self._refuse(client, ask.rid, Error.CONFLICT, text, "kvctl wait ring-ready")
+        self._staging.stage_regroup()
+        return self._tell_staged(client, ask.rid)
+
     def on_clear(self, client: Address, ask: ClearStaged) -> None:
         """An operator takes all staged changes back."""
         self._staging.clear()
         self._tell_staged(client, ask.rid)
 
     def _tell_staged(self, client: Address, rid: int) -> None:
-        self._outbox.ack(client, StagedNow(rid, self._local.routes.epoch, self._staging.changes()))
+        staging, epoch = self._staging, self._local.routes.epoch
+        self._outbox.ack(client, StagedNow(rid, epoch, staging.changes(), staging.regroups()))
 
     def _plan(self, racks: Racks) -> Plan:
         """The plan for the present ring and staged changes. It is kept, because planning takes a
         second in a cluster of a thousand members.
         """
-        inputs = self._local.routes.ring, self._staging.changes(), racks
+        ring, changes = self._local.routes.ring, self._staging.changes()
+        regroup = self._staging.regroups()
+        inputs = ring, changes, racks, regroup
         if self._planned is None or self._planned[0] != inputs:
-            self._planned = inputs, plan_of(*inputs)
+            self._planned = inputs, plan_of(ring, changes, racks, regroup=regroup)
         return self._planned[1]
 
     def on_ask_plan(self, client: Address, ask: AskPlan) -> None:

@@ -59,7 +59,7 @@ BAD_DISKS = ("fail-fsync", "full-disk")
 INSIDE, LINKS, SHARES = inside.KINDS, inside.LINKS, inside.SHARES
 KINDS = (*PROCESS, *INSIDE)
 """The same words as in `kvctl fault`."""
-RESHAPES = ("join", "leave", "replace", "cancel")
+RESHAPES = ("join", "leave", "replace", "cancel", "regroup")
 """The same words as in `kvctl cluster`."""
 
 
@@ -132,7 +132,7 @@ class Reshape(Struct, frozen=True, kw_only=True):
 
     at_ms: int
     kind: str
-    """`join`, `leave`, `replace` or `cancel`."""
+    """`join`, `leave`, `replace`, `cancel` or `regroup`."""
     node: str = ""
     """The node that joins, leaves or is replaced."""
     new: str = ""

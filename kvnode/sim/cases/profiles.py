@@ -119,6 +119,8 @@ def draw(
         if reshape or _one_in(change, weather.reshapes, nodes)
         else []
     )
+    if reshape and clients == MIXED:
+        changes = _with_regrouping(derive(seed, "regroups"), changes, lasts_ms)
     replaced = any(one.kind == "replace" for one in changes)
     load = Load(
         clients=shape.choice((3, 8, 16)),
@@ -191,6 +193,14 @@ def _mixed(case: Case, weather: Profile) -> Case:
         faults=tuple(sorted((*case.faults, *faults), key=lambda fault: fault.at_ms)),
         changes=case.changes + (join,) * joins,
     )
+
+
+def _with_regrouping(rng: Random, changes: list[Reshape], lasts_ms: int) -> list[Reshape]:
+    """In every other seed a regrouping comes before these changes, or among them."""
+    if rng.randrange(2):
+        return changes
+    regroup = Reshape(at_ms=rng.choice((100, rng.randrange(lasts_ms // 2))), kind="regroup")
+    return sorted([*changes, regroup], key=lambda change: change.at_ms)
 
 
 def _on_newcomers(rng: Random, changes: list[Reshape]) -> list[PlannedFault]:

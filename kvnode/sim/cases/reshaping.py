@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
+from kvnode.core.placement.plan import plan_of
 from kvnode.core.values.versions import Held
 from kvnode.protocol.messages import (
     AskPlan,
@@ -23,6 +24,7 @@ from kvnode.protocol.messages import (
     Put,
     StageChange,
     StagedNow,
+    StageRegroup,
     Written,
 )
 from kvnode.protocol.ring import Ring, majority, partition_of
@@ -81,10 +83,16 @@ class Operators:
                 via, CancelMoves(self._rid(), PATIENCE_MS), lambda told: self._told(change, told)
             )
             return
-        stage = StageChange(self._rid(), KINDS[change.kind], NodeId(change.node), change.new)
+        stage: ClientRequest
+        if change.kind == "regroup":
+            stage = StageRegroup(self._rid())
+        else:
+            stage = StageChange(self._rid(), KINDS[change.kind], NodeId(change.node), change.new)
         self._ask(via, stage, lambda told: self._staged(via, change, told))
 
     def _done(self, ring: Ring, change: Reshape) -> bool:
+        if change.kind == "regroup":
+            return not ring.moves and not plan_of(ring, (), regroup=True).ring.moves
         gone = change.node in ring.leaving or ring.member(NodeId(change.node)) is None
         if change.kind == "join":
             return ring.member(NodeId(change.node)) is not None

@@ -322,10 +322,11 @@ def _changes(scenario: Scenario) -> tuple[Reshape, ...]:
         where = f"change {place} ({turn.kind})"
         if turn.kind not in RESHAPES:
             raise ScenarioWrong(f"{where}: no such kind: one of {', '.join(RESHAPES)}")
-        if (turn.kind != "cancel") != bool(turn.node) or (turn.kind == "replace") != bool(turn.new):
+        has_node = turn.kind not in ("cancel", "regroup")
+        if has_node != bool(turn.node) or (turn.kind == "replace") != bool(turn.new):
             raise ScenarioWrong(
                 f"{where}: join and leave have a node, replace has a node and a new one, cancel "
-                f"none"
+                f"and regroup none"
             )
         new = turn.node if turn.kind == "join" else turn.new
         if new in first:

@@ -62,6 +62,7 @@ RUNS = {
     "node start": "n1",
     "node stop": "n3 --dry-run",
     "node logs": "n1",
+    "cluster regroup": "--dry-run",
     "cluster leave": "n3 --dry-run",
     "cluster clear": "",
     "cluster plan": "",

@@ -180,6 +180,12 @@ def test_it_does_not_mix_its_change_with_somebody_elses() -> None:
     assert len(small.staged) == 1 and not small.log
 
 
+def test_it_waits_while_a_regrouping_is_staged() -> None:
+    small = Small()
+    small.plan = lambda: plan_of(small.ring, small.staged, regroup=True)
+    assert scaler(small).turn().decision.cause == "staged"
+
+
 def test_a_cluster_that_does_not_answer_is_waited_for() -> None:
     """It is told, and nothing ends."""
 
