@@ -82,7 +82,7 @@ class Model:
         self._paused_at = clock.ns
         self._ring = cluster.ring
         self._cores = [Core(node) for node in cluster.nodes.values()]
-        self._events: list[tuple[int, int, Callable[[], object]]] = []
+        self._events: list[tuple[int, int, partial[object]]] = []
         self._numbers = count()
         self._frames: list[Callable[[], object]] = []
         self._rng = random.Random(1)

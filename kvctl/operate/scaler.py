@@ -264,7 +264,10 @@ def _of_others(cluster: ClusterReport, staged: Sequence[Change]) -> list[Change]
 def _keep_staged(client: Client, staged: Sequence[Change], kept: Sequence[Change]) -> None:
     """Withdraw the other staged changes. Nodes can only clear all."""
     if len(kept) < len(staged):
+        regroup = client.admin.plan().regroup
         client.admin.clear_staged()
+        if regroup:
+            client.admin.stage_regroup()
         for change in kept:
             client.admin.stage(change.kind, change.node, change.member.id if change.member else "")
 

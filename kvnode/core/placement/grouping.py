@@ -42,7 +42,7 @@ def regrouped(
     balanced = reassign(members, owners_before, q, n)
     if len(set(map(frozenset, balanced))) <= len(wanted):
         return balanced
-    names = []
+    names: list[list[NodeId]] = []
     for old, new in zip(before, _match(before, wanted), strict=True):
         kept = [i for i in old if i in new]
         gained = [i for i in new if i not in old]
