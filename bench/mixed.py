@@ -37,14 +37,15 @@ class WithCopies(Wanted, frozen=True, kw_only=True):
 
 
 WANTED = WithCopies(mode="strong", clients="mixed", profile="hostile", seconds=4, rate=32)
-NODES = range(3, 10)
+NODES = {3: 4, 4: 3, 5: 3, 6: 2, 7: 1, 8: 1, 9: 1}
+"""Size -> how often it is drawn. The time of a seed grows with its nodes, whose mean is five."""
 
 
 def verdicts(seeds: range, wanted: Wanted, sizes: Sequence[int], jobs: int) -> Iterator[Verdict]:
     """Run each seed with the number of nodes and the changes that follow from it."""
     groups = defaultdict(list)
     for seed in seeds:
-        nodes = derive(seed, "nodes").choice(sizes)
+        (nodes,) = derive(seed, "nodes").choices(sizes, [NODES[size] for size in sizes])
         groups[replace(wanted, nodes=nodes, reshape=bool(seed // 2 % 2))].append(seed)
     for kind, group in groups.items():
         yield from run_all(group, kind, jobs)
