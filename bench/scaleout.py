@@ -34,7 +34,9 @@ from kvnode.protocol.ring import Ring, partition_of
 from kvnode.shell.serve import tune_interpreter
 
 FRAME_NS, COMMIT_NS, SYNC_NS = 50_000, 200_000, 500_000
-WARM_UP_NS, MEASURED_NS = 30_000_000, 100_000_000
+WARM_UP_NS, MEASURED_NS = 30_000_000, 80_000_000
+SLICE_NS = 5_000_000
+"""Clusters that are compared take turns after so much of their time, because the machine's speed drifts."""
 ROUNDS = 5
 KEYS = key_names(20_000, shared_leaves=False)
 COMMANDS: dict[str, Callable[[bytes], Operation]] = {"GET": gets, "SET": sets}
@@ -56,8 +58,14 @@ class Row(NamedTuple):
     in_flight: int
 
 
-SHAPES = ((3, False, 255), (9, False, 255), (9, True, 255), (9, False, 765), (9, True, 765))
-ROWS = [Row(aware, *shape) for aware in (True, False) for shape in SHAPES]
+THREE_IN_FLIGHT = 255
+COMPARISONS = [
+    (Row(aware, 3, False, THREE_IN_FLIGHT), Row(aware, 9, False, load), Row(aware, 9, True, load))
+    for aware in (True, False)
+    for load in (THREE_IN_FLIGHT, 3 * THREE_IN_FLIGHT)
+]
+Samples = dict[Row, dict[str, list[tuple[float, float]]]]
+"""Row -> command -> its rate in each round, and the ratio to three nodes."""
 
 
 class Core:
@@ -73,7 +81,7 @@ class Core:
 
 
 class Model:
-    """Runs a cluster from one event to the next. Its time stands still between measurements."""
+    """Runs a cluster from one event to the next. Its time stands still between slices."""
 
     def __init__(self, clock: VirtualClock, cluster: LockstepCluster) -> None:
         SET(cluster, KEYS, IN_FLIGHT)()
@@ -93,8 +101,8 @@ class Model:
         for core in self._cores:
             core.node.transport.carry = self._frames.append
 
-    def rate(self, row: Row, command: str) -> float:
-        """Requests per second."""
+    def start(self, row: Row, command: str) -> None:
+        """Connect the clients of a row."""
         ring = self._ring
         self._clock.ns = self._paused_at
         self._until = self._clock.ns + WARM_UP_NS + MEASURED_NS
@@ -108,12 +116,19 @@ class Model:
                 core.clients.register(connection, selectors.EVENT_READ)
                 self._request(core, connection)
         self._tick()
-        while self._events:
+
+    def run_slice(self) -> bool:
+        """Go on for a moment. False once all requests are answered."""
+        self._paused_at += SLICE_NS
+        while self._events and self._events[0][0] < self._paused_at:
             self._clock.ns, _, event = heapq.heappop(self._events)
             event()
+        return bool(self._events)
+
+    def finish(self) -> float:
+        """Disconnect the clients. Returns their requests per second."""
         for core in self._cores:
             core.node.disconnect()
-        self._paused_at = self._clock.ns
         return self._answered * 1e9 / MEASURED_NS
 
     def _at(self, ns: int, event: Callable[..., object], *args: object) -> None:
@@ -188,35 +203,46 @@ def after_regrouping(ring: Ring) -> Ring:
     return replace(ring, owners=settled(plan_of(ring, (), regroup=True).ring).owners)
 
 
-def measure() -> dict[tuple[Row, str], list[float]]:
-    """The rate of each row and command, in each round."""
-    clock, models, rates = VirtualClock(), {}, defaultdict(list)
+def compare(models: dict[Row, Model], command: str) -> list[float]:
+    """The rates of clusters that run side by side."""
+    for row, model in models.items():
+        model.start(row, command)
+    running = list(models.values())
+    while running:
+        running = [model for model in running if model.run_slice()]
+    return [model.finish() for model in models.values()]
+
+
+def measure() -> Samples:
+    """Run all rounds."""
+    clock, models = VirtualClock(), []
+    samples: Samples = defaultdict(lambda: defaultdict(list))
     with ExitStack() as stack:
-        for nodes, regrouped in dict.fromkeys((row.nodes, row.regrouped) for row in ROWS):
+        for _, nodes, regrouped, _ in COMPARISONS[0]:
             home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             cluster = LockstepCluster(clock, home, nodes, after_regrouping if regrouped else None)
-            models[nodes, regrouped] = Model(clock, stack.enter_context(closing(cluster)))
+            models.append(Model(clock, stack.enter_context(closing(cluster))))
         tune_interpreter()
         for command in [*COMMANDS] * ROUNDS:
-            for row in ROWS:
-                rates[row, command].append(models[row.nodes, row.regrouped].rate(row, command))
-    return rates
+            for rows in COMPARISONS:
+                rates = compare(dict(zip(rows, models, strict=True)), command)
+                for row, rate in zip(rows, rates, strict=True):
+                    samples[row][command].append((rate, rate / rates[0]))
+    return samples
 
 
 def main() -> None:
     """Measure and publish."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    rates, lines = measure(), []
-    for row in ROWS:
+    lines = []
+    for row, by_command in measure().items():
         nodes = f"{row.nodes}, regrouped" if row.regrouped else str(row.nodes)
         cells = ["cluster-aware" if row.aware else "plain", nodes, str(row.in_flight)]
-        three = Row(row.aware, *SHAPES[0])
-        for command in COMMANDS:
-            pairs = zip(rates[row, command], rates[three, command], strict=True)
-            ratios = [rate / base for rate, base in pairs]
+        for samples in by_command.values():
+            rates, ratios = zip(*samples, strict=True)
             ratio = f"{median(ratios):.2f} ({min(ratios):.1f} to {max(ratios):.1f})"
-            cells += f"{round(median(rates[row, command]), -2):,.0f}", "" if row == three else ratio
+            cells += f"{round(median(rates), -2):,.0f}", "" if row.nodes == 3 else ratio
         lines.append(cells)
     head = "clients", "nodes", "in flight", "GET/s", "ratio", "SET/s", "ratio"
     publish("scale-out", METHOD, table(head, lines))

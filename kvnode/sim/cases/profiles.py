@@ -197,7 +197,7 @@ def _mixed(case: Case, weather: Profile) -> Case:
 
 def _with_regrouping(rng: Random, changes: list[Reshape], lasts_ms: int) -> list[Reshape]:
     """In every other seed a regrouping comes before these changes, or among them."""
-    if rng.randrange(2):
+    if not rng.randrange(2):
         return changes
     regroup = Reshape(at_ms=rng.choice((100, rng.randrange(lasts_ms // 2))), kind="regroup")
     return sorted([*changes, regroup], key=lambda change: change.at_ms)
