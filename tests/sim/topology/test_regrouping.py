@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvnode.protocol.messages import AskPlan, ClearStaged, Error, StageRegroup
+from kvnode.protocol.messages import AskPlan, ClearStaged, Error, Failed, StageRegroup
 from kvnode.protocol.requests import REGROUP_PROTOCOL
 from kvnode.sim.cases.reshaping import Watch
 from tests.harness.sim.reshaping import committed, filled, read_back, until_shaped
@@ -52,4 +52,5 @@ def test_it_is_refused_beside_an_older_member():
     world = filled(keys=0)
     world.node("n1").local.protocol = REGROUP_PROTOCOL - 1
 
-    assert ask(world, "n1", StageRegroup).error == Error.REFUSED
+    reply = ask(world, "n1", StageRegroup)
+    assert isinstance(reply, Failed) and reply.error == Error.REFUSED
