@@ -8,6 +8,7 @@ from __future__ import annotations
 from math import inf
 
 from kvctl.client.call import Call
+from kvctl.client.retries import only_reads
 from kvnode import config
 from kvnode.protocol.ranking import HedgeBudget, HedgeDelay
 from kvnode.protocol.requests import Failed, Get, Put, Scan
@@ -50,7 +51,7 @@ class Hedges:
             return bool(ask.author and ask.hedge_at) and not (ask.function or older)
         if type(ask) is Scan:
             return ask.quick
-        return not (type(ask) is Transact and ask.watched)
+        return type(ask) is not Transact or only_reads(ask)
 
     def grants(self, call: Call, now: float) -> bool:
         """Whether the budget allows a hedge now."""

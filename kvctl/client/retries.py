@@ -48,10 +48,16 @@ class Paused(list[tuple[float, Call]]):
         return due
 
 
+def only_reads(transaction: Transact) -> bool:
+    """Whether a transaction is known to write nothing."""
+    reads = b"GET", b"kv:version", b"kv:read", b"kv:part"
+    return not transaction.watched and all(step.function in reads for step in transaction.steps)
+
+
 def may_repeat(ask: ClientRequest, *, maybe_applied: bool) -> bool:
     """Whether another attempt at a request does no harm, though this one may have been applied."""
     if isinstance(ask, Transact):
-        return not (maybe_applied and ask.watched)  # without versions it only reads
+        return not maybe_applied or only_reads(ask)
     return not maybe_applied or not isinstance(ask, Get | Put) or safe_to_retry(ask)
 
 
