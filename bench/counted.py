@@ -217,10 +217,10 @@ WORKLOADS = {
     "eventual put": Workload(PUT, PUT),
     "eventual put, one in flight": Workload(PUT, PUT, in_flight=1, share=1 / 16),
     "SET, uncached": Workload(SET, SET, share=1 / 4, uncached=True),
-    "SET, uncached, one in flight": Workload(SET, SET, in_flight=1, share=1 / 16, uncached=True),
+    "SET, uncached, one in flight": Workload(SET, SET, in_flight=1, share=1 / 8, uncached=True),
     "eventual put, uncached": Workload(PUT, PUT, share=1 / 4, uncached=True),
     "eventual put, uncached, one in flight": Workload(
-        PUT, PUT, in_flight=1, share=1 / 16, uncached=True
+        PUT, PUT, in_flight=1, share=1 / 8, uncached=True
     ),
     "GET, five nodes": Workload(GET, SET, nodes=5),
     "SET, five nodes": Workload(SET, SET, nodes=5),

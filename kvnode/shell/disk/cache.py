@@ -72,7 +72,7 @@ class HotCache:
             if key in generation.records:  # a flushed memtable may have it as dropped
                 self.take(key)
         self._generations[0].records[key] = held
-        self._grow(entry_bytes(key, held))
+        self._grow(len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES)
 
     def missing(self, keys: list[bytes]) -> list[bytes]:
         """Those of these keys that have no entry for a record, not even as dropped."""
@@ -198,8 +198,3 @@ class HotCache:
             self._room += oldest.bytes
             dropped += oldest.records, oldest.registers
         return dropped
-
-
-def entry_bytes(key: bytes, held: Held) -> int:
-    """The memory that an entry takes: its bytes, and Python's objects around them."""
-    return len(key) + len(held.blob) + config.ENTRY_OVERHEAD_BYTES

@@ -24,12 +24,13 @@ CHUNKS = 2 * LEAVES // CHUNK_BYTES
 ANY_KEY = 0xFF
 MASKS = tuple(1 << low | 1 << high for low, high in combinations(range(8), 2))
 """The bits that a key may set. Their order is part of the format."""
+_MASK_COUNT = len(MASKS)
 _USED = re.compile(rb"[^\0]")
 
 
 def mask_of(key: bytes) -> int:
     """The bits of a key, by that part of its checksum which has not chosen its leaf."""
-    return MASKS[crc32(key) // SLOT_LEAVES % len(MASKS)]
+    return MASKS[crc32(key) // SLOT_LEAVES % _MASK_COUNT]
 
 
 class KeyFilter:

@@ -200,10 +200,11 @@ class Layers:
         if key in self._absent or not self.key_filter.may_have(RECORDS, key, leaf := leaf_of(key)):
             return None
         held = self.table.get(key)
-        self._verify(key, leaf, self.tree.remember_entry(key, held.digest) if held else None)
         if held is not None:
+            self._verify(key, leaf, self.tree.remember_entry(key, held.digest))
             self.cache.put(key, held)
         else:
+            self._verify(key, leaf, None)
             if len(self._absent) >= config.ABSENT_REMEMBERED:
                 self._absent.clear()
             self._absent.add(key)

@@ -329,7 +329,10 @@ class TableReader(Table):
         if not rows or key in self.hidden:
             return None
         row = rows[0][0]
-        return self.decode(key, row if type(row) is bytes else self._whole(row))
+        try:
+            return decode_row(key, row, self._boot)
+        except Damaged:  # or it is the number of a large row
+            return self.decode(key, self._whole(row))
 
     def _stored_rows(self, span: KeySpan, limit: int, registers: bool) -> RowPage:
         self._refuse_ranges()
