@@ -57,6 +57,7 @@ ENTRIES = {
     "fixture": Entry(f"bench.fixture {EMULATORS}", "tests", "As a test fixture", make="bench-fixture"),
 
     "counts": Entry("bench.counts", "cpu", "Instructions"),
+    "collections": Entry("bench.large_collections", "cpu", "Large collections"),
     "costs": Entry("bench.costs", "cpu", "CPU time by component"),
     "release": Entry("bench.rates release", "cpu", "Compared with another version",
                      make="bench-rates FOR=CHECKOUT"),
