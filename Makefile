@@ -87,6 +87,21 @@ test-apps: setup
 	cd .venv/apps && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
 	@touch $@
 
+# Twelve real applications with default settings, each queue with 5,000 jobs (or JOBS=N): about half an hour.
+# Needs npm, Ruby, and Debian's apt-get for Sidekiq. arq needs an older redis-py than the others.
+INTO := $(BIN)/pip install -q --disable-pip-version-check --no-warn-conflicts --target
+test-workloads: setup .venv/workloads/done
+	$(PYTEST) --timeout 3600 --durations 0 tests/workloads $(ARGS)
+
+.venv/workloads/done: $(wildcard tests/workloads/requirements*.txt) tests/workloads/package.json
+	rm -rf $(@D) && mkdir -p $(@D) && cp tests/workloads/package.json $(@D)
+	$(INTO) $(@D)/python -r tests/workloads/requirements.txt
+	$(INTO) $(@D)/arq -r tests/workloads/requirements-arq.txt
+	cd $(@D) && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
+	cd $(@D) && apt-get download -qq ruby-sidekiq ruby-redis ruby-connection-pool ruby-rack
+	cd $(@D) && for package in *.deb; do dpkg -x $$package ruby; done
+	@touch $@
+
 # Every example of the manual on real nodes: about three minutes.
 test-docs: setup  ## run the manual's examples on real nodes
 	$(PYTEST) --dist load -n 2 tests/manual/test_examples.py::test_the_examples_work

@@ -9,6 +9,7 @@ live/        whole clusters of real processes
 kvctl/       the command line and the Python clients
 console/     the full-screen console
 manual/      the pages of the manual, and their examples
+workloads/   job queues and other applications at their real size: `make test-workloads`
 apps/        locks, limiters, caches and sessions of others: `make test-apps`
 ops/         rolling upgrades, Prometheus and systemd: `make test-ops`
 kube/        the image, the compose file and the manifests: `make test-kube`

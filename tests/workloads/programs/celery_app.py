@@ -1,0 +1,11 @@
+"""Celery. One job in a hundred is delayed, and waits in the hash that all workers share."""
+
+import work
+from celery import Celery
+
+app = Celery("jobs", broker=work.URL)
+note = app.task(work.note, name="note")
+
+if __name__ == "__main__":
+    for number in range(work.JOBS):
+        note.apply_async((number,), countdown=None if number % 100 else 8)
