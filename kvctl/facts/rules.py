@@ -98,6 +98,7 @@ SHOULD_AGREE = (
     "allow_flush",
     "allow_unenforced_settings",
     "redis_mode",
+    "pubsub_counts",
     "identities_digest",
 )
 """Settings that make the outcome of a request depend on the node that it reaches."""

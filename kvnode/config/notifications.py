@@ -90,3 +90,6 @@ WATCH_WAIT_MS_MAX = 5_000
 
 WATCH_IDLE_MS = 10_000
 """A watch whose client does not ask for so long is forgotten."""
+
+BLOCKING_RETRIES_MAX = 8
+"""How often in a row a blocking pop is tried again that was held up. Then it gets that error."""

@@ -94,6 +94,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     redis_mode: str = "strong"
     """The mode in which connections of Redis clients begin: strong, quorum or eventual."""
 
+    pubsub_counts: str = "cluster"
+    """Whose subscribers PUBSUB NUMSUB counts: those of the `cluster`, or for clients that add up all
+    nodes themselves, those of this `node`."""
+
     page_bytes: int = 8_000
     """The size of the pages that this node writes of a large collection. A collection gets pages
     once it is a quarter larger than one, or exceeds `max_pair_bytes`."""
@@ -124,6 +128,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             )
         if not 1 <= self.hints_per_s <= HINTS_PER_S_CEILING:
             found.append(f"hints_per_s must be 1..{HINTS_PER_S_CEILING}, not {self.hints_per_s}")
+        if self.pubsub_counts not in ("cluster", "node"):
+            found.append(f"pubsub_counts must be cluster or node, not {self.pubsub_counts[:40]!r}")
         if not PAGE_BYTES_MIN <= self.page_bytes <= PAGE_BYTES_MAX:
             found.append(
                 f"page_bytes must be {PAGE_BYTES_MIN}..{PAGE_BYTES_MAX}, not {self.page_bytes}"

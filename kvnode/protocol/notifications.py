@@ -192,7 +192,7 @@ class ListTopics(DoorRequest, frozen=True):
 
 
 class CountSubscribers(DoorRequest, frozen=True):
-    """Answered with the cluster's number of subscribers for each topic."""
+    """Answered with the number of subscribers for each topic, as `pubsub_counts` says."""
 
     topics: tuple[Topic, ...]
 

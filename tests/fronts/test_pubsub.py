@@ -6,14 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kvnode import config
 from kvnode.auth.roles import Role
+from kvnode.core.functions import Problem
 from kvnode.core.functions.content import Refused
+from kvnode.fronts.common.asking import Run
 from kvnode.fronts.redis import blocking
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.fronts.redis.guarded import COMMAND_ROLES
 from kvnode.fronts.redis.table import SPECS
 from kvnode.protocol.notifications import Publication, Push, Topic, TopicKind
 from kvnode.protocol.redis.patterns import compiled, matches
+from kvnode.protocol.transactions import KEY_LOCKED, KEYS_IN_USE
 
 BLOCKING = [spec for spec in SPECS.values() if "blocking" in spec.flags]
 PUSH = Push(Topic(TopicKind.CHANNEL, b"c"), Publication(b"c", b"m"))
@@ -77,6 +81,26 @@ def test_a_publish_waits_for_the_write_before_it():
 )
 def test_a_wrong_command_is_refused_before_it_waits(lines, error):
     assert error in say(RedisConnection(1), *lines)
+
+
+@pytest.mark.parametrize(
+    ("error", "tries"),
+    [
+        (f"TRYAGAIN {KEYS_IN_USE}", 1 + config.BLOCKING_RETRIES_MAX),
+        (f"CLUSTERDOWN {KEY_LOCKED}", 1 + config.BLOCKING_RETRIES_MAX),
+        ("UNSURE the deadline passed", 1),
+        ("TRYAGAIN the disk of n1 is full", 1),
+    ],
+)
+def test_a_pop_is_tried_again_only_if_it_was_held_up_and_did_nothing(error, tries):
+    connection, pops = RedisConnection(1), 0
+    connection.receive(b"BLPOP q 0\r\n")
+    while (due := connection.take()).questions:
+        for number, question in due.questions:
+            is_pop = isinstance(question, Run) and question.function == b"LPOP"
+            pops += is_pop
+            connection.answer(number, Problem(error) if is_pop else 1)
+    assert (pops, due.output) == (tries, f"-{error}\r\n".encode())
 
 
 def test_a_reader_may_subscribe_but_neither_publish_nor_pop():

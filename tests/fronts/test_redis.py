@@ -18,9 +18,13 @@ from kvnode.core.functions import Problem, Reply
 from kvnode.core.functions.content import OK
 from kvnode.core.values.cursors import cursor_of
 from kvnode.fronts.common.asking import Ask, Question, Run, Together, Walk
+from kvnode.fronts.redis import keyed, pubsub
 from kvnode.fronts.redis.census import Census
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.resp import pack
+from kvnode.fronts.redis.scripts.requests import ScriptCache
+from kvnode.fronts.redis.table import PARENTS, SPECS, Handler
 from kvnode.protocol.redis.databases import STORED, stored_key
 from kvnode.protocol.types import EVENTUAL
 from tests.harness.fronts.one_dict import OneDict
@@ -437,3 +441,16 @@ def test_a_plain_info_counts_many_keys_in_parts_and_rests_between_them() -> None
         "db2": f"keys={pages},expires={pages},avg_ttl=2980",
     }
     assert pages_read(b"INFO keyspace") == pages
+
+
+def test_each_row_names_the_handler_that_knows_its_command() -> None:
+    def rows(handler: Handler) -> set[str]:
+        return {name for name, spec in SPECS.items() if spec.handler is handler}
+
+    assert rows(Handler.CONNECTION) == RedisConnection(1)._commands.keys()
+    assert rows(Handler.SCRIPT) == ScriptCache().commands.keys()
+    assert rows(Handler.SUBSCRIPTION) == pubsub.SUBSCRIBING.keys()
+    assert {name.removesuffix("|help") for name in rows(Handler.HELP)} == PARENTS
+    functions = {name.partition("|")[0].upper().encode() for name in rows(Handler.KEYS)}
+    assert functions <= {*FUNCTIONS.single, *FUNCTIONS.several, *keyed.SPECIAL}
+    assert all(spec.role != "read" for spec in SPECS.values() if "write" in spec.flags)

@@ -16,6 +16,7 @@ from kvnode.core.notifications.topics import TopicIndex
 from kvnode.core.state.local import Local
 from kvnode.protocol.messages import Error
 from kvnode.protocol.notifications import (
+    CountSubscribers,
     DoorReply,
     Gap,
     Publication,
@@ -55,6 +56,11 @@ class Subscribers:
             self._index.add(topic, client)
             self._leases.add(topic)
         return self._leases.when_confirmed(partial(to_door, local, client, DoorReply(request.rid)))
+
+    def on_count_subscribers(self, client: Address, request: CountSubscribers) -> None:
+        """Count this node's subscribers of some channels."""
+        counts = tuple(len(self._index.listeners.get(topic, ())) for topic in request.topics)
+        to_door(self._local, client, DoorReply(request.rid, counts))
 
     def _no_room(self, more: int) -> Refusal | None:
         count, limit = self.interests + more, config.SUBSCRIPTIONS_MAX

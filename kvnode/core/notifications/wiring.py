@@ -39,13 +39,15 @@ class Notifications:
 
     def rows_for_clients(self) -> tuple[Handled, ...]:
         """What a client or a front door may say, and who acts on it."""
+        per_node = self._local.settings.pubsub_counts == "node"
+        counter = self._subscribers if per_node else self.publisher
         return (
             from_client(n.WatchKeys, self._watches.on_watch),
             from_client(n.Subscribe, self._subscribers.on_subscribe),
             from_client(n.Unsubscribe, self._subscribers.on_unsubscribe),
             from_client(n.Publish, self.publisher.on_publish),
             from_client(n.ListTopics, self.publisher.on_list_topics),
-            from_client(n.CountSubscribers, self.publisher.on_count_subscribers),
+            from_client(n.CountSubscribers, counter.on_count_subscribers),
             from_client(n.AwaitKeys, self._waiters.on_await_keys),
             from_client(n.EndWait, self._waiters.on_end_wait),
             from_client(n.Disconnected, self._on_disconnected),

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
 from msgspec import Struct
@@ -23,7 +23,7 @@ from kvnode.core.functions.registry import Functions
 from kvnode.fronts.common.asking import Question, Run, Together
 from kvnode.fronts.common.pipeline import Packer, Pipeline
 from kvnode.protocol.counts import CommandCounts
-from kvnode.protocol.notifications import Push
+from kvnode.protocol.notifications import Push, Topic
 
 TOO_LONG = Problem(
     "ERR the pipeline is too long, and this was not carried out: unread replies and waiting commands "
@@ -162,6 +162,11 @@ class Connection(ABC):
     def subscribed(self) -> tuple[int, int, int]:
         """How many channels, patterns and shard channels it has."""
         return 0, 0, 0
+
+    @property
+    def topics(self) -> Iterable[Topic]:
+        """Those subscriptions."""
+        return ()
 
     def push(self, push: Push) -> None:  # noqa: B027 -- most protocols have no subscriptions
         """A message for one of its subscriptions."""

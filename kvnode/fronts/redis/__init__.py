@@ -1,6 +1,6 @@
 """The Redis protocol.
 
-table.py         a row for each command: arguments, keys, and whether it writes. Read this first
+table.py         a row for each command: arguments, keys, role and handler. Read this first
 functions/       what each command makes of the values of its keys
 resp.py          bytes to commands, replies to bytes
 connection.py    one connection, and the commands that change it

@@ -22,6 +22,7 @@ from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.resp import Verbatim
 from kvnode.fronts.redis.slowlog import slowlog
 from kvnode.protocol.activity import SlowRequest
+from kvnode.protocol.notifications import TopicKind
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority
 
@@ -178,7 +179,7 @@ class About:
                 "aof_rewrite_in_progress": 0,
                 "aof_last_write_status": "ok" if report.writable else "err",
             },
-            "Stats": stats,
+            "Stats": stats | _topic_counts(guests.visitors),
             "Replication": {
                 "role": "master",
                 "connected_slaves": min(self._ring().n - 1, self._guide.peers_up),
@@ -230,6 +231,17 @@ def chosen(visitors: Sequence[Visitor], words: Sequence[bytes], own: int) -> lis
             case _:
                 raise Refused(SYNTAX)
     return [v for v in visitors if v.number != spared]
+
+
+def _topic_counts(visitors: Sequence[Visitor]) -> dict[str, int]:
+    """The channels and patterns to which this node's clients have subscribed."""
+    topics = {topic for visitor in visitors for topic in visitor.connection.topics}
+    kinds = [topic.kind for topic in topics]
+    return {
+        "pubsub_channels": kinds.count(TopicKind.CHANNEL),
+        "pubsub_patterns": kinds.count(TopicKind.PATTERN),
+        "pubsubshard_channels": kinds.count(TopicKind.SHARD),
+    }
 
 
 def _flags(visitor: Visitor) -> str:

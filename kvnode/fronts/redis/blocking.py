@@ -1,7 +1,7 @@
 """Blocking pops and moves: BLPOP and its relatives.
 
 Promises: waiting writes nothing, and an element is taken by one ordinary pop. Never: repeats a pop that
-has failed, or begins one for a client that has left, or at a node that stops.
+may have been carried out, or begins one for a client that has left, or at a node that stops.
 
     join the queues ─► read the lengths ─► pop the first key with elements ─► reply
                              ▲    │ all empty        │ another client was quicker
@@ -27,6 +27,7 @@ from kvnode.fronts.redis.keyed import request_of
 from kvnode.fronts.redis.table import SPECS
 from kvnode.protocol.notifications import AwaitKeys, EndWait
 from kvnode.protocol.redis.databases import key_problem, stored_key
+from kvnode.protocol.transactions import CONTENDED
 
 Args = Sequence[bytes]
 
@@ -121,6 +122,13 @@ def awaited_keys(keys: Args, db: int) -> tuple[bytes, ...]:
     return tuple(stored_key(db, key) for key in keys)
 
 
+def was_held_up(reply: Reply) -> bool:
+    """Whether a command has done nothing, because others used its keys or its time ran out."""
+    if not isinstance(reply, Problem) or not reply.text.startswith(("TRYAGAIN", "CLUSTERDOWN")):
+        return False
+    return reply.text.endswith(CONTENDED) or "deadline" in reply.text
+
+
 class BlockingPop:
     """The steps of one blocking command."""
 
@@ -131,6 +139,8 @@ class BlockingPop:
         self._listener = listener
         self._stored = awaited_keys(pop.keys, db)
         self._waited = False
+        self._held_up = 0
+        """How often that has happened since it last slept."""
 
     def request(self) -> Request:
         """Ask the node when to read the keys."""
@@ -160,7 +170,7 @@ class BlockingPop:
             if length == WRONG_TYPE and self._waited:
                 continue
             if isinstance(length, Problem):
-                return self._finish(length)
+                return self._popped(length)
             if length:
                 # Earlier keys go first, and may have been read before a push that came before this one.
                 return self._read_before(place)
@@ -169,10 +179,13 @@ class BlockingPop:
             pop = self._pop.take(self._pop.keys[len(lengths)])
             return Then(in_database(pop, self._db), self._popped)
         self._listener.blocked = self._waited = True
+        self._held_up = 0
         return self.request()
 
     def _popped(self, reply: Reply) -> Request:
-        if reply is not None:
+        if was_held_up(reply) and self._held_up < config.BLOCKING_RETRIES_MAX:
+            self._held_up += 1
+        elif reply is not None:
             return self._finish(reply)
         # The write that emptied the key wakes only the first waiter, and other keys may have elements.
         self._listener.blocked = self._waited

@@ -15,7 +15,7 @@ What a command means stands in docs/redis.md.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -44,9 +44,10 @@ from kvnode.fronts.redis.keyed import PLAIN, in_mode, request_of
 from kvnode.fronts.redis.modes import mode_in
 from kvnode.fronts.redis.resp import NULL_ARRAY, Command, Requests, pack, pack_pushes
 from kvnode.fronts.redis.scripts.requests import EVALSHA, ScriptCache, pack_only
+from kvnode.fronts.redis.table import Handler
 from kvnode.fronts.redis.transaction import transaction
 from kvnode.protocol.counts import UNKNOWN_COMMAND
-from kvnode.protocol.notifications import Push, Unsubscribe
+from kvnode.protocol.notifications import Push, Topic, Unsubscribe
 from kvnode.protocol.redis.databases import MARK, STORED, stored_key
 from kvnode.protocol.ring import hash_slot
 from kvnode.protocol.types import MODES, STRONG
@@ -60,18 +61,6 @@ NAMES = {name.upper().encode(): name for name in TOP}
 AT_ONCE = {"exec", "discard", "multi", "watch", "quit", "reset"}
 """Commands that a transaction does not queue."""
 
-ASKED = {
-    "client",
-    "cluster",
-    "config",
-    "debug",
-    "kv.story",
-    "slowlog",
-    "time",
-    "wait",
-}
-"""Commands that go to the node as they are, subcommands included, unless the connection knows the
-answer."""
 
 ARGUMENT_BYTES = 48
 """What Python needs to keep an argument, beside its bytes."""
@@ -284,13 +273,13 @@ class RedisConnection(Connection):
                 return
             self._spoilt = True
             request: Request = Known(spec)
-        elif spec.name in pubsub.SUBSCRIBING:
+        elif spec.handler is Handler.SUBSCRIPTION:
             self._accept_subscribing(spec.name, command[1:])
             return
         elif self._queue is not None and spec.name not in AT_ONCE:
             self._queue.append((spec, command))
             request = Known(QUEUED)
-        elif "blocking" in spec.flags:
+        elif spec.handler is Handler.BLOCKING:
             request = self._blocking(spec, command, waits=True)
         else:
             request = self._request(spec, command)
@@ -339,27 +328,25 @@ class RedisConnection(Connection):
 
     def _request(self, spec: Spec, command: Command) -> Request:
         """What a command asks of the node. Commands of the connection change its state here."""
-        own = self._commands.get(spec.name)
-        if own is None:
-            parent, _, word = spec.name.partition("|")
-            if word == "help":
-                return Known(help_of(parent))
-            if parent in ASKED:
-                return Ask(parent.upper().encode(), tuple(command[1:]))
-            if "blocking" in spec.flags:
-                return self._blocking(spec, command, waits=False)
-            if spec.name in self._scripts.commands:
-                request = self._scripts.request(spec.name, command[1 + bool(word) :])
-            else:
+        parent, _, word = spec.name.partition("|")
+        match spec.handler:
+            case Handler.KEYS:
                 request = request_of(spec, command[1:], next(self._seeds))
-            request = in_database(request, self.db)
-            return in_mode(
-                request, self.mode, reads="readonly" in spec.flags, quorums=self._quorums
-            )
-        try:
-            return own(command[1 + ("|" in spec.name) :])
-        except Refused as refused:
-            return Known(refused.problem)
+            case Handler.CONNECTION:
+                try:
+                    return self._commands[spec.name](command[1 + bool(word) :])
+                except Refused as refused:
+                    return Known(refused.problem)
+            case Handler.SCRIPT:
+                request = self._scripts.request(spec.name, command[1 + bool(word) :])
+            case Handler.BLOCKING:
+                return self._blocking(spec, command, waits=False)
+            case Handler.NODE:
+                return Ask(parent.upper().encode(), tuple(command[1:]))
+            case _:
+                return Known(help_of(parent))
+        request = in_database(request, self.db)
+        return in_mode(request, self.mode, reads="readonly" in spec.flags, quorums=self._quorums)
 
     def _packer(self, *, executes: bool = False) -> Packer:
         """Packs the reply to the command that was just accepted."""
@@ -583,6 +570,11 @@ class RedisConnection(Connection):
             return 0, 0, 0
         channels, patterns, shards = (self._subscriptions.counts[kind] for kind in pubsub.LETTERS)
         return channels, patterns, shards
+
+    @property
+    def topics(self) -> Iterable[Topic]:
+        """Those subscriptions."""
+        return () if self._subscriptions is None else self._subscriptions.topics
 
     def push(self, push: Push) -> None:
         """A message for one of its subscriptions."""

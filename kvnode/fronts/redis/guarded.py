@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from kvnode import config
-from kvnode.auth.roles import Role, by_name
+from kvnode.auth.roles import Role
 from kvnode.core.functions import Problem
 from kvnode.core.functions.content import Refused
 from kvnode.fronts.common.asking import Known, Request
@@ -25,34 +25,8 @@ from kvnode.fronts.redis.scopes import command_in_scope, without_keyspace
 from kvnode.fronts.redis.scripts.requests import with_channels
 from kvnode.fronts.redis.table import SPECS
 
-_WITHOUT_KEYS = {
-    Role.READ: """
-        randomkey keys scan dbsize wait object object|help multi exec discard watch unwatch
-        script script|load script|exists script|help
-        ping echo quit reset hello auth select time info readonly readwrite asking
-        client client|id client|getname client|setname client|setinfo client|info client|no-evict
-        client|no-touch client|reply client|tracking client|getredir client|help
-        config config|get config|help slowlog slowlog|help function function|list function|help
-        command command|count command|docs command|info command|list command|getkeys command|help
-        cluster cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
-        cluster|myid cluster|countkeysinslot cluster|help
-        memory memory|help kv.mode kv.order kv.story
-        subscribe unsubscribe psubscribe punsubscribe ssubscribe sunsubscribe pubsub pubsub|help
-        pubsub|channels pubsub|numsub pubsub|numpat pubsub|shardchannels pubsub|shardnumsub
-    """,
-    Role.WRITE: "publish spublish",
-    Role.ADMIN: """
-        flushall flushdb debug client|list client|kill config|set config|resetstat function|flush
-        slowlog|get slowlog|len slowlog|reset
-        script|flush script|kill
-    """,
-}
-COMMAND_ROLES = {
-    name: Role.READ if "readonly" in spec.flags else Role.WRITE
-    for name, spec in SPECS.items()
-    if spec.has_keys
-} | by_name(_WITHOUT_KEYS)
-"""A subcommand stands behind its command and a bar. The role of a command on keys follows from its row."""
+COMMAND_ROLES = {name: Role[spec.role.upper()] for name, spec in SPECS.items()}
+"""A subcommand stands behind its command and a bar."""
 
 NO_AUTH = Problem("NOAUTH Authentication required.")
 HELLO_NO_AUTH = Problem(

@@ -22,6 +22,7 @@ from kvnode.fronts.redis.commands import Spec, look_up
 from kvnode.fronts.redis.databases import SAME_OBJECT
 from kvnode.fronts.redis.functions.declared import FUNCTIONS
 from kvnode.fronts.redis.keyed import PLAIN, request_of
+from kvnode.fronts.redis.table import Handler
 from kvnode.fronts.redis.xread import StreamRead
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
 from kvnode.protocol.redis.databases import stored_key
@@ -31,8 +32,6 @@ MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script
 NOT_ALLOWED = Problem("ERR This Redis command is not allowed from script")
 READ_ONLY = Problem("ERR Write commands are not allowed from read-only scripts.")
 DISCARDED = Problem("ERR this run of the script lacks keys or pages")
-GROUPS = frozenset(("string", "bitmap", "generic", "hash", "list", "set", "sorted-set", "stream"))
-"""Of these groups a script may call the commands that name their keys."""
 DELETES = (b"del", b"DEL")
 
 
@@ -144,15 +143,13 @@ class ScriptKeys:
                 return Known(READ_ONLY if self.read_only else self._publish(message))
             case "xread":
                 return StreamRead(args).at_once()
-            case _ if "blocking" in spec.flags:
+            case _ if spec.handler is Handler.BLOCKING:
                 return blocking.parse(spec.name, args).at_once
             case "copy" if [word.upper() for word in args[2:]] in ([], [b"REPLACE"]):
                 same = args[0] == args[1]
                 run = Run(args[0], b"COPY", tuple(args[2:]), more=(args[1],))
                 return Known(SAME_OBJECT) if same else run
-            case "copy" | "move":
-                return Known(NOT_ALLOWED)
-            case _ if spec.group in GROUPS and spec.has_keys:
+            case _ if spec.handler is Handler.KEYS:
                 return request_of(spec, args, next(self._shared.seeds))
             case _:
                 return Known(NOT_ALLOWED)
