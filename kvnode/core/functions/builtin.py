@@ -29,7 +29,7 @@ from kvnode.protocol.redis.kinds import HEAD_KINDS, PAGED_KINDS
 from kvnode.protocol.types import FLAG_BITS, KIND_BITS, LEASE_BITS, pack_meta
 
 READ_STEP = pack_step(b"kv:read", ())
-READ_STORED = b"kv:stored"
+READ_STORED = b"kv:head"
 
 
 def get(content: Content, args: Sequence[bytes], now: int) -> Outcome:
@@ -48,7 +48,7 @@ def read(content: Content, args: Sequence[bytes], now: int) -> Outcome:
 
 
 def read_stored(content: Content, args: Sequence[bytes], now: int) -> Outcome:
-    """`kv:stored`: the same for a coordinator, which is also given a head."""
+    """`kv:head`: the same for a coordinator, which is also given a head."""
     if content.value is None:
         return Outcome(None)
     return Outcome((content.value, content.expires_at, content.flags, content.kind))

@@ -240,6 +240,7 @@ class Local:
         """What must hold between turns, of everything shared. Raises AssertionError."""
         self.outbox.check_invariants()
         self.budget.check_invariants()
+        self.paged_keys.check_invariants()
         self.promises.check_invariants()
         self.standing.check_invariants()
 

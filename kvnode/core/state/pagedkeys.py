@@ -51,3 +51,7 @@ class PagedKeys:
         if not self.stored:
             self.stored = True
             self._outbox.note(STORED, b"1")
+
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert len(self.hinted) <= config.PAGED_KEYS_MAX, f"{len(self.hinted)} keys are remembered"

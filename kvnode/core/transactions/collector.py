@@ -213,6 +213,10 @@ class PageCollector:
             else:
                 return [page_key(live.head.id, number) for number in (ANCHOR, *numbers)]
 
+    def check_invariants(self) -> None:
+        """What must hold between turns. Raises AssertionError."""
+        assert not (self._running and self._tasks.idle), "a pass waits for nothing"
+
 
 def _pages_of(collection: bytes) -> KeySpan:
     return span_after(b"", PAGES_HEADER + collection)

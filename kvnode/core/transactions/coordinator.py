@@ -281,4 +281,5 @@ class Transactions:
         """What must hold between turns. Raises AssertionError."""
         self.scripts.check_invariants()
         self._queue.check_invariants()
+        self._collector.check_invariants()
         assert len(self._settling) <= self.tasks.transactions, f"nothing settles {self._settling}"

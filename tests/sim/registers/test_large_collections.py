@@ -293,7 +293,7 @@ def test_no_client_names_a_page_or_puts_a_head() -> None:
         m.Transact(
             4, (KeyStep(b"twin", b"kv:write", (head, b"0", b"0", b"%d" % (HEAD | LIST))),), 0
         ),
-        m.Transact(5, (KeyStep(b"q", b"kv:stored"),), 0),
+        m.Transact(5, (KeyStep(b"q", b"kv:head"),), 0),
     ):
         assert world.ask("n1", request).error == m.Error.INVALID
 
