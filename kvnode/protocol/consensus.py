@@ -141,6 +141,8 @@ class Votes(Wire, frozen=True, tag=142):
 
     rid: Rid
     votes: Annotated[list[KeyVote], COLUMN]
+    values: Annotated[dict[WireKey, Blob], COLUMN] | None = None
+    """For a Prepare that named no value: the stored registers that have one. It is a cheaper yes."""
 
     def validate(self, sender: NodeId, checks: Checks) -> str:
         for vote in self.votes:

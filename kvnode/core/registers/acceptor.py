@@ -48,6 +48,7 @@ from kvnode.protocol.consensus import (
     Votes,
 )
 from kvnode.protocol.replication import RECOVERING, UNREADABLE, ReplicaRefused
+from kvnode.protocol.requests import HEDGING_PROTOCOL
 from kvnode.protocol.types import NO_BALLOT, NodeId, Time
 
 Proposal = AcceptRegisters | ProposeRegisters
@@ -72,30 +73,39 @@ class Acceptor:
     def on_prepare(self, sender: NodeId, request: PrepareRegisters) -> None:
         """Answer a Prepare: mostly at once."""
         votes, durable = self.promise(sender, request)
-        self._outbox.reply(sender, Votes(request.rid, votes), volatile=not durable)
+        self._outbox.reply(sender, votes, volatile=not durable)
 
     def on_accept(self, sender: NodeId, request: Proposal) -> None:
         """Answer an Accept, after its commit."""
         self._outbox.ack(sender, Votes(request.rid, self.accept(sender, request)))
 
-    def promise(self, sender: NodeId, request: PrepareRegisters) -> tuple[list[KeyVote], bool]:
+    def promise(self, sender: NodeId, request: PrepareRegisters) -> tuple[Votes, bool]:
         """Promise a ballot for each key that has promised no higher one. Returns the votes, and whether
         they may be told before the next commit.
         """
         local = self._local
         keys = request.keys
         kept, promised, votes = self._registers(request)
+        ballot, named = pack_ballot(request.ballot), request.accepted
+        tells_values = local.protocol >= HEDGING_PROTOCOL and NOT_ACCEPTED in named
         granted = {}
+        values = {}
         for place, key in enumerate(keys):
             if place in votes:
                 continue
-            vote = self._promise(request, place, kept[place], promised[place])
+            own = kept[place]
+            has_value = tells_values and own >= VALUED and not own[0] & DELETED
+            if has_value and named[place] == NOT_ACCEPTED and ballot >= promised[place]:
+                granted[key] = values[key] = own
+                continue
+            vote = self._promise(request, place, own, promised[place])
             if vote is not None:
                 votes[place] = vote
             if vote is None or vote.verdict == Verdict.YES:
-                granted[key] = kept[place]
+                granted[key] = own
         if sender != local.me:
             self._prepares.note(sender, keys, request.ranks)
+        if sender != local.me and min(kept) < VALUED:
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
         durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
@@ -103,7 +113,7 @@ class Acceptor:
         listed = list(votes.values())
         if changed or (granted and not local.promises.is_durable(request.ballot)):
             self._outbox.note_unsynced(sender, listed)
-        return listed, durable and not changed
+        return Votes(request.rid, listed, values or None), durable and not changed
 
     def _promise(
         self, request: PrepareRegisters, place: int, kept: bytes, promised: PackedBallot
@@ -140,13 +150,14 @@ class Acceptor:
                 continue
             own = kept[place]
             ballot = register[ACCEPTED]
+            latest = own[ACCEPTED]
             if (
                 ballot < promised[place]
-                or (bases and own[ACCEPTED] > bases[place])
+                or (bases and latest > bases[place])
                 or (may_hide_versions and self.newest_beside(keys[place], own))
             ):
                 votes[place] = _outbid(place, promised[place])
-            elif ballot == promised[place] and _is_second_value(own, register):
+            elif ballot == latest and register[HEAD_BYTES:] != own[HEAD_BYTES:]:
                 local.counters["malformed_records"] += 1
                 votes[place] = KeyVote(place, Verdict.REFUSED, reason=SECOND_VALUE)
             elif short_of_room and not register_fits(
@@ -239,10 +250,6 @@ class Acceptor:
         """What tells a proposer that a key has mode `eventual` (`state/modes.py`)."""
         vacant = kept < VALUED or kept[0] & (DELETED | LOCKED) == DELETED
         return newest_version(self._local, key) if vacant and self._outbox.any_records else 0
-
-
-def _is_second_value(own: bytes, register: bytes) -> bool:
-    return register[ACCEPTED] == own[ACCEPTED] and register[HEAD_BYTES:] != own[HEAD_BYTES:]
 
 
 def _outbid(place: int, promised: PackedBallot) -> KeyVote:

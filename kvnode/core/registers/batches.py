@@ -37,6 +37,8 @@ from kvnode.core.state.dispatch import from_node
 from kvnode.core.state.local import Local
 from kvnode.core.values.consensus import (
     ACCEPT,
+    ACCEPTED,
+    HEAD_BYTES,
     NOT_ACCEPTED,
     PREPARE,
     PackedBallot,
@@ -230,7 +232,7 @@ class RoundBatches:
             for owner in one.poll.members:
                 rows_of[owner].append(row)
         if batch.kind is ProposeRegisters:
-            batch.unconfirmed = dict(zip(batch.rounds, rows_of.pop(local.me), strict=True))
+            batch.unconfirmed = {row[0]: row for row in rows_of.pop(local.me, ())}
         out = local.peers.avoided if rounds[0].thorough else local.peers.suspected
         for owner, rows in rows_of.items():
             request = self._request(batch, batch.kind, owner, rows)
@@ -287,7 +289,27 @@ class RoundBatches:
         keys = batch.unanswered.pop(sender)
         if refused and batch.phase == ACCEPT:
             self._stragglers.miss([keys[place] for place in refused if place < len(keys)], sender)
+        if answer.values and batch.phase == PREPARE and not self._take_values(batch, answer.values):
+            batch.unanswered[sender] = keys
+            return self._lose(batch, [sender], "malformed record")
         return self._count(batch, sender, keys, answer.votes)
+
+    def _take_values(self, batch: RoundBatch, registers: dict[bytes, bytes]) -> bool:
+        """Let rounds build on the latest of the values that owners have. False if one is malformed."""
+        rounds = batch.rounds
+        for key, register in registers.items():
+            one = rounds.get(key)
+            if one is None or register[ACCEPTED] <= one.accepted:
+                continue
+            if len(register) <= HEAD_BYTES:
+                return False
+            accepted = unpack_ballot(register[ACCEPTED])
+            record = value_of(self._local, accepted, register[HEAD_BYTES:])
+            if not record or accepted > batch.ballot:
+                return False
+            one.accepted = register[ACCEPTED]
+            one.record = record
+        return True
 
     def _on_own_votes(self, answer: tuple[RoundBatch, list[bytes], list[KeyVote]]) -> None:
         batch, keys, votes = answer

@@ -70,7 +70,10 @@ class Intake:
     def _problem(self, ask: Get | Put) -> Refusal | None:
         """What is wrong with the request, or with this node."""
         local = self._local
-        problem = strong_problem(ask, pair_limit(local, ask))
+        limit = local.settings.max_pair_bytes
+        if type(ask) is Put and len(ask.key) + len(ask.value or b"") > limit:
+            limit = pair_limit(local, ask)
+        problem = strong_problem(ask, limit)
         if problem:
             return Refusal(Error.INVALID, problem, "")
         named = isinstance(ask, Put) and (ask.deadline or ask.author)

@@ -47,7 +47,7 @@ from kvnode.core.registers.batches import RoundBatches
 from kvnode.core.registers.choice import as_of
 from kvnode.core.registers.intents import blocks
 from kvnode.core.registers.lanes import Lanes
-from kvnode.core.registers.onetrip import OneTripWrites
+from kvnode.core.registers.onetrip import ONE_TRIP_PROTOCOL, OneTripWrites
 from kvnode.core.registers.outcomes import (
     Blocked,
     Redirected,
@@ -300,7 +300,7 @@ class Proposer:
             one.ballot = ballot
             current = self._current_value(one)
             proposal = () if current is None else self._proposal(one, current)
-            if isinstance(proposal, Refusal) or not proposal:
+            if not isinstance(proposal, tuple) or not proposal:
                 others.append(one)  # an answer without an Accept needs the promises of a majority
             elif proposal is one.record and _has_not_swapped(one):
                 if one.awaited:
@@ -336,13 +336,17 @@ class Proposer:
         if one.newest and not one.maybe_applied and meets_eventual_key(one, current):
             return self._redirect(one)
         proposal = self._proposal(one, current)
-        if isinstance(proposal, Refusal):
+        if not isinstance(proposal, tuple):
             return self.fail(one, proposal.error, proposal.text, proposal.hint)
         if not proposal:
             return self._written([one])
         if proposal is one.record and _has_not_swapped(one) and self._holds_the_same(one):
             # Nothing was written, and its scripts run again on this value: they need no Accept of it.
             return self._written([one])
+        remote = one.partition not in local.routes.held
+        if remote and not one.newest and local.protocol >= ONE_TRIP_PROTOCOL:
+            # Those who have promised pass its further checks. So it can share the turn's message.
+            return self.batches.accept(one, proposal, ProposeRegisters)
         return self.batches.accept(one, proposal)
 
     def _current_value(self, one: Round) -> Record | None:

@@ -120,7 +120,7 @@ class Round(Struct, gc=False):
 
     def learn(self) -> None:
         """Take the latest value of the owners that have promised. Those without a vote here have the
-        one that this node named.
+        one that this node named, or one that it has taken from `Votes.values`.
         """
         if len(self.promises) == len(self.poll.agreed):
             self.accepted, self.record = NOT_ACCEPTED, ()

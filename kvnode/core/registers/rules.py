@@ -57,6 +57,8 @@ def strong_problem(ask: Get | Put, limit: int) -> str:
             decode_context(context_key(ask.key), ask.context)
         except BadContext as error:
             return str(error)
+    if ask.value is None and not ask.meta and len(ask.key) <= limit:
+        return ""
     return pair_problem(ask, limit)
 
 

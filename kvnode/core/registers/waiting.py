@@ -153,8 +153,8 @@ class OpenPrepares:
 
     def older(self, key: bytes, began: Time) -> bool:
         """Whether a round of this key is under way whose request began earlier."""
-        for node, rounds in self._rounds.items():
-            if key in rounds and node not in self._local.peers.avoided:
+        for rounds in self._rounds.values():
+            if key in rounds:
                 theirs, asked = rounds[key]
                 if theirs < began and asked > self._local.now - config.YIELD_MS:
                     return True
@@ -163,6 +163,8 @@ class OpenPrepares:
     def on_tick(self, now: Millis) -> None:
         """Forget the rounds that were given up."""
         for node, rounds in list(self._rounds.items()):
+            if node in self._local.peers.avoided:
+                rounds.clear()
             self.close(
                 node, [key for key, (_, at) in rounds.items() if now - at >= config.YIELD_MS]
             )

@@ -116,7 +116,7 @@ class Routes:
 
     def holds_all(self, keys: Sequence[bytes]) -> bool:
         """Whether it `holds` the partitions of all these keys."""
-        return self.sole_peers is not None or self.held.issuperset(self.partitions(keys))
+        return self.sole_peers is not None or self.held.issuperset(hash_slots(keys, self.shift))
 
     def settled_peers(self, key: bytes) -> tuple[NodeId, ...] | None:
         """The other owners of a key; None if this node is no owner, or if the key moves."""

@@ -133,8 +133,8 @@ class HotCache:
     def take_register(self, key: bytes) -> bytes | None:
         """Remove the register of a key that is being written, and return it."""
         for generation in self._generations:
-            register = generation.registers.pop(key, None)
-            if register is not None:
+            if key in generation.registers:
+                register = generation.registers.pop(key)
                 size = len(key) + len(register) + config.ENTRY_OVERHEAD_BYTES
                 generation.bytes -= size
                 self._room += size
