@@ -105,7 +105,7 @@ class Acceptor:
                 granted[key] = own
         if sender != local.me:
             self._prepares.note(sender, keys, request.ranks)
-        if sender != local.me and min(kept) < VALUED:
+        if sender != local.me and len(values) < len(keys):
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow
         durable = not granted or local.promises.keep(granted, request.ballot, local.confirmed_wall)
@@ -198,7 +198,10 @@ class Acceptor:
         keys, votes = request.keys, {}
         found, epochs = self._outbox.registers_of(keys), routes.epochs_of(keys)
         refusal, whole = self._refusal(request), all(found)
-        usual = epochs == request.epochs and routes.holds_all(keys) and (whole or None not in found)
+        # Equal epochs mean equal owners. The keys are hashed only before one could get its first row here.
+        usual = epochs == request.epochs and (
+            whole or (routes.holds_all(keys) and None not in found)
+        )
         if refusal or not usual or standing.voteless or standing.maybe_flipped:
             for place, partition in enumerate(routes.partitions(keys)):
                 if epochs[place] != request.epochs[place]:

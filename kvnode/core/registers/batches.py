@@ -298,9 +298,9 @@ class RoundBatches:
         """Let rounds build on the latest of the values that owners have. False if one is malformed."""
         rounds = batch.rounds
         for key, register in registers.items():
-            one = rounds.get(key)
-            if one is None or register[ACCEPTED] <= one.accepted:
+            if key not in rounds or register[ACCEPTED] <= rounds[key].accepted:
                 continue
+            one = rounds[key]
             if len(register) <= HEAD_BYTES:
                 return False
             accepted = unpack_ballot(register[ACCEPTED])
@@ -324,19 +324,20 @@ class RoundBatches:
             self._local.outbox.unsynced_votes.assert_durable(votes)
         listed = {keys[v.place]: v for v in votes if v.place < len(keys)} if votes else {}
         may_be_over = []
+        rounds, unconfirmed = batch.rounds, batch.unconfirmed
         for key in keys:
-            one = batch.rounds.get(key)
-            if one is None:
+            if key not in rounds:
                 continue
-            if key in listed and not self._note_vote(one, owner, listed[key]):
+            one = rounds[key]
+            if listed and key in listed and not self._note_vote(one, owner, listed[key]):
                 may_be_over.append(one)
                 continue
             poll = one.poll
             poll.agreed.add(owner)
             if one.answers is not None:
                 one.tell(self._local.now, owner, "promised" if one.phase == PREPARE else "written")
-            if key in batch.unconfirmed:
-                batch.confirmed.append(batch.unconfirmed.pop(key))
+            if key in unconfirmed:
+                batch.confirmed.append(unconfirmed.pop(key))
             if len(poll.agreed) >= poll.need:
                 may_be_over.append(one)
         if batch.confirmed:
@@ -357,7 +358,7 @@ class RoundBatches:
             local.counters["strong_outbid"] += 1
             one.tell(local.now, owner, "outbid", ok=False)
             one.highest = max(one.highest, pack_ballot(vote.promised))
-            one.poll.outbid.add(owner)
+            one.poll.outbid |= {owner}
             if not one.again_at:
                 one.back_off(local)
         elif vote.verdict == Verdict.REFUSED:

@@ -43,7 +43,7 @@ class RegisterReads:
         one.phase, one.asked, one.again_at = READ, local.now, 0
         one.poll, one.told, one.reads = local.routes.poll(one.partition).anew(), {}, one.reads + 1
         if out := local.peers.avoided if one.thorough else local.peers.suspected:
-            one.poll.lost.update(node for node in one.poll.members if node in out)
+            one.poll.lost = frozenset(node for node in one.poll.members if node in out)
         request = ReadRegister(rid, local.routes.since[one.partition], one.ask.key)
         for node in one.poll.waiting:
             local.outbox.send(node, request)

@@ -138,7 +138,7 @@ class Round(Struct, gc=False):
     def lose(self, now: Millis, node: NodeId, why: str) -> None:
         """An owner will not answer this phase. why: for the story; empty if it was not asked."""
         if node in self.poll.waiting:
-            self.poll.lost.add(node)
+            self.poll.lost |= {node}
             if why:
                 self.tell(now, node, why, ok=False)
 

@@ -237,12 +237,14 @@ class Writer:
         mint = self._mint(client, ask, held, past, owned=owned)
         if mint is None:
             return None
-        if owned and not mint.repeated:
-            outbox.write(ask.key, mint.held)
         # Only a version that has replaced no value can be taken back.
         first = held is None or not (held.live_bytes or ask.context or mint.repeated)
-        if mint.repeated and ask.retry and mint.siblings == 1 and mint.version.value is not None:
-            first = not (mint.version.past or ask.context)
+        if mint.repeated and ask.follow and mint.version.value is not None and not ask.context:
+            # The other attempt may take its version back, so this one needs its own.
+            first = mint.siblings == 1 and not mint.version.past
+            mint = self._minter.duplicate(mint)
+        if owned and not mint.repeated:
+            outbox.write(ask.key, mint.held)
         follow = owned and first and ask.follow and not ask.force
         return self.batches.add((client, ask, mint, follow), peers, need, started, owned=owned)
 

@@ -42,8 +42,10 @@ class PagedKeys:
 
     def on_written(self, registers: Mapping[bytes, bytes]) -> None:
         """Look for the first head among the registers of a turn."""
+        if b"".join(registers.values()).find(HEAD_MARK) < 0:
+            return
         for register in registers.values():
-            if HEAD_MARK in register and has_head(register[HEAD_BYTES:]):
+            if has_head(register[HEAD_BYTES:]):
                 self.note_stored()
 
     def note_stored(self) -> None:

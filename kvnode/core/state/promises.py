@@ -15,6 +15,7 @@ same registers as this one. See docs/internals/strong.md "Promises in memory".
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from operator import itemgetter
 
 from kvnode import config
 from kvnode.core.state.floors import floor_of, highest_floor
@@ -37,6 +38,9 @@ CEILING = "ceiling"
 """The fact that names a time above all promises that are in no row."""
 HIGHEST_IN_ROW = "highest-promise"
 """The fact that names the time of the highest promise that went to its row at once."""
+
+
+_promised_in = itemgetter(PROMISED)
 
 
 class Promises:
@@ -65,7 +69,7 @@ class Promises:
         """The lowest ballot that each of these registers takes. One without a value has promised the
         floor of its partition, or the highest of all if that outbids no living ballot.
         """
-        promised = [register[PROMISED] for register in registers]
+        promised: list[PackedBallot] = list(map(_promised_in, registers))
         if self.ballots and not self.ballots.keys().isdisjoint(keys):
             for place, ballot in enumerate(map(self.ballots.get, keys)):
                 if ballot and ballot > promised[place]:

@@ -23,9 +23,29 @@ class Routes:
     """Lookups by partition, from the point of view of one node, a member or not."""
 
     __slots__ = (
-        "_fallbacks", "_me", "_polls", "_racks", "asked", "epoch", "held", "is_member", "known", "leaving",
-        "members", "others", "owners", "peers", "pending", "rack", "ring", "shift", "since",
-        "sole_peers", "taking", "uniform",
+        "_fallbacks",
+        "_me",
+        "_polls",
+        "_racks",
+        "_shared_polls",
+        "asked",
+        "epoch",
+        "held",
+        "is_member",
+        "known",
+        "leaving",
+        "members",
+        "others",
+        "owners",
+        "peers",
+        "pending",
+        "rack",
+        "ring",
+        "shift",
+        "since",
+        "sole_peers",
+        "taking",
+        "uniform",
     )  # fmt: skip
 
     def __init__(self, ring: Ring, me: NodeId) -> None:
@@ -81,7 +101,8 @@ class Routes:
         self.sole_peers = self.peers[0] if len(set(self.peers)) == 1 and not self.pending else None
         """The other owners of every key, if all keys have the same ones, this node too, and none moves."""
         self._fallbacks: dict[Partition, tuple[NodeId, ...]] = {}
-        self._polls: dict[object, Poll] = {}
+        self._polls: list[Poll | None] = [None] * ring.q
+        self._shared_polls: dict[object, Poll] = {}
         """By partition, and by the sets of its owners."""
 
     def other_owners(self, partition: int) -> tuple[NodeId, ...]:
@@ -127,11 +148,11 @@ class Routes:
         """Whom a ballot asks: all holders, and while the partition moves a majority of each set must
         agree. Partitions with the same sets share it, so votes are counted in a copy (`anew`).
         """
-        poll = self._polls.get(partition)
+        poll = self._polls[partition]
         if poll is None:
             sides = tuple((frozenset(side), majority(len(side))) for side in self.sides(partition))
             poll = poll_of(self.holders(partition), sides[0][1], sides if sides[1:] else ())
-            poll = self._polls[partition] = self._polls.setdefault(sides, poll)
+            poll = self._polls[partition] = self._shared_polls.setdefault(sides, poll)
         return poll
 
     def takers(self, partition: int) -> tuple[NodeId, ...]:

@@ -213,14 +213,17 @@ def learn(kept: bytes, promised: Ballot, accepted: Ballot, value: bytes) -> byte
     return (HOLE if is_hole(kept) else b"") + encode_register(register)
 
 
+_NOBODY: frozenset[NodeId] = frozenset()
+
+
 class Poll(Struct, gc=False):
     """One question to all acceptors, and who has answered it."""
 
     members: tuple[NodeId, ...]
     need: int
     agreed: set[NodeId]
-    outbid: set[NodeId]
-    lost: set[NodeId]
+    outbid: frozenset[NodeId]
+    lost: frozenset[NodeId]
     """Acceptors that refused or cannot be reached. If one answers after all, it still counts."""
     sides: tuple[tuple[frozenset[NodeId], int], ...] = ()
     """Both sets of acceptors and their majorities while the partition moves. They replace `need`.
@@ -262,14 +265,14 @@ class Poll(Struct, gc=False):
 
     def anew(self) -> Poll:
         """The same question, not yet answered by anybody."""
-        return Poll(self.members, self.need, set(), set(), set(), self.sides)
+        return Poll(self.members, self.need, set(), _NOBODY, _NOBODY, self.sides)
 
 
 def poll_of(
     members: tuple[NodeId, ...], need: int, sides: tuple[tuple[frozenset[NodeId], int], ...] = ()
 ) -> Poll:
     """A question, not yet answered by anybody."""
-    return Poll(members=members, need=need, agreed=set(), outbid=set(), lost=set(), sides=sides)
+    return Poll(members=members, need=need, agreed=set(), outbid=_NOBODY, lost=_NOBODY, sides=sides)
 
 
 def acceptable(ballot: Ballot, record: bytes) -> bool:

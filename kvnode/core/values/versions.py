@@ -353,6 +353,21 @@ class Minter:
         record = tuple(sorted((*kept, version), key=_version_order)) if kept else (version,)
         return Mint(held_of(record, last), version, len(record))
 
+    def duplicate(self, repeated: Mint) -> Mint:
+        """Another version of a write that is held, with the same past and a dot of its own."""
+        old = repeated.version
+        name = old.author, old.number
+        return self.mint(
+            repeated.held,
+            old.past,
+            old.value,
+            old.expires_at,
+            None,
+            *name,
+            meta=old.meta,
+            again=True,
+        )
+
     def overwrite(
         self, held: Held | None, value: bytes, author: Actor, number: Time
     ) -> Mint | None:

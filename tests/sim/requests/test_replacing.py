@@ -203,3 +203,11 @@ def test_under_an_older_protocol_a_forwarder_marks_a_put_that_may_be_hedged():
     world.node(outsider).local.protocol = 4
     world.wait(world.put(KEY, "recent", world.owners(KEY)[0]))
     assert send(world, outsider, named(world, b"x")).written.unreplaced
+
+
+def test_a_hedge_does_not_acknowledge_a_version_that_its_first_attempt_may_take_back(world):
+    put = replace(named(world, b"x"), follow=True)
+    first = send(world, "n1", put, w=ALL).written
+    second = send(world, "n2", put, retry=True).written
+    assert second.actor != first.actor and not second.past and not second.unreplaced
+    assert shown(world) == [b"x"]
