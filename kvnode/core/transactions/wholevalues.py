@@ -30,7 +30,6 @@ from kvnode.protocol.messages import Error, Failed, Get, Got, Row, Scanned
 from kvnode.protocol.redis.databases import client_key
 from kvnode.protocol.redis.kinds import HEAD, STREAM
 from kvnode.protocol.redis.pages import (
-    HEAD_MARK,
     NO_SINGLE_VALUE,
     Head,
     describe,
@@ -72,7 +71,7 @@ class WholeValues:
                 continue
             for message in messages:
                 if type(message) is Got:
-                    if HEAD_MARK in message.record and has_head(message.record):
+                    if message.register and has_head(message.record):
                         held.append((to, message))
                 elif type(message) is Scanned and _scan_has_head(message):
                     held.append((to, message))

@@ -141,7 +141,7 @@ def describe(kind: int, head: Head) -> str:
 
 def has_head(record: bytes) -> bool:
     """Whether a version of an encoded record has a head."""
-    return HEAD_MARK in record and any(map(head_of, decode_record(record)))
+    return record.find(HEAD_MARK) >= 0 and any(map(head_of, decode_record(record)))
 
 
 def described(version: Version) -> Version:
