@@ -27,7 +27,7 @@ GROUPS = {
     "Scale": {"cluster": "nodes.cluster", "autoscale": "nodes.autoscale"},
     "Set up": {
         "up": "nodes.up", "down": "nodes.up", "wait": "nodes.status", "config": "line.config",
-        "auth": "nodes.auth",
+        "auth": "nodes.auth", "cache": "nodes.cache",
         "completion": "line.completion", "help": "line.about", "version": "line.about",
     },
     "Learn": {"learn": "programs.learn"},

@@ -7,6 +7,7 @@ modes.py        the scan for keys that have values of two modes
 orders.py       an order to all members, and what each one made of it
 nodefaults.py   faults inside nodes: slow disks, cut links, clocks that are wrong
 scaler.py       carries out the decisions of the autoscaler; `launchers.py` starts and stops nodes for it
+caches.py       declares and removes cache databases
 annotations.py  sets annotations, and takes the autoscalers' lock
 load.py         steady writes that are read back and counted, `kvctl load`
 browse.py       a search for keys or items, page by page

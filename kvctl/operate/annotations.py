@@ -18,24 +18,27 @@ from kvnode.protocol.ring import majority
 REPLY_S = 5.0
 
 
-def annotate(client: Client, cluster: ClusterReport, values: Mapping[str, int]) -> None:
-    """Set annotations, or remove them with the value 0. Raises `KvError`."""
+def annotate(
+    client: Client, cluster: ClusterReport, values: Mapping[str, int], *, on_all: bool = False
+) -> None:
+    """Set annotations, or remove them with the value 0. on_all: a majority is not enough. Raises `KvError`."""
     if not supports_annotations(cluster):
         raise Refused("this needs version 0.5.0 on every member", "finish the upgrade")
     reports = reports_of(cluster)
-    _require_majority(cluster, Obeyed({report.id: 1 for report in reports}, {}))
+    _require_members(cluster, Obeyed({report.id: 1 for report in reports}, {}), on_all=on_all)
     version = 1 + max((entry.version for entry in entries_of(cluster)), default=0)
     version = max(version, *(report.wall_ms for report in reports))
     entries = tuple(Annotation(version, name, value) for name, value in values.items())
     members = [report.id for report in reports]
     replies = client.admin.ask_each(lambda rid, _: Annotate(rid, entries), members, REPLY_S)
-    _require_majority(cluster, obeyed(replies))
+    _require_members(cluster, obeyed(replies), on_all=on_all)
 
 
-def _require_majority(cluster: ClusterReport, result: Obeyed) -> None:
+def _require_members(cluster: ClusterReport, result: Obeyed, *, on_all: bool = False) -> None:
     members = len(cluster.ring.members)
-    if len(result.done) < majority(members):
-        text = f"{len(result.done)} of {members} members answer, and this needs a majority"
+    if len(result.done) < (members if on_all else majority(members)):
+        needed = "all" if on_all else "a majority"
+        text = f"{len(result.done)} of {members} members answer, and this needs {needed}"
         raise result.problem("the change", "kvctl status") or Unavailable(text, "kvctl status")
 
 
@@ -50,7 +53,7 @@ class ScalingLock:
         if not supports_annotations(cluster):
             return
         result = self._request(client, cluster, config.SCALING_LOCK_MS)
-        _require_majority(cluster, result)
+        _require_members(cluster, result)
         if result.total < majority(len(cluster.ring.members)):
             raise Conflict("another autoscaler is making a change")
 

@@ -22,6 +22,7 @@ socket.
     tables.py       the DynamoDB door
     scripts.py      Lua scripts; unions and random picks of collections
     collections.py  large collections and streams: pages, and their collector
+    caches.py       cache databases: eviction, and their grace
     auth.py         keys and roles: logins, handshakes, changes of keys, the log of refusals
     keystate.py     the names under which a node reports its keys and certificates
     faults.py       faults that someone orders inside a node
@@ -37,6 +38,7 @@ from kvnode.config.activity import *
 from kvnode.config.auth import *
 from kvnode.config.backups import *
 from kvnode.config.budget import *
+from kvnode.config.caches import *
 from kvnode.config.collections import *
 from kvnode.config.faults import *
 from kvnode.config.fronts import *

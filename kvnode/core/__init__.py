@@ -12,6 +12,7 @@ the node answers. So the same code runs on real machines and in the simulator (`
     reception.py   hands each get and put to the mechanism that serves it
     keyspace.py    what becomes of a request whose mode is not that of its key
     diskfull.py    which writes are refused because disks are full
+    cachewrites.py  which writes a cache refuses
     losses.py      what follows when the store reports that it has lost rows
     shaping.py     wires the mechanisms of `topology`
     rerouting.py   what happens to requests under way when the owners of a key change
@@ -26,6 +27,7 @@ to it, as a function or a port (`state/ports.py`), in `node.py` or in the wing's
     transactions   commands on several registers at one moment
     ranges         pages of registers in the order of their keys, for protocols
     notifications  pub/sub, blocking pops and watches
+    caches         eviction from cache databases
     healing        hinted handoff, anti-entropy, scrubbing, reaping of tombstones
     liveness       who is up, and whether this disk is still what others remember of it
     topology       which ring comes next, and how partitions move to their new owners

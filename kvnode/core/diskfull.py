@@ -24,6 +24,7 @@ from kvnode.core.state.local import Local
 from kvnode.core.state.room import payload
 from kvnode.core.values.consensus import decode_register
 from kvnode.core.values.store import EXHAUSTED, Unreadable
+from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.messages import Put
 from kvnode.protocol.ring import majority
 from kvnode.protocol.transactions import COMMIT, ENDINGS, HOLD
@@ -32,18 +33,16 @@ from kvnode.protocol.types import EVENTUAL, STRONG, Ballot, decode_record
 
 def disk_problem(local: Local, ask: Put) -> str:
     """Why a write finds no room, as a sentence; empty if it may go on."""
-    if ask.function == COMMIT and ask.args[1:]:
-        ask = replace(ask, function=HOLD)  # it brings the commands of its own key along
-    if ask.function in ENDINGS:
+    if _only_ends(ask):
         return ""
     if local.store.fullness == EXHAUSTED:
         return f"the disk of {local.me} is full, and has no room even for deletes"
     full = [local.me] if local.store.fullness else _full_peers(local, ask)
-    if not full or not _grows(local, ask):
+    if not full or not adds_data(local, ask):
         return ""
     whose = f"disk of {full[0]} is" if len(full) == 1 else f"disks of {', '.join(full)} are"
     return (
-        f"the {whose} full: keys can be read and deleted, but not added or made larger. "
+        f"the {whose} full: {NO_ROOM}. "
         "Deleted and expired keys take space until grace_ms has passed"
     )
 
@@ -70,16 +69,25 @@ def _full_peers(local: Local, ask: Put) -> list[str]:
     return full if len(nodes) - len(full) < need else []
 
 
-def _grows(local: Local, ask: Put) -> bool:
+def _only_ends(ask: Put) -> bool:
+    """Whether a write just ends a transaction. A commit may bring the commands of its own key along."""
+    return ask.function in ENDINGS and not (ask.function == COMMIT and ask.args[1:])
+
+
+def adds_data(local: Local, ask: Put) -> bool:
     """Whether a write would make its key larger, by what this node holds of it."""
     if ask.mode != STRONG:
         return ask.value is not None
+    if _only_ends(ask):
+        return False
+    if ask.function == COMMIT:
+        ask = replace(ask, function=HOLD)
     try:
         blob = decode_register(local.outbox.register(ask.key)).value
     except Unreadable:
         blob = b""
     current, wall = decode_record(blob) if blob else (), local.cluster_wall
     ballot = Ballot(max(wall << 16, ask.after + 1), 0)
-    known = current, ballot, wall, local.settings.max_pair_bytes, local.functions
+    known = current, ballot, wall, local.caches.pair_limit(ask.key), local.functions
     version, _ = intent_effect(ask, *known) if ask.function == HOLD else effect_of([ask], *known)
     return version is not None and payload((version,)) > payload(current)

@@ -56,7 +56,7 @@ class Keyspace:
                 return False  # the reader or the writer refuses it, as any other key
             locked = isinstance(ask, Get) and register[0].intent is not None
             if ask.follow or locked:
-                self._begin(client, _in_strong(ask))
+                self._begin(client, in_strong(ask))
             elif isinstance(ask, Get):
                 self._show(client, ask, register)
             else:
@@ -94,7 +94,7 @@ class Keyspace:
 
     def to_strong(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
         """Another owner has told that the key of a request with `follow` is strong."""
-        self._again(client, _in_strong(ask), deadline)
+        self._again(client, in_strong(ask), deadline)
 
     def to_eventual(self, client: Address, ask: Get | Put, deadline: Millis) -> None:
         """A request in mode `strong` has met a key of mode `eventual`, and has proposed nothing."""
@@ -121,7 +121,7 @@ class Keyspace:
         return self._begin(client, anew(ask, deadline - local.now, local.steady, local.wall))
 
 
-def _in_strong(ask: Get | Put) -> Get | Put:
+def in_strong(ask: Get | Put) -> Get | Put:
     """A request in mode `strong`. One that comes from there does not go back a second time."""
     follow = ask.follow and not ask.force
     if isinstance(ask, Get):

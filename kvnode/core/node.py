@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from kvnode import config
+from kvnode.core.caches.evictor import Evictor
 from kvnode.core.databases import ABOUT_KEYS, with_stored_keys
 from kvnode.core.healing.differing import Differing
 from kvnode.core.healing.hints import Hints
@@ -114,6 +115,7 @@ class Node:
         self._wire_registers(ballots)
         self._tasks = tasks = self._reception.tasks
         self.services = [make(local, tasks, lambda: self.fault_desk.faults) for make in services]
+        self._evictor = Evictor(local, tasks, self._registering.reaper.revisit)
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
         self._wire_operations(vitals, breakable)
@@ -138,7 +140,7 @@ class Node:
         every.add(registering.rejoin, registering.holes, registering, self._healer)
         every.add(self._write_back, self._observer, self.hints, self.differing, self.exchanges)
         every.add(self._answering, self.transfers, self.rounds, registering.repair, self.shaping)
-        every.add(self._roots, self._scrubber, self._reaper, registering.reaper)
+        every.add(self._roots, self._scrubber, self._reaper, registering.reaper, self._evictor)
         every.add(
             self._reception, self._proposer.remote, self._starting, self._tasks, *self.services
         )
@@ -512,6 +514,8 @@ class Node:
         if turn.aside:
             if not local.paged_keys.stored:
                 local.paged_keys.on_written(turn.aside.registers)
+            if self._evictor.usage:
+                self._evictor.on_written(turn.aside.registers)
             for service in self.services:
                 service.on_turn(turn)
         self._stirred = bool(turn.sends or turn.acks)
@@ -674,6 +678,7 @@ class Node:
             moves=self.shaping.view(),
             branch=routes.ring.branch,
             annotations=self.shaping.annotations.entries,
+            caches=self._evictor.views(),
             faults=self.fault_desk.faults,
             writable=report.writable and not standing.restoring,
             problem=standing.refusal or report.problem,

@@ -4,6 +4,7 @@ Promises: a request goes to exactly one mechanism, which answers it. Never: answ
 
     too much to do          `requests/admission.py` refuses it
     no room on disk         `diskfull.py` says whether another owner gets it, or why it is refused
+    a key of a cache        an owner gets it, and `cachewrites.py` says whether it is refused
     a key of other owners   `requests/forwarder.py`, but for most strong writes (`registers/remote.py`)
     most gets               `requests/glances.py`, which hands back what it cannot answer
     mode `strong`           `registers/intake.py`
@@ -18,9 +19,10 @@ from functools import partial
 from typing import Any
 
 from kvnode import config
+from kvnode.core.cachewrites import cache_refusal
 from kvnode.core.databases import are_stored_keys
 from kvnode.core.diskfull import disk_problem, has_other_owner
-from kvnode.core.keyspace import Keyspace
+from kvnode.core.keyspace import Keyspace, in_strong
 from kvnode.core.registers.round import refuse
 from kvnode.core.registers.wiring import Registering
 from kvnode.core.requests.admission import Admission
@@ -132,6 +134,8 @@ class Reception:
         local, routes = self._local, self._local.routes
         partition = hash_slot(ask.key) >> routes.shift
         peers = routes.asked[partition]
+        if local.caches.budgets and peers is not None and self._cache_takes(sender, ask):
+            return
         if peers is None and self._remote.proposes(ask, partition):
             self._intake.on_request(sender, ask, partition)
         elif peers is None or (local.store.fullness and has_other_owner(local, ask)):
@@ -142,6 +146,19 @@ class Reception:
             self._intake.on_request(sender, ask, partition)
         elif ask.force or not (self._outbox.any_registers and self.keyspace.takes(sender, ask)):
             self._writer.on_put(sender, ask, peers)
+
+    def _cache_takes(self, sender: Address, put: Put) -> bool:
+        """Refuse a write of a cache, or begin it anew in mode `strong`. False if it goes on as it is."""
+        local = self._local
+        if not local.caches.has(put.key):
+            return False
+        if put.mode != STRONG and put.follow and not put.force:
+            self._on_request(sender, in_strong(put))
+            return True
+        refusal = cache_refusal(local, put)
+        if refusal is not None:
+            refuse(local, sender, put, refusal.error, refusal.text, refusal.hint)
+        return refusal is not None
 
     def take_list(self, client: Address, requests: Sequence[Any]) -> Sequence[Any]:
         """Do for a client's requests what is done for all at once. Returns those that are left: keys of

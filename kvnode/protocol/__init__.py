@@ -11,6 +11,7 @@ transactions.py  commands on several registers at one moment
 notifications.py  pub/sub, blocking pops and watches
 liveness.py      heartbeats and gossip
 topology.py      changes of the ring, and moves of partitions
+caches.py        the declarations of cache databases, and their figures
 annotations.py   what operators and autoscalers note in the cluster
 backup/          snapshots of nodes, and the blocks of a restore
 faults.py        faults that someone orders inside a node

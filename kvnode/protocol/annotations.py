@@ -1,7 +1,7 @@
 """Annotations: named numbers that operators and autoscalers keep in the cluster; the autoscalers' lock.
 
 Promises: of two annotations with one name, every reader chooses the same one.
-Never: affects how a node stores or serves data.
+Never: affects how a node stores or serves data, but for those of `caches.py`.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class GossipAnnotations(Wire, frozen=True, tag=241):
     rules = Rules(Role.NODE, EpochRule.NONE)
 
     entries: Annotations
+    wants_reply: bool = False
 
 
 class LockScaling(Wire, frozen=True, tag=242):

@@ -15,6 +15,8 @@ from kvnode.protocol.types import LEASE_BITS, STRING, unpack_meta
 PAIR_SETTING = "max_pair_bytes; kvctl up --max-pair"
 """Where the limit of a pair is set. Every error for a size says so."""
 PAIR_TOO_LARGE = "bytes together, the most is"
+NO_ROOM = "keys can be read and deleted, but not added or made larger"
+"""Every refusal for disk space or for the budget of a cache says so."""
 PAIR_HINT = "cut it into parts, under a key each, or raise that limit"
 
 

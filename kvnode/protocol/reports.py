@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 from kvnode import config
 from kvnode.protocol.annotations import Annotations
+from kvnode.protocol.caches import CacheView
 from kvnode.protocol.faults import Fault
 from kvnode.protocol.types import NodeId
 from kvnode.protocol.wire import Digest, Text
@@ -334,3 +335,4 @@ class NodeReport(Struct, frozen=True, array_like=True, gc=False):
     damage: DamageView = DamageView()
     annotations: Annotations | None = None
     """Null if this node, or the one that passed the report on, is older than 0.5.0."""
+    caches: tuple[CacheView, ...] = ()

@@ -27,6 +27,7 @@ from kvnode.fronts.common.connection import Connection, Visitor
 from kvnode.fronts.common.desk import Desk, Tell
 from kvnode.fronts.common.oversized import Oversized
 from kvnode.fronts.dynamodb.connection import HttpDesk
+from kvnode.fronts.memcached.tally import Tally
 from kvnode.protocol.counts import DOOR_PREFIX, CommandCounts
 from kvnode.protocol.messages import DoorView, Message
 from kvnode.protocol.types import ClientId, Millis, WallMillis
@@ -96,6 +97,7 @@ class Doors:
         """Each has cost a client its connection. The loop takes them out, and reports them."""
         self.counts: dict[str, CommandCounts] = {}
         """Protocol -> the commands that its door has received."""
+        self.tally = Tally()
         self.oversized = Oversized()
         self.paged_keys: Container[bytes] = ()
         """Keys that the node expects to have large collections."""
@@ -183,6 +185,17 @@ class Doors:
             "keyspace_hits": door.lookups.hits,
             "keyspace_misses": door.lookups.misses,
         }
+
+    def counters(self) -> dict[str, int]:
+        """What the ports add to the counters of a report."""
+        counters = {"oversized_writes": self.oversized.total}
+        for door in self._doors.values():
+            if door.protocol == "redis":
+                counters["hits_redis"] = door.lookups.hits
+                counters["misses_redis"] = door.lookups.misses
+            elif door.protocol == "memcached":
+                counters["hits_memcached"], counters["misses_memcached"] = self.tally.lookups
+        return counters
 
     def views(self) -> tuple[DoorView, ...]:
         """Each door, and how much it is used."""

@@ -35,7 +35,6 @@ from kvnode.fronts.dynamodb.connection import HttpConnection, HttpDoor
 from kvnode.fronts.memcached.about import node_stats
 from kvnode.fronts.memcached.connection import MemcachedConnection
 from kvnode.fronts.memcached.guarded import GuardedMemcached
-from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.protocols import FUNCTIONS, SERVICES
 from kvnode.fronts.redis.about import About
 from kvnode.fronts.redis.cluster import Guide
@@ -254,13 +253,15 @@ def open_doors(
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
     guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
     mode, scripts = MODES[node.local.settings.redis_mode], ScriptCache()
-    tally, security, limit = Tally(), transport.security, node.local.settings.max_pair_bytes
+    security, limit = transport.security, node.local.settings.max_pair_bytes
     redis = GuardedRedis if security else RedisConnection
     memcached = GuardedMemcached if security else MemcachedConnection
     http = HttpDoor(node.id.encode(), (security.key.cluster_secret or b"") if security else b"")
     spoken: dict[str, Callable[[int], Connection]] = {
         "redis": lambda number: redis(number, guide.better, mode, scripts, about.census),
-        "memcached": lambda number: memcached(number, tally, limit, doors.oversized),
+        "memcached": lambda number: memcached(
+            number, doors.tally, limit, doors.oversized, node.local.caches
+        ),
         "dynamodb": lambda number: HttpConnection(number, http),
     }
     about = About(

@@ -95,5 +95,5 @@ class ProcessVitals:
             counters=stats.counters
             | dict(self._transport_counters)
             | {"speed_probe_us": self._speed.microseconds()}
-            | ({"oversized_writes": doors.oversized.total} if doors is not None else {}),
+            | (doors.counters() if doors is not None else {}),
         )

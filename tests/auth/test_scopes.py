@@ -124,7 +124,7 @@ def test_every_message_needs_a_database_of_the_scope_or_is_denied():
 
 def test_every_memcached_command_needs_database_0_or_is_denied():
     names = memcached.COMMAND_ROLES.keys() - memcached.OF_CONNECTION
-    assert names - memcached.IN_DATABASE_0 == {
+    assert names - memcached.IN_DATABASE == {
         "stats|reset",
         "stats|detail",
         "slabs",

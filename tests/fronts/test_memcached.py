@@ -20,6 +20,7 @@ from kvnode.fronts.memcached.functions import LEASED, STALE
 from kvnode.fronts.memcached.tally import Tally
 from kvnode.fronts.protocols import FUNCTIONS
 from kvnode.fronts.redis.connection import RedisConnection
+from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.types import Version
 from tests.harness.fronts.dialogue import read_dialogue
 from tests.harness.fronts.memcached_server import memcached_server, needs_memcached
@@ -267,3 +268,29 @@ def test_cachedump_lists_the_keys_that_a_client_can_ask_for(monkeypatch) -> None
         assert send(b"stats cachedump %b\r\n" % words).startswith(b"CLIENT_ERROR")
     monkeypatch.setattr(config, "CACHEDUMP_BYTES_MAX", len(first + second) - 1)
     assert send(b"stats cachedump 1 0\r\n") == first + b"END\r\n"
+
+
+@pytest.mark.parametrize(
+    ("sent", "error", "deletes"),
+    [
+        (b"set a 0 0 1", f"TRYAGAIN {NO_ROOM}", True),
+        (b"set a 0 0 1 noreply", f"TRYAGAIN {NO_ROOM}", True),
+        (b"ms a 1 c", f"TRYAGAIN {NO_ROOM}", True),
+        (b"ms a 1 C7", f"TRYAGAIN {NO_ROOM}", False),
+        (b"add a 0 0 1", f"TRYAGAIN {NO_ROOM}", False),
+        (b"append a 0 0 1", f"TRYAGAIN {NO_ROOM}", False),
+        (b"set a 0 0 1", "TRYAGAIN too busy", False),
+        (b"set a 0 0 1", "CLUSTERDOWN no majority", False),
+    ],
+)
+@pytest.mark.parametrize("times", [1, 5])
+def test_only_a_plain_set_without_room_deletes_the_old_value(sent, error, deletes, times) -> None:
+    connection, asked = MemcachedConnection(1), []
+    connection.receive((sent + b"\r\n2\r\n") * times)
+
+    while questions := connection.take().questions:
+        ((number, question),) = questions
+        asked.append(getattr(question, "function", None))
+        connection.answer(number, 1 if asked[-1] == b"mc:delete" else Problem(error))
+
+    assert asked.count(b"mc:delete") == deletes * times

@@ -234,6 +234,18 @@ EXAMPLES = {
         kvctl hints deliver
         kvctl hints deliver n3
     """,
+    "cache ls": """
+        kvctl cache ls
+        kvctl cache ls -o json
+    """,
+    "cache set": """
+        kvctl cache set 15 64MB
+        kvctl cache set 15 1GB --memcached
+    """,
+    "cache unset": """
+        kvctl cache unset 15
+        kvctl cache unset 15 -o json
+    """,
     "hints drop": """
         kvctl hints drop n3 --dry-run
         kvctl hints drop n3 --yes

@@ -5,6 +5,7 @@ What they show is found in `kvctl/facts` and drawn in `kvctl/render`. What they 
 
     up.py            up and down: a cluster on this machine
     auth.py          `kvctl auth`: keys and roles
+    cache.py         `kvctl cache`
     status.py        status, check and wait
     cluster.py       `kvctl cluster`: who the members are. `printedplan.py` remembers which plan the
                      user has seen

@@ -18,8 +18,9 @@ import typer
 from kvctl.cli.line.command import Ctl, DryRun, Yes, command
 from kvctl.cli.line.consent import agreed
 from kvctl.cli.line.words import Usage, byte_count
+from kvctl.cli.nodes.cache import cache_flag
 from kvctl.client import endpoints
-from kvctl.client.errors import KvError, LaunchFailed
+from kvctl.client.errors import KvError, LaunchFailed, Refused
 from kvctl.credentials import ADMIN_IDENTITY
 from kvctl.effects import Changes, Destroys
 from kvctl.output import suggest
@@ -86,6 +87,12 @@ def up(
         str | None,
         typer.Option(
             metavar="SIZE", help="Maximum size of a key and its value, up to 1MB (default: 10KB)."
+        ),
+    ] = None,
+    cache: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DB=SIZE", help="Make a database a cache, and serve it to memcached clients."
         ),
     ] = None,
     allow_flush: Annotated[
@@ -156,6 +163,9 @@ def up(
     from kvctl.local import cluster as local
 
     begun = time.monotonic()
+    declared = None if cache is None else cache_flag(cache)
+    if declared and not wait:
+        raise Usage("--cache needs a cluster that is ready: leave --no-wait out")
     doors = {
         "redis": door_port("redis", redis, shut=no_redis or fronts is False),
         "memcached": door_port("memcached", memcached, shut=no_memcached or fronts is False),
@@ -206,10 +216,25 @@ def up(
     else:
         cluster.spec = with_usual_dynamodb(ctl, cluster.spec)
         cluster.start_all(wait=wait)
+    if declared:
+        make_cache(ctl, cluster, *declared)
     took_ms = round((time.monotonic() - begun) * 1000)
     ctl.shared.retargets = True
     ctl.show(up_view(cluster, took_ms))
     advise(ctl, cluster)
+
+
+def make_cache(ctl: Ctl, cluster: Cluster, db: int, budget: int) -> None:
+    """Declare the cache of `--cache`. Raises `KvError`, also if its database holds keys."""
+    from kvctl.operate.caches import declare_cache, declaring_risks
+
+    with cluster.client() as client:
+        report = client.admin.status()
+        if declaring_risks(client, report, db):
+            text = f"the cluster runs, but database {db} holds keys, which a cache may evict"
+            raise Refused(text, suggest("kvctl cache set {} {} --memcached", db, budget))
+        declare_cache(client, report, db, budget, memcached=True)
+    ctl.note(f"database {db} is a cache, and the memcached ports serve it")
 
 
 def door_port(protocol: str, port: int | None, *, shut: bool) -> int | None:

@@ -101,7 +101,16 @@ def _report_facts(row: NodeRow, report: NodeReport, width: int) -> list[Line]:
     ]
     for door in report.doors:
         clients = f"{tally(door.connections, 'client')}, {rate(door.per_s)} commands/s"
+        hits = report.counters.get(f"hits_{door.protocol}", 0)
+        misses = report.counters.get(f"misses_{door.protocol}", 0)
+        if hits or misses:
+            clients += f", hits {count(hits)}, misses {count(misses)}"
         facts.append((show(door.protocol), f"{show(door.address)}, {clients}", "plain"))
+    for cache in report.caches:
+        used = f"{size(cache.used_bytes)} of {size(cache.budget_bytes)}, {count(cache.evictions)} evicted"
+        if cache.full:
+            used += ", refuses writes"
+        facts.append((f"cache {cache.db}", used, "warn" if cache.full else "plain"))
     return [line for name, text, tone in facts for line in fact(name, text, width, tone)]
 
 

@@ -58,6 +58,8 @@ class ScriptJob(Struct, array_like=True, gc=False):
     """Whether new pages may be refused, so that a plain collection which shrinks has to stay one."""
     pages: dict[bytes, bytes] = {}
     """Pages of the large collections among `contents`, by their digests."""
+    caches: tuple[int, ...] = ()
+    """The databases that are caches."""
 
 
 class ScriptResult(Struct, array_like=True, gc=False):

@@ -309,6 +309,8 @@ class Tenures:
         local.event(
             "amnesia", f"{sender} remembers more of {local.me} than this disk does, which {what}"
         )
+        if not (self._new or self._cut):
+            local.caches.set_restored(restored=True)
         self._believed.add(sender)
         self._lost = max(self._lost, tenure.number)
         self._mine = self._begin(max(self._lost, self._mine.number) + 1)

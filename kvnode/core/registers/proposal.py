@@ -55,7 +55,9 @@ def proposal_for(local: Local, one: Round, current: Record) -> Record | Refusal:
     one.outcome = NO_VERSION
     writes = writeids.listed(current)
     if ask.author or one.proposals:
-        reaped = 0 if current else reaped_until(local.outbox, local.routes.partition(ask.key))
+        reaped = 0
+        if ask.retry and not current:
+            reaped = reaped_until(local.outbox, local.routes.partition(ask.key), ask.key)
         first = young(ask, local.steady) and not one.maybe_applied
         choice = choose(ask, writes, one.proposals, first=first, reaped=reaped)
         if choice.unknown:
@@ -95,6 +97,8 @@ def _made(one: Round, ask: Put, current: Record, choice: Choice) -> Record | Ref
 
 def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) -> Record | Refusal:
     ballot, wall, limit = one.ballot, local.cluster_wall, local.settings.max_pair_bytes
+    if local.caches.budgets:
+        limit = local.caches.pair_limit(ask.key)
     if ask.function in INTENT_WRITES:
         version, one.reply = intent_effect(ask, current, ballot, wall, limit, local.functions)
     else:
@@ -110,6 +114,7 @@ def _next(local: Local, one: Round, ask: Put, current: Record, writes: bytes) ->
         return current or ((MISSING,) if one.maybe_applied or one.follows_another else ())
     if version.meta in COLLECTIONS and (
         len(version.value or b"") > plain_bytes_max(local.settings.page_bytes)
+        and not local.caches.has(ask.key)
     ):
         local.paged_keys.hint(ask.key)
     if version.intent is not None or (current and current[0].intent is not None):

@@ -163,10 +163,10 @@ class RegisterReaper:
             return ""
         if died is None:
             return ""
-        left = died + local.settings.grace_ms - local.wall
+        left = died + local.caches.grace_ms(key) - local.wall
         if left > 0:
             return f"it is younger than the grace: {left // 1000} s are left"
-        if self._may_be_hinted(died):
+        if self._may_be_hinted(key, died):
             return "a member may keep a hint that is older"
         return f"every owner must hold just this, once it has rested for {config.BALLOTS_DEAD_MS // 1000} s"
 
@@ -176,7 +176,7 @@ class RegisterReaper:
         """Act on a register of the store if it is due. Returns when it is, or was; None if it has
         to wait for the next tick.
         """
-        due, chore = self._due_of(kept)
+        due, chore = self._due_of(key, kept)
         acts = chore is not Chore.NONE and self._sweep.is_due(due)
         return None if acts and not self._act(key, kept, due, chore) else due
 
@@ -184,6 +184,11 @@ class RegisterReaper:
         """`visit` for the sweep, which need not look after a key that will come up by itself."""
         known = key in self._soon.times or self._outbox.is_new(key)
         return NOT_DUE if known else self.visit(key, kept)
+
+    def revisit(self, key: bytes, kept: bytes) -> None:
+        """`visit` for a tombstone of a cache, which the sweep would find only after the long grace."""
+        if key not in self._burials and not self._outbox.is_new(key):
+            self.visit(key, kept)
 
     def _act(self, key: bytes, kept: bytes, due: WallMillis, chore: Chore) -> bool:
         """Begin the chore of a register that is due. False if it has to wait for the next tick."""
@@ -216,7 +221,7 @@ class RegisterReaper:
                 continue  # it will be noted again, as will one that is not durable yet
             kept = self._outbox.durable_register(key) or b""
             credit -= 1 + len(kept) // config.SWEEP_ROW_BYTES
-            due, chore = self._due_of(kept)
+            due, chore = self._due_of(key, kept)
             if chore is Chore.NONE:
                 continue
             if not sweep.is_due(due):
@@ -276,14 +281,14 @@ class RegisterReaper:
         while self._burials and next(iter(self._burials.values())).due <= now:
             self._ask(self._burials.popitem(last=False)[1])
 
-    def _due_of(self, kept: bytes) -> tuple[WallMillis, Chore]:
-        return due_at(kept, self._local.settings.grace_ms)
+    def _due_of(self, key: bytes, kept: bytes) -> tuple[WallMillis, Chore]:
+        return due_at(kept, self._local.caches.grace_ms(key))
 
     def _end_expiries(self, now: Millis) -> None:
         """Free the places of the expiries that are over, or whose value has been replaced."""
         written, wall = self._outbox.new_registers, self._local.cluster_wall
         for key, end in list(self._expiring.items()):
-            due, chore = self._due_of(written[key]) if key in written else (0, Chore.EXPIRE)
+            due, chore = self._due_of(key, written[key]) if key in written else (0, Chore.EXPIRE)
             if end <= now or chore is not Chore.EXPIRE or due > wall:
                 del self._expiring[key]
 
@@ -298,7 +303,10 @@ class RegisterReaper:
         written_at = local.cluster_wall - 2 * config.SWEEP_NOTE_MS
         while unnoted and unnoted[0][0] <= now:
             ripe += unnoted.popleft()[1]
+        any_cache = bool(local.caches.budgets)
         for key in list(islice(written, ripe)):
+            if any_cache:
+                grace_ms = local.caches.grace_ms(key)
             due, chore = due_at(kept := written.pop(key), grace_ms)
             self._soon.times.pop(key, None)
             if chore is not Chore.NONE:
@@ -321,18 +329,18 @@ class RegisterReaper:
         """Begin the wait of a tombstone. One that fails later is met again by the next pass."""
         begun = self._burials.get(key)
         if (begun is None or begun.ballot != ballot) and self._may_lead(key):
-            if self._may_be_hinted(time_to_wall(ballot.time)):
+            if self._may_be_hinted(key, time_to_wall(ballot.time)):
                 return
             self._burials.pop(key, None)  # or the new one would take its place in the order
             self._burials[key] = RegisterBurial(
                 key, ballot, self._local.now + config.BALLOTS_DEAD_MS
             )
 
-    def _may_be_hinted(self, died: WallMillis) -> bool:
+    def _may_be_hinted(self, key: bytes, died: WallMillis) -> bool:
         """Whether a hint may have an eventual value from before a deletion. Such a write becomes a
         hint within its deadline, which is at most half the grace.
         """
-        return self._oldest_hint() <= died + self._local.settings.grace_ms // 2
+        return self._oldest_hint() <= died + self._local.caches.grace_ms(key) // 2
 
     def _may_lead(self, key: bytes) -> bool:
         """Whether this node is the first owner of a key, and can count on all the others."""
@@ -411,7 +419,7 @@ class RegisterReaper:
         """
         if register.accepted != ballot:
             return False
-        due, chore = due_at(encode_register(register), self._local.settings.grace_ms)
+        due, chore = self._due_of(key, encode_register(register))
         if register.promised != ballot:
             due = max(due, _dead_at(register.promised))
         over = chore is Chore.REAP and due <= self._local.proven_wall
@@ -423,7 +431,7 @@ class RegisterReaper:
         assert ballot != NO_BALLOT, f"{key!r} would be dropped, and no floor would stand for it"
         partition = self._local.routes.partition(key)
         raise_floor(self._outbox, partition, tombstone.promised)
-        note_reaped(self._outbox, partition, ballot)
+        note_reaped(self._outbox, partition, key, ballot, cached=self._local.caches.has(key))
         self._outbox.keep_register(key, b"")
         self._local.counters["registers_reaped"] += 1
 

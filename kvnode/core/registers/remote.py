@@ -40,6 +40,8 @@ class RemoteWrites:
         # Only an owner knows whether a write needs more room, or exceeds the size limit.
         if put.value and len(put.key) + len(put.value) > local.settings.max_pair_bytes:
             return False
+        if local.caches.budgets and local.caches.has(put.key):
+            return False
         if local.store.fullness or peers.full or local.standing.refusal:
             return False
         if peers.avoided:  # an owner may reach those that this node cannot

@@ -17,6 +17,7 @@ import msgspec
 
 from kvnode.core.state.outbox import Outbox
 from kvnode.core.values.consensus import PackedBallot, Register, decode_register, pack_ballot
+from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.types import NO_BALLOT, Ballot, WallMillis, time_to_wall
 
 FLOOR = "floor:"
@@ -47,19 +48,29 @@ def raise_floor(outbox: Outbox, partition: int, ballot: Ballot) -> None:
         outbox.note(f"{FLOOR}{partition}", msgspec.msgpack.encode(ballot))
 
 
-def reaped_until(outbox: Outbox, partition: int) -> WallMillis:
-    """When the last register of a partition was deleted that was dropped since; 0 for none.
+def reaped_until(outbox: Outbox, partition: int, key: bytes) -> WallMillis:
+    """When the last register was deleted that may have been this key's, and was dropped; 0 for none.
 
     With it went the names of the writes that it knew.
     """
-    return int(outbox.fact(f"{REAPED}{partition}") or b"0")
+    names = f"{REAPED}{partition}", _reaped_in_cache(partition, key)
+    return max(int(outbox.fact(name) or b"0") for name in names)
 
 
-def note_reaped(outbox: Outbox, partition: int, ballot: Ballot) -> None:
-    """A register that was deleted under this ballot is being dropped."""
+def note_reaped(
+    outbox: Outbox, partition: int, key: bytes, ballot: Ballot, *, cached: bool
+) -> None:
+    """A register that was deleted under this ballot is being dropped. A cache has a time of its own:
+    that is so recent that it would make the retried writes of all databases indeterminate.
+    """
+    name = _reaped_in_cache(partition, key) if cached else f"{REAPED}{partition}"
     died = time_to_wall(ballot.time)
-    if died > reaped_until(outbox, partition):
-        outbox.note(f"{REAPED}{partition}", str(died).encode())
+    if died > int(outbox.fact(name) or b"0"):
+        outbox.note(name, str(died).encode())
+
+
+def _reaped_in_cache(partition: int, key: bytes) -> str:
+    return f"{REAPED}{partition}:{split_key(key)[0]}"
 
 
 def for_ballots(outbox: Outbox, partition: int, key: bytes) -> Register:

@@ -21,6 +21,7 @@ from kvnode.config import Settings
 from kvnode.core.functions.registry import Functions
 from kvnode.core.state.activity import Activity
 from kvnode.core.state.budget import Budget
+from kvnode.core.state.caches import Caches
 from kvnode.core.state.damage import DamagedRows
 from kvnode.core.state.events import EventLog
 from kvnode.core.state.intake import FileIntake
@@ -57,6 +58,7 @@ class Local:
         "ahead",
         "boot",
         "budget",
+        "caches",
         "clock",
         "clocks_apart",
         "counters",
@@ -123,6 +125,7 @@ class Local:
         self.settings = settings
         self.outbox = Outbox(store, me)
         self.paged_keys = PagedKeys(self.outbox)
+        self.caches = Caches(self.outbox, settings)
         self.budget = Budget(settings.background_percent)
         self.intake = FileIntake(store, self.outbox, self.budget)
         self.damage = DamagedRows(store)

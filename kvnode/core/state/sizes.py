@@ -26,6 +26,10 @@ def pair_limit(local: Local, request: Get | Put) -> int:
         return limit
     value_bytes = len(request.value or b"")
     size = len(request.key) + value_bytes
+    if size <= limit:
+        return limit
+    if request.mode == STRONG:
+        limit = local.caches.pair_limit(request.key)
     if size > limit and (
         _may_get_pages(local, request) or _holds_as_much(local, request.key, value_bytes)
     ):

@@ -33,6 +33,7 @@ class AnnotationStore:
         self._local = local
         stored = local.store.fact(FACT)
         self.entries = _decoder.decode(stored) if stored else ()
+        local.caches.declare(self.entries)
         self._gossip_at: Millis = 0.0
         self._holder = 0
         self._locked_until: Millis = 0.0
@@ -40,11 +41,16 @@ class AnnotationStore:
     def on_annotate(self, client: Address, request: Annotate) -> None:
         """An operator or an autoscaler sets annotations."""
         self._merge(request.entries)
+        self._gossip_at = 0.0
         self._local.outbox.ack(client, Done(request.rid, len(request.entries)))
 
-    def on_gossip(self, _: NodeId, gossip: GossipAnnotations) -> None:
+    def on_gossip(self, sender: NodeId, gossip: GossipAnnotations) -> None:
         """A member sends its annotations."""
         self._merge(gossip.entries)
+        local = self._local
+        local.caches.confirmed = True
+        if gossip.wants_reply and local.protocol >= ANNOTATIONS_PROTOCOL:
+            local.outbox.send(sender, GossipAnnotations(self.entries))
 
     def _merge(self, entries: Annotations) -> None:
         merged = latest((*self.entries, *entries)).values()
@@ -52,6 +58,7 @@ class AnnotationStore:
         kept = tuple(ranked[-config.ANNOTATIONS_MAX :])
         if kept != self.entries:
             self.entries = kept
+            self._local.caches.declare(kept)
             self._local.outbox.note(FACT, msgspec.msgpack.encode(kept))
 
     def on_lock(self, client: Address, request: LockScaling) -> None:
@@ -67,9 +74,12 @@ class AnnotationStore:
         """Send all annotations to a random member now and then."""
         if not self.entries or now < self._gossip_at:
             return
-        self._gossip_at = now + config.ANNOTATIONS_GOSSIP_MS
         local = self._local
+        urgent = bool(local.caches.budgets) and not local.caches.confirmed
+        self._gossip_at = now + (
+            config.CACHE_CONFIRM_MS if urgent else config.ANNOTATIONS_GOSSIP_MS
+        )
         if local.protocol >= ANNOTATIONS_PROTOCOL and local.routes.others:
             local.outbox.send(
-                local.rng.choice(local.routes.others), GossipAnnotations(self.entries)
+                local.rng.choice(local.routes.others), GossipAnnotations(self.entries, urgent)
             )

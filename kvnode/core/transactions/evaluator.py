@@ -127,6 +127,8 @@ class Evaluator:
         job.may_page = local.protocol >= PAGED_PROTOCOL
         job.disk_full = bool(local.store.fullness or local.peers.full)
         job.pages = batch.pages
+        if local.caches.budgets:
+            job.caches = tuple(local.caches.budgets)
         if batch.has_scripts:
             versions = map(_version_of, contents.values())
             job.micros = self._clock.reserve(count, wall, versions, again=batch.micros)

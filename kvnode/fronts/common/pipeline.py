@@ -41,6 +41,7 @@ from kvnode.fronts.common.asking import (
     Then,
     Together,
 )
+from kvnode.protocol.limits import NO_ROOM
 from kvnode.protocol.notifications import Publish
 from kvnode.protocol.types import STRONG
 
@@ -84,6 +85,8 @@ class Pipeline:
         self._asked: dict[int, list[Entry]] = {}
         """Question -> the entries that it is for: several if they are asked as one."""
         self._number = 0
+        self.without_room: Callable[[Run, Problem], Request] | None = None
+        """What follows, before any later command, when a run is refused for disk space or a budget."""
 
     def add(self, request: Request, packer: Packer) -> None:
         """A new command. It begins when those before it are over."""
@@ -103,6 +106,14 @@ class Pipeline:
             return self._share(entries, reply)
         entry = entries[0]
         request = entry.request
+        if (
+            self.without_room
+            and type(reply) is Problem
+            and type(request) is Run
+            and _lacks_room(reply)
+        ):
+            entry.request = self.without_room(request, reply)
+            return self._going_on.append(entry)
         if type(request) in (Run, Together) and not entry.steps:
             # The short way for nearly all commands: the reply to the question is the client's.
             entry.shown = entry.packer(reply)
@@ -268,9 +279,15 @@ def _deletes_eventual_keys(fan: Fan, reply: Reply) -> bool:
     return refused and fan.runs[0].function in (b"DEL", b"UNLINK")
 
 
+def _lacks_room(problem: Problem) -> bool:
+    return NO_ROOM in problem.text and not problem.text.startswith(NOT_SURE)
+
+
 def _fails_all(functions: Functions, entries: list[Entry], problem: Problem) -> bool:
     """Whether the error of a group is that of each of its commands."""
     if problem.text.startswith(NOT_SURE):
         return True
+    if _lacks_room(problem):
+        return False
     keys = {run.key for entry in entries for run in _runs(functions, entry)}
     return len(keys) == 1 and problem.text.startswith(("CLUSTERDOWN", "TRYAGAIN", "LOADING"))

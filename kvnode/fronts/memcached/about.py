@@ -5,10 +5,11 @@ Promises: every figure is the node's own, under the name where tools look for it
 
 from __future__ import annotations
 
-from kvnode.config import GUESTS_MAX, Settings
+from kvnode.config import GUESTS_MAX, PAIR_BYTES_CEILING, Settings
 from kvnode.core.functions import Pairs, Reply
 from kvnode.fronts.common.asking import Ask
 from kvnode.fronts.memcached.connection import MEMCACHED_VERSION
+from kvnode.protocol.caches import CacheView, memcached_database_in
 from kvnode.protocol.reports import NodeReport
 
 
@@ -17,6 +18,10 @@ def node_stats(
 ) -> Reply:
     """The node's part of `stats`; with an argument, of `stats settings`."""
     rows = _limits(settings) if ask.args else _stats(report, connections, wall_s)
+    db = memcached_database_in(report.annotations or ())
+    for cache in report.caches:
+        if cache.db == db:
+            rows |= _cache_limits(cache) if ask.args else _cache_stats(cache)
     return Pairs(tuple((name.encode(), str(value).encode()) for name, value in rows.items()))
 
 
@@ -46,4 +51,17 @@ def _stats(report: NodeReport, connections: int, wall_s: int) -> dict[str, objec
         "limit_maxbytes": 0,
         "threads": 1,
         "evictions": 0,
+    }
+
+
+def _cache_limits(cache: CacheView) -> dict[str, object]:
+    return {"maxbytes": cache.budget_bytes, "evictions": "on", "item_size_max": PAIR_BYTES_CEILING}
+
+
+def _cache_stats(cache: CacheView) -> dict[str, object]:
+    return {
+        "curr_items": cache.keys,
+        "bytes": cache.used_bytes,
+        "limit_maxbytes": cache.budget_bytes,
+        "evictions": cache.evictions,
     }

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Protocol
 
 from kvnode import config
 from kvnode.core.functions import Pairs, Problem, Reply, Simple
@@ -55,12 +56,19 @@ DELETE_USAGE = Problem(
 )
 NO_DELAY = Problem("CLIENT_ERROR flush_all works at once or not at all here")
 NO_SLABS = Problem("CLIENT_ERROR there are no slabs here")
-NO_LIMIT = Problem("CLIENT_ERROR nothing is evicted here, so there is no limit to set")
+NO_LIMIT = Problem("CLIENT_ERROR the budget of a cache is set by kvctl cache set")
 
 STORING = {b"mc:" + name for name in (*STORAGE, b"refill")}
 """Functions whose first argument is a value."""
 
 Words = Sequence[bytes]
+
+
+class Declarations(Protocol):
+    """What a node knows of caches. It may change between two commands."""
+
+    memcached_db: int
+    budgets: dict[int, int]
 
 
 class MemcachedConnection(Connection):
@@ -74,11 +82,14 @@ class MemcachedConnection(Connection):
         tally: Tally | None = None,
         limit: int = config.PAIR_BYTES_CEILING,
         oversized: Oversized | None = None,
+        caches: Declarations | None = None,
     ) -> None:
-        """`tally` and `oversized` are those of the node. `limit` is `max_pair_bytes`."""
+        """`tally`, `oversized` and `caches` are those of the node. `limit` is `max_pair_bytes`."""
         super().__init__(number)
         self._tally = tally or Tally()
-        self._limit = limit
+        self._limit = self._max_pair_bytes = limit
+        self._caches = caches
+        self._pipeline.without_room = _refused
         self._oversized = oversized or Oversized()
         self._refused_any = False
         """One error stands for all refused commands: many of them expect no reply."""
@@ -92,6 +103,10 @@ class MemcachedConnection(Connection):
             self.refusals += not self._refused_any
             self._refused_any = True
             return
+        if self._caches is not None:
+            self.db = self._caches.memcached_db
+            cached = self.db in self._caches.budgets
+            self._limit = config.PAIR_BYTES_CEILING if cached else self._max_pair_bytes
         if self._parser is None:
             self._parser = Packets() if data[0] == REQUEST else Lines()
         for command in self._parser.feed(data):
@@ -114,11 +129,11 @@ class MemcachedConnection(Connection):
     def _accept_line(self, line: CommandLine) -> None:
         """The only way in for lines: `guarded.py` checks them here."""
         if line.words[:2] == [b"stats", b"cachedump"]:
-            self._pipeline.add(cachedump(line.words[2:]), show)
+            self._pipeline.add(cachedump(line.words[2:], self.db), show)
         elif line.words[:1] == [b"stats"]:
             self._pipeline.add(self._stats(tuple(line.words[1:])), show)
         elif line.words[:1] == [b"flush_all"]:
-            self._pipeline.add(*_read(line))
+            self._pipeline.add(*_flush_all(line.words[1:], self.db))
         else:
             self._add(*_read(line))
 
@@ -139,7 +154,7 @@ class MemcachedConnection(Connection):
                 words = tuple(packet.key.split())
                 self._pipeline.add(self._stats(words), partial(binary.stats, packet))
             case "flush_all":
-                request = Known(NO_DELAY) if any(packet.extras) else flush(0)
+                request = Known(NO_DELAY) if any(packet.extras) else flush(self.db)
                 self._pipeline.add(request, partial(binary.done, opcode, packet))
             case "version":
                 self._respond(packet.response(MEMCACHED_VERSION.encode()))
@@ -158,7 +173,7 @@ class MemcachedConnection(Connection):
 
     def _add(self, request: Request, packer: Packer) -> None:
         """A command on keys."""
-        stored = in_database(_within(self._limit, request, self._oversized), 0)
+        stored = in_database(_within(self._limit, request, self._oversized), self.db)
         self._pipeline.add(stored, partial(self._counted, request, packer))
 
     def _stats(self, words: tuple[bytes, ...]) -> Request:
@@ -176,10 +191,18 @@ def _name_of(command: Packet | CommandLine) -> str:
     return NAMES.get(command.words[0], UNKNOWN_COMMAND) if command.words else UNKNOWN_COMMAND
 
 
-def _within(limit: int, request: Request, oversized: Oversized) -> Request:
-    """The request, or its refusal if it stores too much. A refused plain `set` deletes the old value:
-    its client ignores the error, and must not read what it meant to replace.
+def _refused(run: Run, problem: Problem) -> Request:
+    """A refusal for size, disk space or budget. A plain `set` deletes the old value first: its client
+    ignores the error, and must not read what it meant to replace.
     """
+    function, *args = run.args if run.function == WITH_STORED else (run.function, *run.args)
+    if function != b"mc:set" or not FUNCTIONS.is_blind(function, args):
+        return Known(problem)
+    return Then(Run(run.key, b"mc:delete"), lambda reply: Known(first_problem([reply]) or problem))
+
+
+def _within(limit: int, request: Request, oversized: Oversized) -> Request:
+    """The request, or its refusal if it stores too much."""
     run = request.first if type(request) is Then else request
     if type(run) is not Run:
         return request
@@ -187,15 +210,9 @@ def _within(limit: int, request: Request, oversized: Oversized) -> Request:
     if function not in STORING or len(run.key) + len(args[0]) <= limit:
         return request
 
-    def refusal() -> Request:
-        if function != b"mc:set" or not FUNCTIONS.is_blind(function, args):
-            return Known(too_large(limit))
-        delete = Run(run.key, b"mc:delete")
-        return Then(delete, lambda reply: Known(first_problem([reply]) or too_large(limit)))
-
     def after_write(reply: Reply) -> Request:
         shrunk_meanwhile = isinstance(reply, Problem) and is_too_large(reply)
-        return refusal() if shrunk_meanwhile else Known(reply)
+        return _refused(run, too_large(limit)) if shrunk_meanwhile else Known(reply)
 
     def after_read(found: Reply) -> Request:
         match found:
@@ -203,7 +220,7 @@ def _within(limit: int, request: Request, oversized: Oversized) -> Request:
                 return Then(request, after_write)
             case _:
                 oversized.note(run.key)
-                return refusal()
+                return _refused(run, too_large(limit))
 
     return Then(Run(run.key, b"mc:get"), after_read)
 
@@ -348,10 +365,15 @@ def _with_number(function: bytes) -> Callable[[Words], Request]:
     return run
 
 
-def _flush_all(words: Words) -> Request:
-    if words and signed(words[0], BAD_EXPIRY) != 0:
-        return Known(NO_DELAY)
-    return flush(0)
+def _flush_all(words: Words, db: int) -> tuple[Request, Packer]:
+    packer: Packer = show
+    if words and words[-1] == b"noreply":
+        words, packer = words[:-1], _silent
+    try:
+        delayed = words and signed(words[0], BAD_EXPIRY) != 0
+    except Refused as refused:
+        return Known(refused.problem), packer
+    return Known(NO_DELAY) if delayed else flush(db), packer
 
 
 def _verbosity(words: Words) -> Request:
@@ -373,7 +395,6 @@ PLAIN: dict[bytes, Callable[[Words], Request]] = {
     b"incr": _with_number(b"mc:incr"),
     b"decr": _with_number(b"mc:decr"),
     b"touch": _with_number(b"mc:touch"),
-    b"flush_all": _flush_all,
     b"mn": lambda words: Known(Simple("MN")),
     b"slabs": _slabs,
     b"verbosity": _verbosity,
@@ -382,5 +403,16 @@ PLAIN: dict[bytes, Callable[[Words], Request]] = {
 }
 NAMES = {
     word: word.decode()
-    for word in (*PLAIN, *META, *STORAGE, b"get", b"gets", b"gat", b"gats", b"stats", b"quit")
+    for word in (
+        *PLAIN,
+        *META,
+        *STORAGE,
+        b"get",
+        b"gets",
+        b"gat",
+        b"gats",
+        b"stats",
+        b"flush_all",
+        b"quit",
+    )
 }

@@ -21,7 +21,7 @@ TOO_FEW_WORDS = Problem("CLIENT_ERROR bad command line")
 _KEY = re.compile(rb"[^\x00- \x7f]{1,%d}" % config.MEMCACHED_KEY_MAX)
 
 
-def cachedump(words: Sequence[bytes]) -> Request:
+def cachedump(words: Sequence[bytes], db: int = 0) -> Request:
     """The request for the words behind `cachedump`: a slab class, and how many keys; 0 for all."""
     if len(words) < 2:
         return Known(TOO_FEW_WORDS)
@@ -31,7 +31,7 @@ def cachedump(words: Sequence[bytes]) -> Request:
         return Known(refused.problem)
     if slab_class != 1:
         return Known(b"END" if slab_class < SLAB_CLASSES else NO_CLASS)
-    walk = Walk(most=config.WALK_KEYS, kind=b"string", details=True)
+    walk = Walk(db, most=config.WALK_KEYS, kind=b"string", details=True)
     lines, listed = bytearray(), 0
 
     def take(page: Reply) -> Request:

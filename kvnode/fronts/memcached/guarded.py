@@ -28,7 +28,7 @@ COMMAND_ROLES = by_name(
     }
 )
 OF_CONNECTION = frozenset(("mn", "version", "verbosity", "quit"))
-IN_DATABASE_0 = frozenset(
+IN_DATABASE = frozenset(
     [
         "get",
         "gets",
@@ -76,13 +76,13 @@ class GuardedMemcached(MemcachedConnection, Guarded):
 
     def _denial(self, name: str) -> str:
         """Why this connection may not send a command; empty if it may."""
-        if self.login.permits(name, partial(_in_scope, name)):
+        if self.login.permits(name, partial(_in_scope, name, self.db)):
             return ""
         return self.login.denial(name)
 
 
-def _in_scope(name: str, scope: Scope) -> bool:
-    return name in OF_CONNECTION or (name in IN_DATABASE_0 and 0 in scope.databases)
+def _in_scope(name: str, db: int, scope: Scope) -> bool:
+    return name in OF_CONNECTION or (name in IN_DATABASE and db in scope.databases)
 
 
 def _action(words: Sequence[bytes]) -> str:

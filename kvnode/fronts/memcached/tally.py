@@ -1,7 +1,7 @@
 """What the memcached clients of one node have done, for `stats`.
 
 Promises: every figure counts commands that were answered here since the boot or `stats reset`. Never:
-tells of slabs or evictions as if there were any, or remembers more than `PREFIXES_MAX` prefixes.
+tells of slabs as if there were any, or remembers more than `PREFIXES_MAX` prefixes.
 """
 
 from __future__ import annotations
@@ -54,6 +54,11 @@ class Tally:
                     self._count(run, own)
             case Then(first):
                 self.count(first, reply)
+
+    @property
+    def lookups(self) -> tuple[int, int]:
+        """The hits and the misses of gets."""
+        return self._counts["get_hits"], self._counts["get_misses"]
 
     def _count(self, run: Run, reply: Reply) -> None:
         kind = KINDS.get(run.args[0] if run.function == WITH_STORED else run.function, "set")

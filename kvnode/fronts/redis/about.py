@@ -22,6 +22,7 @@ from kvnode.fronts.redis.functions.numbers import real
 from kvnode.fronts.redis.resp import Verbatim
 from kvnode.fronts.redis.slowlog import slowlog
 from kvnode.protocol.activity import SlowRequest
+from kvnode.protocol.caches import CacheView
 from kvnode.protocol.notifications import TopicKind
 from kvnode.protocol.reports import NodeReport
 from kvnode.protocol.ring import Ring, majority
@@ -91,7 +92,7 @@ class About:
             case b"INFO", sections:
                 return Verbatim(self._info({each.decode("latin-1").lower() for each in sections}))
             case b"CONFIG", (b"RESETSTAT",):
-                self._forgotten = self._guests().totals
+                self._forgotten = self._totals(self._report())
                 return OK
             case b"CLIENT", (b"INFO" | b"LIST" as which, *words):
                 filters = words if which == b"LIST" else [b"ID", b"%d" % number]
@@ -136,13 +137,18 @@ class About:
         ]
         return "\r\n".join(shown).encode()
 
+    def _totals(self, report: NodeReport) -> dict[str, int]:
+        return {**self._guests().totals, "evicted_keys": report.counters.get("evicted", 0)}
+
     def _sections(self) -> dict[str, Mapping[str, object]]:
         report, guests = self._report(), self._guests()
         user, system = self._processor()
         door = next((view for view in report.doors if view.protocol == "redis"), None)
         counted = self.census.last
-        stats: dict[str, int] = {k: n - self._forgotten.get(k, 0) for k, n in guests.totals.items()}
-        stats |= {"instantaneous_ops_per_sec": round(door.per_s) if door else 0, "evicted_keys": 0}
+        stats: dict[str, int] = {
+            k: n - self._forgotten.get(k, 0) for k, n in self._totals(report).items()
+        }
+        stats |= {"instantaneous_ops_per_sec": round(door.per_s) if door else 0}
         if counted is not None:
             stats["kvnode_keyspace_age_ms"] = max(0, self._clock() // 1000 - counted.began)
         return {
@@ -171,6 +177,7 @@ class About:
                 "used_memory_rss": report.rss_bytes,
                 "maxmemory": 0,
                 "maxmemory_policy": "noeviction",
+                **{f"kvnode_cache_db{cache.db}": _cache_row(cache) for cache in report.caches},
             },
             "Persistence": {
                 "loading": 0,
@@ -188,6 +195,13 @@ class About:
             "Cluster": {"cluster_enabled": 1},
             "Keyspace": self.census.rows(),
         }
+
+
+def _cache_row(cache: CacheView) -> str:
+    sizes = (
+        f"budget={cache.budget_bytes},used={cache.used_bytes},tombstones={cache.tombstone_bytes}"
+    )
+    return f"{sizes},keys={cache.keys},evictions={cache.evictions},full={int(cache.full)}"
 
 
 def listed(visitors: Sequence[Visitor], words: Sequence[bytes]) -> Sequence[Visitor]:

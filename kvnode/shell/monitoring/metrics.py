@@ -64,6 +64,18 @@ def _client_requests(sample: Figures) -> Value:
     }
 
 
+def _of_caches(field: str) -> Callable[[Figures], Value]:
+    return lambda s: {(str(cache.db),): getattr(cache, field) for cache in s.report.caches}
+
+
+def _lookups(sample: Figures) -> Value:
+    return {
+        (protocol, outcome): sample.report.counters.get(f"{counter}_{protocol}", 0)
+        for protocol in ("redis", "memcached")
+        for outcome, counter in (("hit", "hits"), ("miss", "misses"))
+    }
+
+
 def _info(sample: Figures) -> Value:
     report = sample.report
     return {(report.id, sample.ring.cluster, report.version, report.engine, report.durability): 1}
@@ -188,6 +200,12 @@ METRICS = (
              _on_disk(_counter("unreadable_rows"))),
     Declared("cache_hits_total", "Reads served by the cache.", _on_disk(_counter("cache_hits"))),
     Declared("cache_misses_total", "Reads that went to the table.", _on_disk(_counter("cache_misses"))),
+    Declared("lookups_total", "Reads of keys by Redis and memcached clients.", _lookups,
+             ("protocol", "outcome")),
+    Declared("evictions_total", "Keys that this node has evicted from cache databases.", _counter("evicted")),
+    Declared("cache_db_budget_bytes", "The budget of a cache database.", _of_caches("budget_bytes"), ("db",)),
+    Declared("cache_db_used_bytes", "What it takes here, with tombstones.", _of_caches("used_bytes"), ("db",)),
+    Declared("cache_db_full", "1 while it refuses writes for its budget.", _of_caches("full"), ("db",)),
     Declared("connections", "Open connections, of clients and of other nodes.", _connections,
              ("protocol",)),
     Declared("commands_total", "Commands of Redis, memcached and DynamoDB clients.",

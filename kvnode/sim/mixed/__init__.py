@@ -9,6 +9,7 @@ plan.py       what is sent to each group of keys, and when
 clients.py    the clients that send it, and what they are told
 listeners.py  subscribers and waiters, with their publishers and pushes
 jobs.py       large collections in tiny pages, through which jobs move
+cache.py      a small cache, from which most values are evicted
 watcher.py    a watch on one group of keys
 verdict.py    the claims that all of it is judged by
 """

@@ -25,6 +25,8 @@ from kvnode.sim.cases.case import Kind, Load, PlannedFault, PlannedOp
 from kvnode.sim.cases.workloads import EXEC, MULTI, NAME, WORKLOADS, Packet, keys_of
 from kvnode.sim.world.clock import WALL
 
+CACHE_DATABASE = config.DATABASES - 3
+"""That of `cache.py`, and of no group."""
 BURST = 16
 """About so many requests go to one group."""
 SKEW_MS = 40
@@ -60,7 +62,8 @@ def second_act(lasts_ms: int) -> int:
 
 def database_of(group: bytes) -> int:
     """The database of a group."""
-    return int(group[1:]) % config.DATABASES
+    db = int(group[1:]) % config.DATABASES
+    return 0 if db == CACHE_DATABASE else db
 
 
 class GroupPlan:

@@ -41,7 +41,7 @@ from kvnode.sim.judge.check import Judgement, Violation
 from kvnode.sim.judge.history import Fate
 from kvnode.sim.judge.linear import TooMuch
 from kvnode.sim.judge.transactions import Transaction
-from kvnode.sim.mixed import jobs
+from kvnode.sim.mixed import cache, jobs
 from kvnode.sim.mixed.clients import TIMEOUT_MS, MixedClients, TimedBackup, Tools
 from kvnode.sim.mixed.features import Feature, Meetings
 from kvnode.sim.mixed.listeners import Listeners
@@ -67,7 +67,8 @@ NOT_EMPTY = "is not empty"
 
 def run_mixed(case: Case, tools: Tools, tell: Tell | None = None) -> CaseReport:
     """Run a case of the mixed workload from its beginning to the verdict."""
-    with in_force(short_limits(calm=case.calm) | variations.limits_of(case) | jobs.LIMITS):
+    limits = short_limits(calm=case.calm) | variations.limits_of(case)
+    with in_force(limits | jobs.LIMITS | cache.LIMITS):
         return MixedRun(case, tools, tell).run()
 
 
@@ -92,6 +93,7 @@ class MixedRun:
         self._healed_ms: int | None = None
         self._table: TableClients | None = None
         self._jobs: jobs.JobClients
+        self._cache: cache.CacheClients
         self._listeners: Listeners | None = None
         self._watchers: list[tuple[Watcher, Callable[[], None]]] = []
 
@@ -116,6 +118,7 @@ class MixedRun:
             self._begin_table(clients)
         self._listeners = Listeners(world, self._case, clients)
         self._jobs = jobs.JobClients(world, self._case, clients)
+        self._cache = cache.CacheClients(world, self._case, clients)
         self._watch_group(clients, ops)
         breaker, operators = self._disturb(0, self._second)
         for op in ops:
@@ -241,7 +244,12 @@ class MixedRun:
         """Mend all, read every key, and judge the act."""
         world, case = self._world, self._case
         world.run_until(
-            lambda: clients.done and self._jobs.done and (not self._table or self._table.done),
+            lambda: (
+                clients.done
+                and self._jobs.done
+                and self._cache.done
+                and (not self._table or self._table.done)
+            ),
             HEALS_WITHIN_MS,
         )
         self._faults += breaker.counts
@@ -255,8 +263,10 @@ class MixedRun:
         self._conclude_notifications()
         if restored:
             self._violations += self._jobs.check_restored(restored, clients)
+            self._violations += self._cache.check_budget()
         else:
             self._violations += self._jobs.conclude(self._backups, self._outcomes)
+            self._violations += self._cache.conclude(self._outcomes)
         last_reads = {group: self._read(clients, group) for group in self._groups}
         world.converge(HEALS_WITHIN_MS)  # the reads have ended locks and expired values
         self._await_unlocked(clients.stored_keys(self._groups))
@@ -286,6 +296,7 @@ class MixedRun:
             self._judge_calm(clients)
         if case.reaps and not restored:
             self._outlast_tombstones(clients, last_reads)
+            self._violations += self._cache.conclude(self._outcomes)
 
     def _judge_calm(self, clients: MixedClients) -> None:
         """A write that races with a conversion may stay beside the register, and is reported then."""

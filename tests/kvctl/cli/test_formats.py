@@ -72,6 +72,9 @@ RUNS = {
     "node maintenance": "n1 --end",
     "ring show": "",
     "ring owners": "",
+    "cache set": "15 64MB",
+    "cache ls": "",
+    "cache unset": "14",
     "hints ls": "",
     "hints deliver": "",
     "hints drop": "n3 --yes",
@@ -122,6 +125,8 @@ RUNS = {
 }
 """Command -> its arguments."""
 BEFORE = {
+    "cache ls": ("cache set 15 64MB",),
+    "cache unset": ("cache set 14 64MB", "cache set 15 64MB"),
     "auth scope": ("auth new dee --dir {home}/keys",),
     "auth aws": ("auth new cy --password --dir {home}/keys",),
     "auth password": ("auth new bob --password --dir {home}/keys",),

@@ -39,7 +39,7 @@ from kvnode.core.functions.paged.writing import PageWriter
 from kvnode.core.functions.registry import Functions, KeyedStep
 from kvnode.core.functions.unpacked import as_stored
 from kvnode.protocol.limits import PAIR_SETTING
-from kvnode.protocol.redis.databases import client_key
+from kvnode.protocol.redis.databases import split_key
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS, STREAM, unpack_collection
 from kvnode.protocol.redis.pages import (
     TOO_MUCH_AT_ONCE,
@@ -53,6 +53,9 @@ from kvnode.protocol.transactions import KeyStep
 
 NOT_UPGRADED = Problem(
     "ERR streams and large collections need release 0.5.0 on every member: finish the upgrade"
+)
+NOT_IN_CACHE = Problem(
+    "ERR a cache takes no stream, and no collection that is stored in pages: use another database"
 )
 WRITES_TOO_MUCH = Problem(
     f"ERR this would write more than {config.PAGES_WRITTEN_BYTES_MAX >> 20} {TOO_MUCH_AT_ONCE}: "
@@ -113,15 +116,17 @@ class Paging:
         except PagesMissing:
             return None, {}
         for key, content in changes.items():
-            changes[key] = self.fit(client_key(key), self._job.contents[key], content)
+            changes[key] = self.fit(*split_key(key), self._job.contents[key], content)
         return reply, changes
 
-    def fit(self, name: bytes, before: Content, content: Content) -> Content:
+    def fit(self, db: int, name: bytes, before: Content, content: Content) -> Content:
         """What a command has written, in a form that can be stored. Raises `Refused` if there is none.
 
         before: what the key held earlier. A value may stay as large as that, whatever the limit is.
         """
         job, paged = self._job, paged_in(content)
+        if db in job.caches:
+            return self._fit_cache(name, content)
         if paged is None:
             size = len(content.value or b"")
             if content.value is None or size <= self.room(name):
@@ -143,6 +148,14 @@ class Paging:
             raise self.too_large(name, Problem(f"{EXCEEDS[paged.kind]}: {text} ({PAIR_SETTING})"))
         self._used = True
         return paged.within(content)
+
+    def _fit_cache(self, name: bytes, content: Content) -> Content:
+        """A cache has no pages, which would lie outside its budget."""
+        if paged_in(content) is not None:
+            raise Refused(NOT_IN_CACHE)
+        if len(name) + len(content.value or b"") > config.PAIR_BYTES_CEILING:
+            raise self.too_large(name, too_large(config.PAIR_BYTES_CEILING, content.kind))
+        return content
 
     @property
     def _element_bytes_max(self) -> int:

@@ -44,6 +44,7 @@ import msgspec
 
 from kvnode import config
 from kvnode.core.registers.reaper import died_at
+from kvnode.core.registers.recovery.discard import discard_caches
 from kvnode.core.state.floors import floor_of
 from kvnode.core.state.local import Local
 from kvnode.core.state.ports import Fetch, Fetcher
@@ -107,6 +108,7 @@ class Rejoin:
         """Members that were down when an operator gave up what was lost. Nobody waits for them."""
         self._fetches: dict[tuple[int, NodeId], Fetch] = {}
         """Partition and owner -> the copy of its registers, until that is done."""
+        self._discarding = discard_caches(local)
         self._next: Millis = 0.0
         self._from: Millis = 0.0
         """When the votes were lost; 0 if that was before this boot."""
@@ -153,6 +155,7 @@ class Rejoin:
             self.on_ring(partitions, set())
 
     def _begin_anew(self) -> None:
+        self._discarding = discard_caches(self._local)
         self._told.clear()
         self._without.clear()
         self._alone.clear()
@@ -201,6 +204,8 @@ class Rejoin:
         local = self._local
         if not self._saved:
             self.vote_where_sure()
+        if local.caches.restored and self._ballots_dead:  # by now it knows of newer declarations
+            next(self._discarding, None)
         if now < self._next or not self._standing.lost_votes:
             return
         self._next = now + config.COPY_RETRY_MS
@@ -218,6 +223,11 @@ class Rejoin:
 
     @property
     def _waited(self) -> bool:
+        """Whether the registers of other owners can be copied."""
+        return self._ballots_dead and not self._local.caches.restored
+
+    @property
+    def _ballots_dead(self) -> bool:
         """Whether all ballots from before the loss are dead."""
         return self._local.now - (self._from or self._local.started) >= config.BALLOTS_DEAD_MS
 

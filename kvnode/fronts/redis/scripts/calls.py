@@ -183,7 +183,7 @@ class ScriptKeys:
             if content.kind or len(name) + len(content.value or b"") > limit:
                 before = self._before.get(stored_key(self._db, name), GONE)
                 try:
-                    changes[name] = self._paging.fit(name, before, content)
+                    changes[name] = self._paging.fit(self._db, name, before, content)
                 except Refused as refused:
                     return refused.problem
         self._held |= changes

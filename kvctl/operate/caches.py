@@ -1,0 +1,48 @@
+"""Declares and removes cache databases.
+
+Promises: a removal succeeds only once every member has stored it. Never: deletes a key itself.
+"""
+
+from __future__ import annotations
+
+from kvctl.client.blocking import Client
+from kvctl.client.errors import Invalid, Refused
+from kvctl.facts.annotations import entries_of
+from kvctl.facts.caches import caches_of
+from kvctl.facts.health import reports_of
+from kvctl.operate.annotations import annotate
+from kvnode.protocol.annotations import ANNOTATIONS_PROTOCOL
+from kvnode.protocol.caches import MEMCACHED_DATABASE, budget_name, memcached_database_in
+from kvnode.protocol.requests import ClusterReport
+
+
+def declaring_risks(client: Client, cluster: ClusterReport, db: int) -> list[str]:
+    """What may be lost if a database becomes a cache. Raises `KvError`."""
+    if db in caches_of(cluster) or not list(client.database(db).scan(limit=1)):
+        return []
+    return [f"database {db} holds keys, which may be evicted from now on"]
+
+
+def declare_cache(
+    client: Client, cluster: ClusterReport, db: int, budget: int, *, memcached: bool | None
+) -> None:
+    """Set a budget. memcached: whether those ports serve this database; None for no change."""
+    if any(report.protocol < ANNOTATIONS_PROTOCOL for report in reports_of(cluster)):
+        raise Refused("a cache needs version 0.5.0 on every member", "finish the upgrade")
+    values = {budget_name(db): budget}
+    if memcached:
+        values[MEMCACHED_DATABASE] = db
+    elif memcached is not None:
+        values |= _without_memcached(cluster, db)
+    annotate(client, cluster, values)
+
+
+def remove_cache(client: Client, cluster: ClusterReport, db: int) -> None:
+    """Make a cache an ordinary database. It can be repeated after a failure. Raises `KvError`."""
+    if not any(entry.name == budget_name(db) for entry in entries_of(cluster)):
+        raise Invalid(f"database {db} is not a cache", "kvctl cache ls")
+    annotate(client, cluster, {budget_name(db): 0} | _without_memcached(cluster, db), on_all=True)
+
+
+def _without_memcached(cluster: ClusterReport, db: int) -> dict[str, int]:
+    return {MEMCACHED_DATABASE: 0} if memcached_database_in(entries_of(cluster)) == db else {}

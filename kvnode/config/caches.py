@@ -1,0 +1,34 @@
+"""Limits of cache databases.
+
+Promises: each share is one of a cache's budget on one node. Never: applies to another database.
+"""
+
+from __future__ import annotations
+
+CACHE_BUDGET_BYTES_MIN, CACHE_BUDGET_BYTES_MAX = 4_000_000, 10**12
+"""The budgets that kvctl declares. A few of the largest values must fit."""
+
+CACHE_GRACE_MS = 10_000
+"""The grace of a tombstone in a cache, unless `grace_ms` is shorter. `BALLOTS_DEAD_MS` follow it."""
+
+CACHE_EVICT_SHARE, CACHE_REFUSE_SHARE = 0.9, 1.2
+"""Above the first share a node evicts. Above the second it refuses writes that add data."""
+
+CACHE_VALUES_SHARE_MIN = 0.25
+"""Values keep this share however many tombstones there are. Evicting a small value frees next to
+nothing until its tombstone is reaped."""
+
+EVICTION_CANDIDATES, EVICTIONS_AT_ONCE = 2_048, 1_024
+"""The oldest keys of a cache that one tick looks at, and the evictions that a node has under way."""
+
+EVICTION_WAIT_MS = 150
+"""How long an owner leaves an eviction to each owner before it, so that their rounds do not compete."""
+
+CACHE_SCAN_ROWS = 256
+"""Rows that one tick reads to count a cache, to discard it, or to revisit its tombstones."""
+
+CACHE_REVISIT_MS = 5_000
+"""A tombstone that has outlasted its grace is offered to the reaper this often."""
+
+CACHE_CONFIRM_MS = 200
+"""After a boot a node asks a member for its declarations this often, and evicts once one has answered."""

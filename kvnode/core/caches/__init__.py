@@ -1,0 +1,5 @@
+"""Cache databases. Read `evictor.py` first, and docs/internals/caches.md.
+
+evictor.py  keeps each cache within its budget
+usage.py    the sizes of a cache's rows, in the order of their writes
+"""
