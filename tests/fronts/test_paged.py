@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 from random import Random
 from typing import Any
 
 import hiredis
+import msgspec
 import pytest
 
 from kvnode import config
-from kvnode.core.functions import GONE
+from kvnode.core.functions import GONE, Content
 from kvnode.core.functions.paged import views
 from kvnode.fronts.redis.connection import RedisConnection
 from kvnode.protocol.redis.databases import PAGES_HEADER
@@ -199,3 +201,17 @@ def test_a_script_walks_many_pages_and_keys_in_few_runs() -> None:
 def test_pages_have_the_slot_of_their_key() -> None:
     for key in [b"%d" % n for n in range(3000)] + [b"{a}b", b"{", b"}"]:
         assert hash_slot(page_key(new_id(key, b""), 125)) == hash_slot(key)
+
+
+def test_the_heads_and_pages_of_data_format_6_stay_readable() -> None:
+    store = Store()
+    stored = msgspec.msgpack.decode(Path(__file__).with_name("pages-6.msgpack").read_bytes())
+    store.contents = {key: Content(value, kind=kind) for key, (value, kind) in stored.items()}
+    assert_sound(store.contents)
+
+    assert list(map(int, store("LRANGE", "list", 0, -1))) == list(range(60))
+    assert list(map(int, store("HGETALL", "hash"))) == list(range(40))
+    assert list(map(int, store("SMEMBERS", "set"))) == list(range(30, 0, -1))
+    assert (store("HGET", "hash", 20), store("SISMEMBER", "set", 7)) == (b"21", 1)
+    assert (store("ZSCORE", "zset", -3), store("ZRANK", "zset", 1)) == (b"-4", 10)
+    assert store("XRANGE", "stream", 5, 5) == [[b"5-0", [b"n", b"5"]]]

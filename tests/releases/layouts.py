@@ -30,7 +30,14 @@ from kvnode.protocol.types import Record
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent for path in (HERE / "stored").glob("*/manifest.json"))
-STORING = ("core", "shell/disk", "shell/sqlite", "shell/rocks", "protocol/dynamodb")
+STORING = (
+    "core",
+    "shell/disk",
+    "shell/sqlite",
+    "shell/rocks",
+    "protocol/dynamodb",
+    "protocol/redis",
+)
 """The packages of `kvnode` in which a decoded type may come from the disk."""
 Layout = dict[str, str]
 """Place -> what stands there."""

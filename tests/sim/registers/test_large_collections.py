@@ -10,14 +10,16 @@ from msgspec.structs import replace
 from kvctl.scenarios.tools import SimTools
 from kvnode import config
 from kvnode.core.tasks.scheduler import Future
+from kvnode.core.topology.negotiation import Negotiation
 from kvnode.core.transactions.collector import PageCollector
 from kvnode.core.transactions.copies import Copies
 from kvnode.core.values.store import FULL, OVERFULL
 from kvnode.protocol import messages as m
 from kvnode.protocol.backup.snapshots import OpenSnapshot, ReadSnapshot
+from kvnode.protocol.codec import NODE, Greeting
 from kvnode.protocol.redis.databases import PAGES_HEADER, STORED
 from kvnode.protocol.redis.kinds import HEAD, LIST, pack_collection
-from kvnode.protocol.redis.pages import HEAD_MARK
+from kvnode.protocol.redis.pages import HEAD_MARK, PAGED_PROTOCOL
 from kvnode.protocol.transactions import KeyStep
 from kvnode.protocol.types import DEFAULT, EVENTUAL, STRONG, decode_record
 from kvnode.sim.mixed.jobs import await_collection, stored_contents
@@ -118,14 +120,14 @@ def test_a_stale_page_is_never_the_answer() -> None:
     assert ask(world, "n3", "LINDEX q 30") == [b"JOB030"]
 
 
-@pytest.mark.parametrize("change", ["LREM q 0 job030", "PEXPIRE q 1"])
+@pytest.mark.parametrize("change", ["LSET q 30 JOB030", "LREM q 0 job030", "PEXPIRE q 1"])
 def test_a_reader_whose_pages_change_or_go_starts_again(change, monkeypatch) -> None:
     world = with_queue(5)
     fetch = Breakpoint(world, monkeypatch, Copies, "fetch")
     replies = send(world.node(world.stranger("q")).door.connect(), READ)
     fetch.reach()
     fetch.armed = False
-    ask(world, world.owners("q")[0], change)
+    ask(world, world.owners("q")[0], "RPUSH q last", change)
     world.run(4_000)
     fetch.go_on()
     world.run_until(lambda: bool(replies))
@@ -260,6 +262,15 @@ def test_a_node_remembers_that_it_has_stored_a_head() -> None:
     assert world.node("n2").local.paged_keys.stored
 
 
+def test_a_node_with_pages_does_not_hear_an_older_release() -> None:
+    negotiation = Negotiation()
+    negotiation.floor = PAGED_PROTOCOL
+    negotiation.set_peers(["n2"])
+    older = Greeting(version=4, cluster_id=1, role=NODE, name="n2", boot=1, oldest=3, newest=4)
+    assert not negotiation.admits("n2", older) and "upgrade it" in negotiation.problem(older)
+    assert negotiation.admits("n2", replace(older, newest=PAGED_PROTOCOL))
+
+
 def test_a_collection_gets_pages_although_a_pair_has_room() -> None:
     world = tiny_world()
     ask(world, "n1", PUSH)
@@ -280,7 +291,7 @@ def test_native_clients_get_plain_values_and_no_pages() -> None:
     assert pack_collection(JOBS) in read.reply
     assert HEAD_MARK not in pack_collection(world.ask("n1", m.Explain(4, b"q", 0)))
     shown = ask(world, "n1", "KV.SIBLINGS q", "DBSIZE", "KEYS *", "TYPE q")
-    assert shown == [[b"list of 60 elements"], 1, [b"q"], b"list"]
+    assert shown == [[b"list of 60 elements, 540 bytes"], 1, [b"q"], b"list"]
 
 
 def test_no_client_names_a_page_or_puts_a_head() -> None:
@@ -304,7 +315,7 @@ def test_an_older_scan_fails_where_a_newer_one_describes() -> None:
     scan = m.Scan(1, b"", b"", 9, DEFAULT, 0)
     assert "upgrade" in world.ask("n1", scan).hint
     (row,) = world.ask("n1", replace(scan, describe=True)).rows
-    assert decode_record(row.record)[0].value == b"stream of 1 entry"
+    assert decode_record(row.record)[0].value == b"stream of 1 entry, 26 bytes"
 
 
 def test_every_blocked_reader_gets_the_next_entry() -> None:
