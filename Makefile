@@ -93,6 +93,9 @@ INTO := $(BIN)/pip install -q --disable-pip-version-check --no-warn-conflicts --
 test-workloads: setup .venv/workloads/done
 	$(PYTEST) --timeout 3600 --durations 0 tests/workloads $(ARGS)
 
+bench-celery: setup .venv/workloads/done
+	$(BIN)/python -m bench.celery_jobs
+
 .venv/workloads/done: $(wildcard tests/workloads/requirements*.txt) tests/workloads/package.json
 	rm -rf $(@D) && mkdir -p $(@D) && cp tests/workloads/package.json $(@D)
 	$(INTO) $(@D)/python -r tests/workloads/requirements.txt

@@ -2,6 +2,5 @@
 
 test_queues.py   seven job queues: a backlog, and then its worker while other nodes restart
 test_others.py   broadcasts, a leaderboard and a page cache
-running.py       how a program is started
 programs/        the applications, written as their manuals show. They know nothing of kvnode
 """

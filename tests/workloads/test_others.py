@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.suites.servers import HOST, Nodes
-from tests.workloads.running import Application
+from tools.live.applications import Application
 
 
 def application_at(nodes: Nodes, folder: Path) -> Application:

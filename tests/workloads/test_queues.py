@@ -6,7 +6,7 @@ import pytest
 
 from tests.conftest import eventually
 from tests.suites.servers import HOST
-from tests.workloads.running import JOBS, QUEUES, Application
+from tools.live.applications import JOBS, QUEUES, Application
 
 STALL_S = 120
 

@@ -4,5 +4,6 @@ procs.py       a cluster of processes on ports from the OS
 operators.py   nodes that join and leave, and an operator's messages
 watching.py    waits for what nodes report
 aws.py         the environment that keeps clients of AWS on loopback
+applications.py  starts the job queues and other programs of `make test-workloads`
 warm.py        forks nodes from a process that has their modules loaded
 """

@@ -1,4 +1,4 @@
-"""Starts the programs of `programs/`, with the libraries that `make test-workloads` has installed."""
+"""Starts the programs of `tests/workloads`, with the libraries that `make test-workloads` has installed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-PROGRAMS = Path(__file__).parent / "programs"
+PROGRAMS = Path(__file__).parents[2] / "tests/workloads/programs"
 LIBRARIES = Path(sys.prefix) / "workloads"
 JOBS = int(os.environ.get("JOBS", "5000"))
 WITHIN_S = 3_000
