@@ -6,12 +6,12 @@ keeps heads or pages in memory: they wait in a temporary file.
 
 from __future__ import annotations
 
-import os
-import tempfile
+import sqlite3
 from collections.abc import Iterator
 
 import msgspec
 
+from kvctl.client.errors import KvError
 from kvctl.operate.parts import PartSpool, as_part
 from kvnode import config
 from kvnode.core.functions.content import Content
@@ -23,14 +23,15 @@ from kvnode.protocol.redis.databases import PAGES_HEADER
 from kvnode.protocol.redis.kinds import HEAD, HEAD_KINDS
 from kvnode.protocol.redis.pages import digest_of_page, kind_of, unpack_head
 
+_decode = msgspec.msgpack.Decoder(BackupValue).decode
+
 
 class LargeCollections:
     """Is offered every entry, and then gives the collections."""
 
     def __init__(self) -> None:
-        self._file = tempfile.SpooledTemporaryFile(config.PAIR_BYTES_CEILING)  # noqa: SIM115
-        self._places: dict[bytes, tuple[int, int]] = {}
-        """Stored key -> the offset and the length of its value in the file."""
+        self._table = sqlite3.connect("")  # a temporary file without a name
+        self._table.execute("CREATE TABLE entries (key BLOB PRIMARY KEY, value BLOB)")
 
     def takes(self, entry: BackupEntry) -> bool:
         """Keep an entry if it is a head or a page. Those mean nothing by themselves."""
@@ -39,27 +40,27 @@ class LargeCollections:
             return False
         if not (entry.key.startswith(PAGES_HEADER) or kind_of(value.meta) in HEAD_KINDS):
             return False
-        offset = self._file.seek(0, os.SEEK_END)
-        self._places[entry.key] = offset, self._file.write(msgspec.msgpack.encode(value))
+        try:
+            row = entry.key, msgspec.msgpack.encode(value)
+            self._table.execute("INSERT OR REPLACE INTO entries VALUES (?, ?)", row)
+        except sqlite3.Error as error:
+            text = f"the pages of large collections cannot be kept in a temporary file: {error}"
+            raise KvError(text, "set TMPDIR to a disk with room") from error
         return True
 
     def __iter__(self) -> Iterator[tuple[bytes, PartSpool | None]]:
         """The stored key of each head, with its parts, or None if a page is missing."""
-        for key in self._places:
-            if not key.startswith(PAGES_HEADER):
-                yield key, self.parts(self._read(key))
+        heads = "SELECT key, value FROM entries WHERE key < ? ORDER BY key"
+        for key, value in self._table.execute(heads, (PAGES_HEADER,)):
+            yield key, self.parts(_decode(value))
 
     def close(self) -> None:
         """Remove the file."""
-        self._file.close()
-
-    def _read(self, key: bytes) -> BackupValue:
-        offset, length = self._places[key]
-        self._file.seek(offset)
-        return msgspec.msgpack.decode(self._file.read(length), type=BackupValue)
+        self._table.close()
 
     def _page(self, key: bytes, digest: bytes) -> bytes | None:
-        page = self._read(key).value if key in self._places else None
+        row = self._table.execute("SELECT value FROM entries WHERE key = ?", (key,)).fetchone()
+        page = None if row is None else _decode(row[0]).value
         return page if page is not None and digest_of_page(page) == digest else None
 
     def parts(self, stored: BackupValue) -> PartSpool | None:

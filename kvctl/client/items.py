@@ -55,6 +55,13 @@ class Sibling(Struct, frozen=True):
         return kind_name(unpack_meta(self.meta)[0])
 
     @property
+    def size(self) -> int:
+        """The bytes of the value, or of the collection that it describes."""
+        if self.is_description:
+            return int(self.value.split()[-2].replace(b",", b""))
+        return len(self.value)
+
+    @property
     def is_description(self) -> bool:
         """Whether `value` only describes a stream, or a collection of more than 1 MB. A scan shows those so."""
         return bool(self.meta & DESCRIBED)

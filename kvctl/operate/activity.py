@@ -143,7 +143,7 @@ class SizeSurvey:
             self._sources.popleft()
 
     def _count(self, item: Item) -> SizeRow:
-        size = sum(len(sibling.value) for sibling in item.siblings)
+        size = sum(sibling.size for sibling in item.siblings)
         if isinstance(item, TableItem):
             row = SizeRow(KeyName(item.key, None, item.table, item.parts), "item", size, 1)
             prefix = KeyName(b"", None, item.table)

@@ -505,10 +505,11 @@ class Node:
         turn = local.outbox.take()
         if self.snapshots.open:
             self.snapshots.on_turn(turn)
-        if turn.sends:
-            self._whole_values.hold_back(turn.sends)
-        if turn.acks:
-            self._whole_values.hold_back(turn.acks)
+        if m.Get in local.requests.native or m.Scan in local.requests.native:
+            if turn.sends:
+                self._whole_values.hold_back(turn.sends)
+            if turn.acks:
+                self._whole_values.hold_back(turn.acks)
         if local.standing.starting:
             self._starting.mark_failures(turn)
         if turn.aside:

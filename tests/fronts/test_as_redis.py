@@ -168,7 +168,7 @@ def runs_of_commands(draw):
 def script_on(content: Content, limit: int) -> ScriptKeys:
     """A script on the key `k`, in a cluster that cannot have pages yet."""
     job = ScriptJob(1, [], {b"k": content}, 5, limit)
-    return ScriptKeys(JobKeys(job, iter(range(99))), job.contents)
+    return ScriptKeys(JobKeys(job, 0), job.contents)
 
 
 def one_by_one(commands, limit):

@@ -114,6 +114,7 @@ def test_kvctl_treats_a_collection_of_up_to_1_mb_as_a_value(nodes, door, client)
     assert door.hgetall("twin") == door.hgetall("hash") and door.ttl("hash") > 0
     assert door.hset("twin", "more", 1) == 1
 
+    assert next(client.scan("list")).siblings[0].size == 1_200 * 1_003
     assert "list of 1,200 elements" in nodes.kvctl("get", "list").errors
     for line in ("exists list", "ttl list", "expire zset 1h", "expire list never", "delete stream"):
         nodes.do(line)

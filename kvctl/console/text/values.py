@@ -56,7 +56,7 @@ def type_of(item: Item) -> Span:
 
 def bytes_of(item: Item) -> int:
     """The size of all values of a key."""
-    return sum(len(sibling.value) for sibling in item.siblings)
+    return sum(sibling.size for sibling in item.siblings)
 
 
 def ttl_of(expires_at: int, now_ms: int) -> Span:

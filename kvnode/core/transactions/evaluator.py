@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from kvnode import config
-from kvnode.core.functions import Content, Reply
+from kvnode.core.functions import Content
 from kvnode.core.functions.content import Changes
 from kvnode.core.functions.evaluation import ScriptJob, ScriptResult
 from kvnode.core.functions.paged import paging
@@ -25,7 +25,7 @@ from kvnode.core.state.ports import Publishes
 from kvnode.core.state.questions import Asker
 from kvnode.core.tasks.scheduler import Outcome, Steps
 from kvnode.core.transactions.copies import Copies
-from kvnode.core.transactions.locking import MoreKeys, is_committed
+from kvnode.core.transactions.locking import MoreKeys
 from kvnode.core.transactions.moment import moment_of
 from kvnode.core.transactions.scriptclock import ScriptClock, time_of
 from kvnode.protocol.messages import Error, Failed
@@ -102,12 +102,13 @@ class Evaluator:
             elif not result.messages or self._stage_messages(batch, job, result):
                 break
             job = replace(job, rid=self._rids.next())
-        changes = {}
-        for key, content in result.changes.items():
-            if key in contents or key.startswith(PAGES_HEADER):
-                changes[key] = content
-        for key, content in contents.items():
-            local.paged_keys.note(key, changes.get(key, content).kind)
+        changes = result.changes
+        for key in changes:
+            if key not in contents and not key.startswith(PAGES_HEADER):
+                return NO_LUA
+        if local.paged_keys.hinted or not batch.has_scripts:
+            for key, content in contents.items():
+                local.paged_keys.note(key, changes.get(key, content).kind)
         after = time_of(result.latest) if result.latest else 0
         return tuple(result.replies), changes, after
 
@@ -165,8 +166,3 @@ class Evaluator:
             return False
         publisher.staged[batch] = [each for _, each in result.messages]
         return True
-
-    def settle(self, batch: Batch, result: Reply | Failed) -> None:
-        """Publish or drop the messages of a batch that has ended so."""
-        if self._publisher.staged:
-            self._publisher.settle(batch, committed=is_committed(result))

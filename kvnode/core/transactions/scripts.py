@@ -33,7 +33,7 @@ from kvnode.core.state.ports import Publishes
 from kvnode.core.tasks.scheduler import Coroutine, Future, Steps, Tasks
 from kvnode.core.transactions.copies import STALE_HEAD
 from kvnode.core.transactions.evaluator import NO_LUA, Batch, Evaluated, Evaluator, refusal_of
-from kvnode.core.transactions.locking import Finish, MoreKeys, lock, reply_of
+from kvnode.core.transactions.locking import Finish, MoreKeys, is_committed, lock, reply_of
 from kvnode.core.transactions.pagedreads import PagedReads
 from kvnode.protocol.messages import Error, Failed, Put, Written
 from kvnode.protocol.transactions import SCRIPT, SWAP, Transact
@@ -73,6 +73,7 @@ class Scripts:
         self._tasks = tasks
         self._finishing = finishing
         self._answer = answer
+        self._publisher = publisher
         self.evaluator = Evaluator(local, tasks.rids, publisher)
         self._copies = self.evaluator.copies
         self._reads = PagedReads(local, tasks.rids, self.evaluator)
@@ -307,7 +308,8 @@ class Scripts:
 
     def _tell(self, batch: Batch, result: Reply | Failed) -> None:
         local = self._local
-        self.evaluator.settle(batch, result)
+        if self._publisher.staged:
+            self._publisher.settle(batch, committed=is_committed(result))
         if type(result) is Failed and len(batch.requests) > 1:
             batch.retry_singly = result.error in _OWN_FAULTS and not result.maybe_applied
             if batch.retry_singly:

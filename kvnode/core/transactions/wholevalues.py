@@ -178,4 +178,4 @@ class WholeValues:
 
 
 def _scan_has_head(page: Scanned) -> bool:
-    return bool(page.registers) and any(has_head(row.record) for row in page.rows)
+    return bool(page.registers) and any(map(has_head, [row.record for row in page.rows]))

@@ -15,6 +15,7 @@ from kvnode.core.functions.content import STRING
 from kvnode.core.functions.stored import content_of
 from kvnode.core.values.echoes import echoes
 from kvnode.protocol.messages import Explained, ReplicaState, Story
+from kvnode.protocol.redis.kinds import kind_name
 from kvnode.protocol.types import MODES, Version, WallMillis, decode_record, expired, time_to_wall
 
 SHOWN_BYTES = 40
@@ -59,7 +60,7 @@ def _version(version: Version, wall: WallMillis) -> str:
         what = repr(content.value[:SHOWN_BYTES])[1:]
         what += "..." if len(content.value) > SHOWN_BYTES else ""
     else:
-        what = "a hash"
+        what = f"a {kind_name(content.kind)}"
     return f"{what}, {age}" + (", expired" if expired(version, wall) else "")
 
 

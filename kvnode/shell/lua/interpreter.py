@@ -144,7 +144,7 @@ class Interpreter:
         self._compiled: dict[bytes, tuple[Any, bool]] = {}
         """Source -> its function, and whether it may only read."""
         self._compiled_bytes = 0
-        self._shared = JobKeys(ScriptJob(0, [], {}, 0, 0), iter(()))
+        self._shared = JobKeys(ScriptJob(0, [], {}, 0, 0), 0)
         self._keys = ScriptKeys(self._shared, {})
         """Those of the script that runs."""
         self._latest = 0
@@ -158,7 +158,7 @@ class Interpreter:
     def evaluate(self, job: ScriptJob, begins: Begins) -> ScriptResult:
         """Carry out a job."""
         self._random.next_seed = seed = job.seed ^ self._secret
-        self._shared = shared = JobKeys(job, itertools.count(seed << 32))
+        self._shared = shared = JobKeys(job, seed << 32)
         held, changed, packed, first = shared.paging.open(), {}, [], 0
         self._latest = 0
         self._messages = ()
@@ -173,7 +173,8 @@ class Interpreter:
         result = shared.paging.result(packed, {} if shared.missing else changed)
         result.latest = self._latest
         result.messages = self._messages
-        result.missing_keys = tuple(shared.missing)
+        if shared.missing:
+            result.missing_keys = tuple(shared.missing)
         return result
 
     def _transaction(

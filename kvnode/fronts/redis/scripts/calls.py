@@ -7,7 +7,7 @@ goes on as if the key were empty, to find what else is missing. Such a run is di
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from kvnode import config
 from kvnode.core.functions import TOO_LARGE, Content, Problem, Reply
@@ -25,7 +25,7 @@ from kvnode.fronts.redis.keyed import PLAIN, request_of
 from kvnode.fronts.redis.table import Handler
 from kvnode.fronts.redis.xread import StreamRead
 from kvnode.protocol.notifications import Publication, Topic, total_size_problem
-from kvnode.protocol.redis.databases import stored_key
+from kvnode.protocol.redis.databases import MARK, stored_key
 
 UNKNOWN = Problem("ERR Unknown Redis command called from script")
 MISCOUNTED = Problem("ERR Wrong number of args calling Redis command from script")
@@ -38,9 +38,9 @@ DELETES = (b"del", b"DEL")
 class JobKeys:
     """What the scripts of one job share."""
 
-    def __init__(self, job: ScriptJob, seeds: Iterator[int]) -> None:
+    def __init__(self, job: ScriptJob, seed: int) -> None:
         self.job = job
-        self.seeds = seeds
+        self.seed = seed
         self.paging = Paging(FUNCTIONS, job)
         self.missing: dict[bytes, None] = {}
         """The stored keys that scripts have used, and that the job lacks."""
@@ -120,7 +120,7 @@ class ScriptKeys:
 
     def _load(self, name: bytes) -> Content:
         """What a key holds that the script has not used yet."""
-        key = stored_key(self._db, name)
+        key = stored_key(self._db, name) if self._db or name >= MARK else name
         content = self._before.get(key)
         if content is None:
             content = GONE
@@ -150,7 +150,8 @@ class ScriptKeys:
                 run = Run(args[0], b"COPY", tuple(args[2:]), more=(args[1],))
                 return Known(SAME_OBJECT) if same else run
             case _ if spec.handler is Handler.KEYS:
-                return request_of(spec, args, next(self._shared.seeds))
+                self._shared.seed += 1
+                return request_of(spec, args, self._shared.seed)
             case _:
                 return Known(NOT_ALLOWED)
 
@@ -195,5 +196,6 @@ class ScriptKeys:
         """What the script has written, by stored keys."""
         changes = {}
         for name, content in self._changes.items():
-            changes[stored_key(self._db, name)] = as_stored(content) if content.kind else content
+            key = stored_key(self._db, name) if self._db or name >= MARK else name
+            changes[key] = as_stored(content) if content.kind else content
         return changes
