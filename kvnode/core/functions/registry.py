@@ -98,7 +98,8 @@ class Functions:
         self.reads = frozenset(name for each in sets for name in each.reads)
         self.impatient = frozenset(name for each in sets for name in each.impatient)
         self._with_cas = _merged(each.with_cas for each in sets)
-        _merged(map(dict.fromkeys, (self.single, self.several, self._with_cas)))
+        names = [*self.single, *self.several, *self._with_cas]
+        assert len(set(names)) == len(names), "a name is declared for two kinds of function"
         self._blind = _merged(each.blind for each in sets)
         self._unpacked = _merged(each.unpacked for each in sets)
         self._valueless = frozenset(name for each in sets for name in each.valueless)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Mapping
 from itertools import accumulate, islice, takewhile
-from operator import add, attrgetter
+from operator import add
 from typing import NamedTuple
 
 from kvnode.core.values.order import KeyOrder, KeySpan
@@ -28,19 +28,21 @@ class RowPage(NamedTuple):
 def register_page(
     order: KeyOrder, registers: Mapping[bytes, bytes], span: KeySpan, limit: int
 ) -> RowPage:
-    """A page of registers that are in memory."""
+    """A page of registers that are in memory. A flushed memtable drops the rows that the next one
+    replaces, and keeps their keys in its order.
+    """
     keys = order.between(span, limit)
-    rows = dict(zip(keys, map(registers.__getitem__, keys), strict=True))
+    rows = {key: registers[key] for key in keys if key in registers}
     return RowPage(rows, keys[-1] if len(keys) == limit else b"")
 
 
 def record_page(
     order: KeyOrder, records: Mapping[bytes, Held], span: KeySpan, limit: int
 ) -> RowPage:
-    """A page of records that are in memory."""
+    """The same for records."""
     keys = order.between(span, limit)
-    blobs = map(attrgetter("blob"), map(records.__getitem__, keys))
-    return RowPage(dict(zip(keys, blobs, strict=True)), keys[-1] if len(keys) == limit else b"")
+    rows = {key: records[key].blob for key in keys if key in records}
+    return RowPage(rows, keys[-1] if len(keys) == limit else b"")
 
 
 def up_to(rows: dict[bytes, bytes], end: bytes, span: KeySpan) -> dict[bytes, bytes]:
