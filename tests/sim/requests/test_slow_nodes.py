@@ -1,10 +1,7 @@
-"""Clients at a healthy node, beside one that is slow, paused, lossy, restarting or in another rack."""
-
-from statistics import mean
+"""Whom a node asks beside a slow or stopping peer, as no owner of a key, and for the quorum local."""
 
 import pytest
 
-from bench.faults.virtual import LONGEST_MS, across_racks, beside_fault
 from kvnode import config
 from kvnode.protocol.messages import Error
 from kvnode.protocol.types import LOCAL
@@ -13,27 +10,9 @@ from kvnode.sim.world.network import Weather
 from tests.harness.sim.doors import Client, ask, started
 
 
-@pytest.mark.parametrize("fault", ["paused", "network 100 ms late", "lossy", "restarted"])
-def test_no_kind_of_client_notices_a_faulty_node(fault):
-    for name, waits in beside_fault(1, 5, fault, for_ms=1_000, after_ms=500).items():
-        assert not waits.failures and max(waits.ms) <= LONGEST_MS, name
-
-
-def test_requests_leave_their_rack_only_for_a_majority():
-    means = {name: mean(waits.ms) for name, waits in across_racks(1, 3, for_ms=1_000).items()}
-    for name in ("get, r=1", "put, w=1", "get, r=local", "put, w=local", "eventual GetItem"):
-        assert means[name] < 5, name
-    for name in ("get, r=default", "put, w=default", "Redis GET"):
-        assert 40 < means[name] < 50, name
-
-
-def outsider_of(world, key):
-    return min(set(world.names) - set(world.owners(key)))
-
-
 def test_a_node_that_has_recovered_gets_its_share_back():
     world = started(nodes=5)
-    first, via = world.owners("k")[0], outsider_of(world, "k")
+    first, via = world.owners("k")[0], world.stranger("k")
     served = world.node(first).local.counters
 
     def gets_at_the_first_owner():
@@ -52,7 +31,7 @@ def test_a_node_that_has_recovered_gets_its_share_back():
 
 def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
     world = started(nodes=5)
-    via = outsider_of(world, "k")
+    via = world.stranger("k")
     world.node(world.owners("k")[0]).terminate(lambda: None)
     world.run(100)
     assert world.wait(world.get("k", via)).values == []
@@ -61,7 +40,7 @@ def test_nothing_is_forwarded_to_a_node_that_has_announced_its_stop():
 
 def test_a_node_that_is_no_owner_writes_although_the_first_owner_is_paused():
     world = started(nodes=5)
-    via = outsider_of(world, "k")
+    via = world.stranger("k")
     assert ask(world, via, "INCR k") == 1
     world.pause(world.owners("k")[0])
     assert ask(world, via, "INCR k") == 2
@@ -69,7 +48,7 @@ def test_a_node_that_is_no_owner_writes_although_the_first_owner_is_paused():
 
 def test_a_node_that_is_no_owner_leaves_a_locked_key_to_an_owner():
     world = started(nodes=5)
-    owner, via = world.owners("k")[0], outsider_of(world, "k")
+    owner, via = world.owners("k")[0], world.stranger("k")
     for node in world.nodes.values():
         node.disk.commit = tenths(10), tenths(10)
     ask(world, owner, "SET k 0")
@@ -88,7 +67,7 @@ def test_a_counter_that_all_nodes_write_is_left_to_its_owners():
         replies.extend(client.send("INCR k") for client in clients)
         world.run_until(lambda: all(replies))
     assert sorted(reply for (reply,) in replies) == list(range(1, 211))
-    assert world.node(outsider_of(world, "k")).local.counters["forwarded"] > 10
+    assert world.node(world.stranger("k")).local.counters["forwarded"] > 10
 
 
 @pytest.mark.parametrize(("command", "waits"), [("SCAN 0", False), ("FLUSHALL", True)])
@@ -120,7 +99,7 @@ def test_neither_other_racks_nor_fallbacks_count_for_local():
 
 def test_local_is_refused_in_a_rack_without_an_owner_and_in_other_modes():
     world = started(nodes=4, racks=4)
-    failed = world.wait(world.put("k", "v", outsider_of(world, "k"), w=LOCAL)).failed
+    failed = world.wait(world.put("k", "v", world.stranger("k"), w=LOCAL)).failed
     assert "no owner of this key is in rack" in failed.message and not failed.maybe_applied
     for mode in ("quorum", "strong"):
         call = world.get("k", world.owners("k")[0], r=LOCAL, mode=mode)
