@@ -251,7 +251,9 @@ def open_doors(
     node: Node, transport: Transport, places: Mapping[str, Place], allow_faults: bool
 ) -> Doors:
     """Let other clients in: protocol -> where. Raises `CannotServe`."""
-    guide = Guide(node.id, lambda: node.ring, node.membership, transport.connected)
+    guide = Guide(
+        node.id, lambda: node.ring, node.membership, transport.connected, node.local.peers.lags
+    )
     mode, scripts = MODES[node.local.settings.redis_mode], ScriptCache()
     security, limit = transport.security, node.local.settings.max_pair_bytes
     redis = GuardedRedis if security else RedisConnection

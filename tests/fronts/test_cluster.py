@@ -182,3 +182,10 @@ def test_a_key_is_counted_in_its_slot() -> None:
     assert node.serve(connection, b"CLUSTER COUNTKEYSINSLOT 15495\r\n") == b":2\r\n"
     assert node.serve(connection, b"CLUSTER COUNTKEYSINSLOT 16384\r\n") == b"-ERR Invalid slot\r\n"
     assert isinstance(node.asked[0], Together)
+
+
+def test_no_client_is_sent_to_a_node_that_is_slow_or_stops():
+    ring, known = ring_of("n1 n2 n3 n4"), Known(doors(N1, N2, N3, N4))
+    guide = Guide(N1, lambda: ring, known, lambda _: True, lambda node: node == N2)
+    moved = {problem.text[-4:] for slot in range(SLOTS) if (problem := guide.better(slot))}
+    assert moved == {"8003", "8004"}

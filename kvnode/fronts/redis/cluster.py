@@ -58,8 +58,12 @@ class Guide:
         ring: Callable[[], Ring],
         neighbours: Neighbours,
         connected: Callable[[NodeId], bool],
+        lags: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
-        """`connected` tells whether a connection to another node stands."""
+        """`connected` tells whether a connection to another node stands, and `lags` whether that node
+        is slow or stopping.
+        """
+        self._lags = lags
         self._me = me
         self._ring = ring
         self._neighbours = neighbours
@@ -73,7 +77,7 @@ class Guide:
             if node == self._me:
                 return None
             if self._open(node):
-                if neighbours.epoch_of(node) < ring.epoch:
+                if neighbours.epoch_of(node) < ring.epoch or self._lags(node):
                     return None
                 host, port = _endpoint(neighbours.door_of(node))
                 return Problem(f"MOVED {slot} {host}:{port}")
