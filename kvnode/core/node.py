@@ -119,7 +119,7 @@ class Node:
         self._wire_healing()
         self._wire_topology(ballots, as_member, keys=lambda: vitals().keys)
         self._wire_operations(vitals, breakable)
-        self._starting = Starting(local, self.membership.beat_at)
+        self._starting = Starting(local, self.membership.votes)
         self._mechanisms = self._register()
         self._from_client = self._client_table()
         self._from_node = self._served = self._judge.over(self._node_table())

@@ -21,26 +21,25 @@ from kvnode.protocol.types import Millis, NodeId
 class Starting:
     """The first moments of a member that has been restarted."""
 
-    def __init__(self, local: Local, heard_of: Callable[[NodeId], object]) -> None:
+    def __init__(self, local: Local, votes: Callable[[NodeId], bool]) -> None:
         self._local = local
-        self._heard_of = heard_of
+        self._votes = votes
         self._met_at: Millis = 0
         local.standing.starting = local.boot > 1 and bool(local.routes.others)
 
     def on_tick(self, now: Millis) -> None:
-        """End the start a moment after enough members were met: they may be starting, too."""
+        """End the start once a majority has been ready for a moment."""
         local = self._local
         if not local.standing.starting:
             return
-        if not self._met_at and all(map(self._has_majority, set(local.routes.owners))):
-            self._met_at = now
+        ready = all(map(self._has_majority, set(local.routes.owners)))
+        self._met_at = (self._met_at or now) if ready else 0
         settled = self._met_at and now >= self._met_at + config.STARTING_SETTLE_MS
         if settled or now >= local.started + config.STARTING_MS_MAX:
             local.standing.starting = False
 
     def _has_majority(self, owners: tuple[NodeId, ...]) -> bool:
-        met = [owner for owner in owners if owner == self._local.me or self._heard_of(owner)]
-        return len(met) >= majority(len(owners))
+        return sum(map(self._votes, owners)) >= majority(len(owners))
 
     def mark_failures(self, turn: Turn) -> None:
         """Mark what a turn tells clients that it could not serve."""

@@ -53,6 +53,8 @@ class Alive(Struct, frozen=True, array_like=True, gc=False):
     """Where it lets in clients of Redis; empty if nowhere."""
     disk_full: bool = False
     stopping: bool = False
+    abstains: bool = False
+    """Whether it casts no ballot in some partitions, as just after its start."""
 
 
 class Beat(Wire, frozen=True, tag=50):

@@ -140,6 +140,14 @@ class Membership:
         seen = self._seen.get(node)
         return seen.at if seen is not None and seen.alive.incarnation else 0
 
+    def votes(self, node: NodeId) -> bool:
+        """Whether a member is in reach and casts ballots, as far as this node knows."""
+        if node == self._local.me:
+            return not self._local.standing.voteless
+        seen = self._seen.get(node)
+        heard = seen is not None and seen.alive.incarnation > 0 and not seen.alive.abstains
+        return heard and node not in self._local.peers.avoided
+
     def door_of(self, node: NodeId) -> str:
         """Where a member lets in clients of Redis, as it said last; empty if nowhere."""
         if node == self._local.me:
@@ -426,6 +434,7 @@ class Membership:
             redis=self.redis,
             disk_full=full,
             stopping=self._stopping and local.protocol >= HEDGING_PROTOCOL,
+            abstains=bool(local.standing.voteless) and local.protocol >= HEDGING_PROTOCOL,
         )
         for node in [n for n, seen in self._seen.items() if seen.state != UP or n in self._against]:
             self._judge(node, self._seen[node])

@@ -104,7 +104,10 @@ def test_a_restarted_node_says_loading_until_it_has_met_a_majority():
     for line in ("SET k v", "GET k", "BRPOP jobs 5"):
         assert "LOADING" in str(ask(world, "n1", line))
     world.restart("n2")
-    world.run(3_000)
+    for _ in range(80):
+        world.run(100)
+        reply = ask(world, "n1", "SET k v")
+        assert reply == b"OK" or "LOADING" in str(reply)
     assert ask(world, "n1", "SET k v") == b"OK"
     world.crash("n2")
     world.run(3_000)
