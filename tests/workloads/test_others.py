@@ -31,7 +31,7 @@ def test_an_application_runs_with_default_settings(nodes, tmp_path, line) -> Non
 
 
 def test_djangos_page_cache_serves_pages_of_50_kb_through_both_ports(kvctl, tmp_path) -> None:
-    kvctl.up(3, "--fronts", "--max-pair", "1MB")
+    kvctl.up(3, "--fronts", "--cache", "15=16MB")
     application_at(Nodes(kvctl), tmp_path).run("python django_app.py")
 
 

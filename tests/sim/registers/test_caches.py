@@ -75,7 +75,7 @@ def test_a_cache_evicts_its_oldest_values_and_nothing_else(nodes, db) -> None:
     assert BUDGET / 2 < largest(world, db) <= BUDGET
     assert cached(world, "MGET page0 page39", db) == [None, PAGE.encode()]
     assert cached(world, "GET kept", 1) == b"1"
-    assert "max_pair_bytes" in cached(world, f"SET large {PAGE}", 1).text
+    assert "max_pair_bytes" in str(cached(world, f"SET large {PAGE}", 1))
 
 
 def test_an_eviction_spares_a_value_that_was_written_meanwhile(monkeypatch) -> None:
@@ -117,8 +117,8 @@ def test_with_a_member_down_tombstones_fill_the_cache_and_it_alone_refuses() -> 
     replies = fill(world, 40, "x" * 100)
 
     assert set(replies[:15]) == {b"OK"}
-    assert "over its budget" in replies[-1].text
-    assert "over its budget" in cached(world, "MSET a 1 b 2").text
+    assert "over its budget" in str(replies[-1])
+    assert "over its budget" in str(cached(world, "MSET a 1 b 2"))
     assert cached(world, "SET k v", 0) == b"OK"
     world.restart("n3")
     world.run_until(lambda: largest(world) < 2_000)
@@ -183,11 +183,11 @@ def test_a_cache_has_no_pages() -> None:
     world, push = with_cache(), "RPUSH q" + f" {'x' * 1_000}" * 20
     assert [cached(world, push), cached(world, push)] == [20, 40]
     assert cached(world, "RENAME q r") == b"OK"
-    assert "a cache takes no stream" in cached(world, "XADD s * a 1").text
+    assert "a cache takes no stream" in str(cached(world, "XADD s * a 1"))
     assert max(world.disk("n1").kept_registers) < PAGES_HEADER
 
     cached(world, push, 0)
-    assert "a cache takes no stream" in cached(world, f"MOVE q {DB}", 0).text
+    assert "a cache takes no stream" in str(cached(world, f"MOVE q {DB}", 0))
     assert cached(world, "LLEN q", 0) == 20
 
 

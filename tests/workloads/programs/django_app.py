@@ -12,7 +12,10 @@ from django.views.decorators.cache import cache_page
 
 BACKENDS = "django.core.cache.backends"
 CACHES = {
-    "default": {"BACKEND": f"{BACKENDS}.redis.RedisCache", "LOCATION": os.environ["REDIS_URL"]},
+    "default": {
+        "BACKEND": f"{BACKENDS}.redis.RedisCache",
+        "LOCATION": os.environ["REDIS_URL"] + "/15",
+    },
     "memcached": {
         "BACKEND": f"{BACKENDS}.memcached.PyMemcacheCache",
         "LOCATION": os.environ["MEMCACHED"],
