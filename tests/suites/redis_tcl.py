@@ -53,6 +53,7 @@ DECLARED = {
     "the time of a script": r"cmsgpack pack/unpack smoke.*processor time",
     "a count before an unsubscription is confirmed": r"UNSUBSCRIBE without arguments.*equal to '1'",
     "a blocking pop that is not part of its push": "(PUSH resulting from|Linked LMOVEs|Circular).*Expected",
+    "an exact trim": r"(XADD with LIMIT delete|XTRIM with MAXLEN option basic).*Expected \[r XLEN",
     "the size of a pair": r"max_pair_bytes",
 }
 """The kinds of failures that docs/redis.md declares -> what their names and messages match."""
