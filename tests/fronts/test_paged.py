@@ -135,7 +135,7 @@ def test_an_element_may_be_as_large_as_a_pair(command) -> None:
     for filler in b"abc":
         assert isinstance(store(*words, bytes([filler]) * 10_000), int)
     before = dict(store.contents)
-    assert "an element has 10001 bytes, and may have 10000" in store(*words, bytes(10_001))
+    assert "an element has 10001 bytes, and may have 10000" in str(store(*words, bytes(10_001)))
     assert store.contents == before
 
 

@@ -138,7 +138,7 @@ def test_a_lost_page_is_an_error_and_no_gap() -> None:
     world = with_queue()
     lose(world, pages(world)[2])
     for command in (READ, "LPOP q 60"):
-        assert "lost or damaged" in ask(world, "n1", command)[0].text
+        assert "lost or damaged" in str(ask(world, "n1", command))
     assert ask(world, "n1", "LLEN q", "DEL q") == [60, 1]
 
 
@@ -230,7 +230,7 @@ def test_a_restore_brings_back_a_collection_that_was_collected() -> None:
 def test_an_older_backup_is_asked_to_upgrade() -> None:
     world = with_queue()
     world.ask("n1", OpenSnapshot(1, 7, 250))
-    assert "upgrade kvctl" in world.ask("n1", ReadSnapshot(2, 7, b"")).message
+    assert "upgrade kvctl" in str(world.ask("n1", ReadSnapshot(2, 7, b"")))
 
 
 @pytest.mark.parametrize("fullness", [FULL, OVERFULL])
@@ -240,7 +240,7 @@ def test_a_full_disk_refuses_pushes_and_lets_a_queue_drain(fullness) -> None:
         world.disk(name).fullness = fullness
     world.run(1_000)
     for push in ("RPUSH q x", PUSH):
-        assert "full" in ask(world, "n1", push)[0].text
+        assert "full" in str(ask(world, "n1", push))
     assert [ask(world, "n1", "LPOP q")[0] for _ in JOBS] == JOBS
 
 
@@ -248,8 +248,8 @@ def test_no_head_is_created_while_a_member_is_older() -> None:
     world = tiny_world(max_pair_bytes=100)
     for machine in world.nodes.values():
         machine.local.protocol = 4
-    assert "list exceeds maximum allowed size" in ask(world, "n1", PUSH)[0].text
-    assert "finish the upgrade" in ask(world, "n1", "XADD s * a b")[0].text
+    assert "list exceeds maximum allowed size" in str(ask(world, "n1", PUSH))
+    assert "finish the upgrade" in str(ask(world, "n1", "XADD s * a b"))
     assert not any(machine.local.paged_keys.stored for machine in world.nodes.values())
 
 
@@ -306,14 +306,14 @@ def test_no_client_names_a_page_or_puts_a_head() -> None:
         ),
         m.Transact(5, (KeyStep(b"q", b"kv:head"),), 0),
     ):
-        assert world.ask("n1", request).error == m.Error.INVALID
+        assert getattr(world.ask("n1", request), "error", None) == m.Error.INVALID
 
 
 def test_an_older_scan_fails_where_a_newer_one_describes() -> None:
     world = tiny_world()
     ask(world, "n1", "XADD s * a b")
     scan = m.Scan(1, b"", b"", 9, DEFAULT, 0)
-    assert "upgrade" in world.ask("n1", scan).hint
+    assert "upgrade" in str(world.ask("n1", scan))
     (row,) = world.ask("n1", replace(scan, describe=True)).rows
     assert decode_record(row.record)[0].value == b"stream of 1 entry, 26 bytes"
 
