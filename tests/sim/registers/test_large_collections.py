@@ -113,10 +113,10 @@ def test_a_watch_sees_a_change_in_a_page() -> None:
 
 def test_a_stale_page_is_never_the_answer() -> None:
     world = with_queue()
-    world.partition(["n1", "n2"], ["n3"])
+    old = {key: world.disk("n3").kept_registers[key] for key in pages(world)}
     ask(world, "n1", "LSET q 30 JOB030")
     world.run(100)
-    world.heal()
+    world.disk("n3").write_registers(old)
     assert ask(world, "n3", "LINDEX q 30") == [b"JOB030"]
 
 
