@@ -215,7 +215,7 @@ def locked(folder: Path) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Refused(f"another kvctl writes backups to {show(str(folder))}") from None
+            raise Refused(f"another process writes backups to {show(str(folder))}") from None
         for draft in (folder / DRAFT, *folder.glob(f".{DRAFT}.????????.part")):
             draft.unlink(missing_ok=True)
         yield

@@ -83,7 +83,12 @@ def test_the_table_names_every_request_of_a_client_and_no_other_message() -> Non
 def test_the_table_names_every_command_of_both_doors() -> None:
     """A new command must have a role in the `guarded.py` of its protocol."""
     assert commands_of(REDIS) == SPECS.keys()
-    known = {*memcached.PLAIN, *memctext.STORAGE, *META, *b"get gets gat gats stats quit".split()}
+    known = {
+        *memcached.PLAIN,
+        *memctext.STORAGE,
+        *META,
+        *b"get gets gat gats stats quit flush_all".split(),
+    }
     assert {name.partition("|")[0].encode() for name in commands_of(MEMCACHED)} == known
 
 

@@ -124,7 +124,7 @@ def test_a_failure_at_any_step_leaves_only_backups_that_can_be_restored(
 
 
 def test_a_directory_has_one_schedule(tmp_path):
-    with locked(tmp_path), pytest.raises(Refused, match="another kvctl"), locked(tmp_path):
+    with locked(tmp_path), pytest.raises(Refused, match="another process"), locked(tmp_path):
         pass
 
 

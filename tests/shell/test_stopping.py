@@ -135,6 +135,7 @@ def test_a_forwarded_pop_goes_to_each_next_owner_as_a_first_attempt() -> None:
     owners = routes.owners[routes.partition(b"k")]
     (outsider,) = {member.id for member in ring.members} - set(owners)
     forwarder = Hand(ring, outsider)
+    forwarder.local.peers.full.add(owners[2])  # so that it is forwarded
 
     sent = forwarder.say(CLIENT, put(value=None, mode=STRONG, function=b"LPOP"))
     for owner in owners:

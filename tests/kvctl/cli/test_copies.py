@@ -175,7 +175,7 @@ def test_an_export_has_what_was_chosen_and_not_what_one_owner_accepted() -> None
     )
     assert [
         (item.key, item.value, item.register, [each.value for each in beside])
-        for item, beside in exported(client, b"")
+        for item, beside, *_ in exported(client, b"")
     ] == [
         (b"beside", b"ok", True, [b"plain"]),
         (b"changed", b"ok", True, []),
