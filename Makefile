@@ -87,7 +87,7 @@ test-apps: setup
 	cd .venv/apps && npm install --loglevel error --no-audit --no-fund --no-package-lock --ignore-scripts
 	@touch $@
 
-# Twelve real applications with default settings, each queue with 5,000 jobs (or JOBS=N): about half an hour.
+# Twelve real applications with default settings, each queue with 5,000 jobs (or JOBS=N).
 # Needs npm, Ruby, and Debian's apt-get for Sidekiq. arq needs an older redis-py than the others.
 INTO := $(BIN)/pip install -q --disable-pip-version-check --no-warn-conflicts --target
 test-workloads: setup .venv/workloads/done
