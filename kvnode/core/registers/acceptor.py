@@ -104,7 +104,7 @@ class Acceptor:
             if vote is None or vote.verdict == Verdict.YES:
                 granted[key] = own
         if sender != local.me:
-            self._prepares.note(sender, keys, request.ranks)
+            self._prepares.on_prepare(sender, keys, request.ranks)
         if sender != local.me and len(values) < len(keys):
             vacant = [key for key, register in zip(keys, kept, strict=True) if register < VALUED]
             self._prepares.close(sender, vacant)  # without a value no Accept need follow

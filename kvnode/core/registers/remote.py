@@ -57,8 +57,11 @@ class RemoteWrites:
 
     def note_contention(self, one: Round) -> None:
         """Leave the next writes of a key to its owners, who take turns."""
-        until = self._local.now + config.FORWARD_CONTENDED_MS
-        self._contended.setdefault(one.ask.key, (until, one.poll.agreed | one.poll.outbid))
+        self.leave_to(one.poll.agreed | one.poll.outbid, one.ask.key)
+
+    def leave_to(self, owners: set[NodeId], key: bytes) -> None:
+        """Forward the next writes of a key, if possible to one of these owners."""
+        self._contended.setdefault(key, (self._local.now + config.FORWARD_CONTENDED_MS, owners))
 
     def quick_owners(self, key: bytes) -> Collection[NodeId]:
         """The owners to which the writes of a key are best forwarded, if any are known."""

@@ -140,6 +140,16 @@ class OpenPrepares:
         """Another node's round waits."""
         self.note(sender, (want.key,), (want.rank,))
 
+    def on_prepare(self, sender: NodeId, keys: list[bytes], ranks: Iterable[Time]) -> None:
+        """Note another node's rounds. One that is no owner has not heard yet who waits here."""
+        self.note(sender, keys, ranks)
+        if self.yielding:
+            local = self._local
+            for key in self.waited_for(set(keys)):
+                first = self.yielding[key][0]
+                if sender not in local.routes.owners[first.partition]:
+                    local.outbox.send(sender, WantRegister(key, first.began))
+
     def note(self, node: NodeId, keys: Iterable[bytes], ranks: Iterable[Time]) -> None:
         """Another node has asked for promises. Where it is outbid, it will ask again."""
         asked = zip(ranks, repeat(self._local.now))

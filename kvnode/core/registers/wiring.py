@@ -85,7 +85,7 @@ class Registering:
             from_node(m.PrepareRegisters, self._on_prepare),
             from_node(m.AcceptRegisters, self.acceptor.on_accept),
             from_node(m.ProposeRegisters, self._on_propose),
-            from_node(m.WantRegister, self.proposer.open_prepares.on_want),
+            from_node(m.WantRegister, self._on_want),
             from_node(m.Votes, questions.route(m.Votes)),
             from_node(m.ReadRegister, self.acceptor.on_read_register),
             from_node(m.RegisterRead, questions.route(m.RegisterRead)),
@@ -96,6 +96,13 @@ class Registering:
     def _on_prepare(self, sender: NodeId, request: m.PrepareRegisters) -> None:
         self._accept_own_first(request.keys)
         self.acceptor.on_prepare(sender, request)
+
+    def _on_want(self, sender: NodeId, want: m.WantRegister) -> None:
+        routes = self._local.routes
+        if routes.partition(want.key) in routes.held:
+            self.proposer.open_prepares.on_want(sender, want)
+        else:
+            self.proposer.remote.leave_to({sender}, want.key)
 
     def _on_propose(self, sender: NodeId, request: m.ProposeRegisters) -> None:
         self._accept_own_first(request.keys)

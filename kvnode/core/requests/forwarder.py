@@ -119,9 +119,8 @@ class Forwarder:
             if ask.mode != STRONG and not ask.author:
                 name = self._author.name(ask.key, local.wall, alone=ask.retry or not is_blind(ask))
                 request.ask = replace(ask, author=name.author, number=name.number)
-        for owner in self._untried(request) if alive else ():
-            if owner in alive and not local.peers.lags(owner):
-                return self._attempt(request, owner)
+        if alive and (owner := self._best_of(alive, request)):
+            return self._attempt(request, owner)
         return self._go_on(request)
 
     def _refusal(self, ask: Get | Put) -> tuple[Error, str] | None:
@@ -147,6 +146,13 @@ class Forwarder:
         if wants_local(request.ask):
             owners = local.routes.in_rack(owners)
         return [o for o in local.peers.ranked(owners) if o not in request.tried and o != local.me]
+
+    def _best_of(self, alive: Collection[NodeId], request: Forwarded) -> NodeId | None:
+        """The owner for a write of a hot key, of those that have voted quickly."""
+        peers = self._local.peers
+        owners = [owner for owner in self._untried(request) if owner not in peers.out(EVENTUAL)]
+        prompt = [owner for owner in owners if not peers.lags(owner)]
+        return next((owner for owner in prompt or owners if owner in alive), None)
 
     def _spare_owner(self, request: Forwarded) -> NodeId | None:
         """The best owner that was not asked, if it seems to be up."""

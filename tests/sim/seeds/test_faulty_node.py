@@ -4,13 +4,17 @@ from statistics import mean
 
 import pytest
 
-from bench.faults.virtual import LONGEST_MS, across_racks, beside_fault
+from bench.faults.virtual import HOT, LONGEST_MS, across_racks, beside_fault
 
 
 @pytest.mark.parametrize("fault", ["paused", "network 100 ms late", "lossy", "restarted"])
 def test_no_kind_of_client_notices_a_faulty_node(fault):
     for name, waits in beside_fault(1, 5, fault, for_ms=1_000, after_ms=500).items():
         assert not waits.failures and max(waits.ms) <= LONGEST_MS, name
+
+
+def test_writers_of_a_hot_key_let_its_slow_owner_finish():
+    assert not beside_fault(1, 5, "network 100 ms late", exposed=True)[HOT].failures
 
 
 def test_requests_leave_their_rack_only_for_a_majority():
