@@ -24,13 +24,18 @@ from bench.counts import HERE, part_in
 from bench.lockstep import LockstepCluster, VirtualClock
 from bench.page import publish, table
 from kvnode.core.functions.paged.entries import name_key
+from kvnode.core.functions.stored import content_of
+from kvnode.core.values.consensus import HEAD_BYTES
+from kvnode.protocol.redis.pages import page_key, unpack_head
+from kvnode.protocol.types import decode_stored_record
 from kvnode.shell.serve import tune_interpreter
 
 KEY, JOB_BYTES, REQUESTS, GROWTH_MAX, PUSH_LOG_BYTES_MAX = b"large", 1_000, 112, 1.5, 20_000
+START_MS, AFTER_FILLING_NS = 12_000, 3_600 * 10**9
 METHOD = """\
 Mean instructions of three nodes for one command, with one in flight, counted as in [Instructions](#instructions).
 The queue has jobs of 1 KB, which are pushed at one end and popped at the other in turn.
-The other commands choose a random element of about 25 bytes."""
+The other commands choose a random element of about 25 bytes. Each node has read every page once before."""
 SIZES = {
     "list": (7, 20_000, 200_000),
     "hash": (270, 100_000, 1_000_000),
@@ -121,22 +126,48 @@ def measure(cluster: LockstepCluster, counter: Counter, name: str, count: int) -
     return log_bytes / rounds / len(cluster.nodes)
 
 
-def count_rows(marks: str, names: Sequence[str]) -> None:
-    """The program that valgrind runs. It prints the log bytes of each counted part."""
-    clock, counter, log_bytes = VirtualClock(), Counter(marks), {}
+def clusters(
+    home: Path, names: Sequence[str], clock: VirtualClock
+) -> Iterator[tuple[str, int, LockstepCluster]]:
+    """Open a cluster for each kind and size of collection that these rows need."""
     tune_interpreter()
     for kind in dict.fromkeys(ROWS[name].kind for name in names):
         for count in SIZES[kind]:
-            with (
-                tempfile.TemporaryDirectory() as home,
-                closing(LockstepCluster(clock, Path(home), 3)) as cluster,
-            ):
-                clients = DoorClients(cluster, 1)
-                for operation in filling(kind, count):
-                    clients.run([operation])
-                for name in names:
-                    if ROWS[name].kind == kind:
-                        log_bytes[f"{name} {count}"] = measure(cluster, counter, name, count)
+            with closing(LockstepCluster(clock, home / f"{kind}-{count}", 3)) as cluster:
+                yield kind, count, cluster
+
+
+def fill(home: Path, names: Sequence[str]) -> None:
+    """The program that stores the collections. Under valgrind that would take an hour."""
+    for kind, count, cluster in clusters(home, names, VirtualClock()):
+        clients = DoorClients(cluster, 1)
+        for operation in filling(kind, count):
+            clients.run([operation])
+        settle(cluster)
+
+
+def warm_up(cluster: LockstepCluster) -> None:
+    """Let the start pass, and have each node read all pages once."""
+    for _ in range(START_MS // 100):
+        cluster.step(100)
+    for node in cluster.nodes.values():
+        (register,) = node.engine.registers_of([KEY])
+        assert register, "the collection is missing"
+        content = content_of(decode_stored_record(register[HEAD_BYTES:])[0])
+        if head := unpack_head(content.kind, content.value):
+            for number in range(head.highest + 1):
+                node.engine.registers_of([page_key(head.id, number)])
+
+
+def count_rows(home: Path, names: Sequence[str]) -> None:
+    """The program that valgrind runs. It prints the log bytes of each counted part."""
+    clock, counter, log_bytes = VirtualClock(), Counter(f"{home}/m.so"), {}
+    clock.ns += AFTER_FILLING_NS
+    for kind, count, cluster in clusters(home, names, clock):
+        warm_up(cluster)
+        for name in names:
+            if ROWS[name].kind == kind:
+                log_bytes[f"{name} {count}"] = measure(cluster, counter, name, count)
     print(json.dumps(log_bytes))
 
 
@@ -147,8 +178,16 @@ def main(names: Sequence[str]) -> None:
             ["cc", "-shared", "-fPIC", "-o", f"{home}/m.so", HERE / "marks.c"], check=True
         )
         valgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no"]
-        program = [sys.executable, "-m", "bench.large_collections", "--count", f"{home}/m.so"]
-        command = [*valgrind, f"--callgrind-out-file={home}/part", *program, *names]
+        program = [sys.executable, "-m", "bench.large_collections"]
+        subprocess.run([*program, "--fill", home, *names], check=True)
+        command = [
+            *valgrind,
+            f"--callgrind-out-file={home}/part",
+            *program,
+            "--count",
+            home,
+            *names,
+        ]
         output = subprocess.check_output(command, env=os.environ | {"PYTHONHASHSEED": "0"})
         parts = dict(map(part_in, Path(home).glob("part.*")))
     rows, missed = [], []
@@ -175,6 +214,8 @@ def main(names: Sequence[str]) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["--count"]:
-        count_rows(sys.argv[2], sys.argv[3:])
+        count_rows(Path(sys.argv[2]), sys.argv[3:])
+    elif sys.argv[1:2] == ["--fill"]:
+        fill(Path(sys.argv[2]), sys.argv[3:])
     else:
         main(sys.argv[1:] or list(ROWS))

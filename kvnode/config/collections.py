@@ -11,6 +11,9 @@ PAGE_BYTES_MIN, PAGE_BYTES_MAX = 32, 64_000
 PAGE_CHILD_BYTES, PAGE_CHILDREN_MIN = 50, 4
 """What a child is taken to need in its parent's page, and how many fit into any page."""
 
+PAGE_FILL = 0.9
+"""How full a bulk write leaves the pages of a hash, set or sorted set, so that the next insert splits none."""
+
 PAGE_OVERHEAD_BYTES = 64
 """What a page needs beside its only element. So much less than `PAIR_BYTES_CEILING` is the largest one."""
 

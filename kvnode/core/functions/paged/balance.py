@@ -19,8 +19,9 @@ from kvnode.core.functions.paged.tree import ENTRY_OVERHEAD, Draft, Items, Tree,
 class Balancer:
     """Balances trees for one size of page."""
 
-    def __init__(self, page_bytes: int) -> None:
-        self._page_bytes = page_bytes
+    def __init__(self, page_bytes: int, *, has_ends: bool) -> None:
+        # Without ends every change rewrites a leaf, so a smaller one pays.
+        self._leaf_bytes = page_bytes if has_ends else page_bytes // 2
         self._children_max = max(page_bytes // config.PAGE_CHILD_BYTES, config.PAGE_CHILDREN_MIN)
 
     def balanced(self, tree: Tree) -> Tree:
@@ -42,13 +43,13 @@ class Balancer:
 
     def _fill(self, items: Items, height: int) -> float:
         """The share of a page that a node needs."""
-        return len(items) / self._children_max if height else size_of(items) / self._page_bytes
+        return len(items) / self._children_max if height else size_of(items) / self._leaf_bytes
 
     def _overflow(self, end: list[bytes]) -> int:
         """How many entries leave an end, which is given from the inside: none, one full page, or all."""
         if self._fill(end, 0) <= 1:
             return 0
-        count = bisect_right(_offsets(end), self._page_bytes) - 1
+        count = bisect_right(_offsets(end), self._leaf_bytes) - 1
         return count if self._fill(end[count:], 0) <= 1 else len(end)
 
     def _balance(self, tree: Tree, children: Items, height: int) -> Items:
@@ -66,6 +67,9 @@ class Balancer:
                 at += 1
             if height > 1:
                 items = self._balance(tree, items, height - 1)
+            elif at == start + 1 and 1 / 4 < children[start].size / self._leaf_bytes <= 1:
+                done.append(children[start])  # a single leaf that still fits its page
+                continue
             if self._fill(items, height - 1) <= 1 / 4:
                 if at < len(children) and self._may_merge(items, children[at].size, height - 1):
                     items = items + tree.below(children, at, height)
@@ -77,18 +81,19 @@ class Balancer:
         return done + children[at:]
 
     def _may_merge(self, items: Items, neighbour_size: int, height: int) -> bool:
-        return height > 0 or size_of(items) + neighbour_size <= self._page_bytes
+        return height > 0 or size_of(items) + neighbour_size <= self._leaf_bytes
 
     def _split(self, tree: Tree, items: Items, height: int) -> Items:
         """A node as few drafts of about the same size."""
         if self._fill(items, height) <= 1:
             return [tree.draft(items, height)]
-        room = self._children_max if height else self._page_bytes
+        room = self._children_max if height else self._leaf_bytes
+        aim = room if tree.has_ends else int(room * config.PAGE_FILL)
         offsets = range(len(items) + 1) if height else _offsets(items)
         drafts, start = [], 0
         while start < len(items):
             rest = offsets[-1] - offsets[start]
-            pages = -(-rest // room)
+            pages = -(-rest // aim)
             even = bisect_left(offsets, offsets[start] + rest // pages)
             full = bisect_right(offsets, offsets[start] + room) - 1
             stop = max(min(even, full), start + 1)

@@ -213,7 +213,8 @@ class Paging:
         job, size = self._job, len(paged)
         if paged.kind != STREAM and size <= min(job.page_bytes, self.room(key)) // 2:
             return {key: content._replace(value=plain_value(paged))}
-        trees = each_of(Balancer(job.page_bytes).balanced, zip(paged.trees))
+        balancer = Balancer(job.page_bytes, has_ends=paged.trees[0].has_ends)
+        trees = each_of(balancer.balanced, zip(paged.trees))
         if paged.head is None:
             writer = PageWriter(Head(id=new_id(key, b"%d %d " % (job.seed, job.wall)), key=key))
             head = writer.write(key, (), trees)

@@ -7,7 +7,7 @@ pages. Never: gives a number to two pages.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
@@ -41,7 +41,7 @@ class PageWriter:
         """The head of balanced trees under this key. Fills `pages`. Raises `PagesMissing`."""
         head = self._head
         if [tree.root for tree in old] != [tree.root for tree in new]:
-            kept = frozenset(number for tree in new for number in _stored(tree.root, tree.height))
+            kept = frozenset[int]().union(*[_stored(tree.root, tree.height) for tree in new])
             dropped = [number for tree in old for number in tree.page_numbers(but=kept)]
             self._dropped = sorted(dropped, reverse=True)
         roots = [self._root(tree) for tree in new]
@@ -95,15 +95,17 @@ class PageWriter:
         return self._highest
 
 
-def _stored(items: Items, height: int) -> Iterator[int]:
+def _stored(items: Items, height: int) -> list[int]:
     """The numbers of the topmost stored pages below a node."""
     if not height:
-        return
+        return []
+    numbers = []
     for child in items:
         if type(child) is Draft:
-            yield from _stored(child.items, height - 1)
+            numbers += _stored(child.items, height - 1)
         else:
-            yield child.number
+            numbers.append(child.number)
+    return numbers
 
 
 def _with_numbers(runs: list[tuple[int, int]], numbers: list[int]) -> list[tuple[int, int]]:
